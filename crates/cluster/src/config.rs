@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use consensus::{MemberId, TimeUnit, Timeouts};
 use runtime::Nanos;
-use runtime::config::{OptionRow, SettingError};
+use runtime::config::{OptionRow, Setting, SettingError};
 use wire::bytes::SemanticVersion;
 use wire::position::StreamId;
 use wire::uri::{ChannelUri, UriError};
@@ -59,6 +59,37 @@ runtime::config! {
 /// [`Config::set`] both.
 const WAL: &str = "coracle.cluster.wal";
 const WAL_FORMER: &str = "coracle.cluster.guards";
+
+/// Property name of [`Config::time_unit`].
+pub const CLOCK: &str = "aeron.cluster.clock";
+
+/// The value of the option [`CLOCK`]: a unit, or the class of Aeron's clock with this unit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Clock(pub TimeUnit);
+
+impl Setting for Clock {
+    fn parse(text: &str) -> Result<Self, String> {
+        Ok(Self(match text {
+            "ms" | "io.aeron.cluster.MillisecondClusterClock" => TimeUnit::Millis,
+            "us" => TimeUnit::Micros,
+            "ns" | "io.aeron.cluster.NanosecondClusterClock" => TimeUnit::Nanos,
+            _ => {
+                return Err("expected ms, us, ns, io.aeron.cluster.MillisecondClusterClock or \
+                            io.aeron.cluster.NanosecondClusterClock"
+                    .to_string());
+            }
+        }))
+    }
+
+    fn show(&self) -> String {
+        let unit = match self.0 {
+            TimeUnit::Millis => "ms",
+            TimeUnit::Micros => "us",
+            TimeUnit::Nanos => "ns",
+        };
+        unit.to_string()
+    }
+}
 
 runtime::config! {
     /// Channels and streams of a member.
@@ -317,6 +348,10 @@ impl Config {
             self.member.guards = runtime::config::parse(WAL, text)?;
             return Ok(());
         }
+        if property == CLOCK {
+            self.time_unit = runtime::config::parse::<Clock>(CLOCK, text)?.0;
+            return Ok(());
+        }
         let mut result = self.member.set(property, text);
         let unknown = |result: &Result<(), _>| matches!(result, Err(SettingError::Unknown(_)));
         if unknown(&result) {
@@ -343,6 +378,13 @@ impl Config {
         rows.extend(ChannelsConfig::options());
         rows.extend(LimitsConfig::options());
         rows.extend(TimeoutsConfig::options());
+        rows.push(OptionRow {
+            field: "time_unit",
+            property: CLOCK,
+            default: Clock(Self::default().time_unit).show(),
+            documentation: "Unit of the time in the log: ms, us, ns, or the class of one of \
+                            Aeron's clocks. The same on all members, and for the life of the log.",
+        });
         rows
     }
 

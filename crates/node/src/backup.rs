@@ -44,18 +44,41 @@ pub fn launch(
     ports: &Ports,
     now: Now,
 ) -> Result<Together, BackupLaunchError> {
+    let consensus_endpoints = endpoints.to_string();
+    let backup =
+        cluster_backup::Config { consensus_endpoints, interval, ..agent_options(&config)? };
+    launch_with(config, backup, report, ports, now)
+}
+
+/// The options of the agent that makes the copies, as far as they follow from `config`. The
+/// endpoints of the members are still missing.
+///
+/// # Errors
+/// See [`ConfigError`].
+pub fn agent_options(config: &Config) -> Result<cluster_backup::Config, ConfigError> {
     let own = config.cluster.check()?.own;
-    let backup = cluster_backup::Config {
+    Ok(cluster_backup::Config {
         cluster_id: config.cluster.member.cluster_id,
-        consensus_endpoints: endpoints.to_string(),
         consensus_channel: format!("aeron:udp?endpoint={}", own.consensus),
         // Not `own.catchup`, which may have port 0. A backup needs a fixed port to receive the log.
         catchup_endpoint: own.log,
         archive_stream_id: config.archive.control.stream_id,
-        directory: config.cluster.member.directory,
-        interval,
+        directory: config.cluster.member.directory.clone(),
         ..cluster_backup::Config::default()
-    };
+    })
+}
+
+/// Like [`launch`], with all options of the agent that makes the copies: see [`agent_options`].
+///
+/// # Errors
+/// See [`BackupLaunchError`].
+pub fn launch_with(
+    config: Config,
+    backup: cluster_backup::Config,
+    report: Report,
+    ports: &Ports,
+    now: Now,
+) -> Result<Together, BackupLaunchError> {
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, backup_client) = (client("archive"), client("backup"));
     let mut driver = driver::launch(config.driver, ports, now)?.together();

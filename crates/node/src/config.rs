@@ -5,6 +5,7 @@ use std::io;
 
 use archive_client::secret::{Access, ReadFile, Secret};
 use cluster::authentication::AccessConfig;
+use cluster::config::{CLOCK, Clock};
 use cluster::storage::StorageLimit;
 use runtime::config::{OptionRow, Setting as _, SettingError};
 use runtime::event_log::EventOptions;
@@ -50,6 +51,10 @@ const ARCHIVE_ONLY: [&str; 3] = [
     "aeron.archive.control.stream.id",
     "aeron.archive.control.response.channel",
 ];
+
+/// Each part that is a client of the archive adds the value of this property to its own stream id
+/// for responses.
+const RESPONSE_STREAM: &str = "aeron.archive.control.response.stream.id";
 
 /// Options that were renamed: the present name, then the former one. Both are accepted.
 const RENAMED: [(&str, &str); 2] = [
@@ -106,7 +111,7 @@ impl Config {
             self.cluster_access.set(property, text),
             self.events.set(property, text),
         ];
-        if !ARCHIVE_ONLY.contains(&property) {
+        if !ARCHIVE_ONLY.contains(&property) && property != RESPONSE_STREAM {
             results.push(self.archive_client.set(property, text));
         }
         results.extend(self.services.iter_mut().map(|service| service.set(property, text)));
@@ -123,7 +128,8 @@ impl Config {
     }
 
     /// Checks an option of services that run in processes of their own, so that one file can serve
-    /// node and services. The node itself needs only the version of the application.
+    /// node and services. The node itself needs only the version of the application, and the
+    /// stream of the archive's responses.
     fn set_for_other_processes(&mut self, property: &str, text: &str) -> Result<(), SettingError> {
         let mut service = cluster_service::Config {
             app_version: self.cluster.app_version.0,
@@ -131,7 +137,38 @@ impl Config {
         };
         service.set(property, text)?;
         self.cluster.app_version = SemanticVersion(service.app_version);
+        if property == RESPONSE_STREAM {
+            self.set_response_stream(service.archive_response_stream_id);
+        }
         Ok(())
+    }
+
+    /// Sets the stream on which the archive responds to the consensus module. `option` is the value
+    /// of [`RESPONSE_STREAM`]. As in Aeron, each cluster on a driver has 100 such streams.
+    pub(crate) fn set_response_stream(&mut self, option: i32) {
+        let first = self.cluster.member.cluster_id.saturating_mul(100).saturating_add(100);
+        self.archive_client.response_stream_id = first.saturating_add(option);
+    }
+
+    /// The present values of the options that [`Settings`](crate::Settings) may change without a
+    /// property, and of the others in their groups, by property name.
+    #[must_use]
+    pub fn derived_values(&self) -> BTreeMap<&'static str, String> {
+        let (driver, archive, cluster) = (&self.driver, &self.archive, &self.cluster);
+        let groups = [
+            driver.directory.values(),
+            driver.terms.values(),
+            driver.sockets.values(),
+            archive.storage.values(),
+            archive.control.values(),
+            archive.access.values(),
+            cluster.member.values(),
+            cluster.channels.values(),
+            cluster.timeouts.values(),
+            self.cluster_access.values(),
+            vec![(CLOCK, Clock(cluster.time_unit).show())],
+        ];
+        groups.into_iter().flatten().map(|(name, value)| (present_name(name), value)).collect()
     }
 
     /// All options that can be set, with their defaults, ordered by property name. A renamed
@@ -241,23 +278,13 @@ impl Config {
             threshold: u64::try_from(storage.low_storage_space_threshold).unwrap_or(0),
         });
         let member = &self.cluster.member;
-        // As in Aeron's consensus module, each cluster on this driver has 100 stream ids for the
-        // responses of archives. The option `aeron.archive.control.response.stream.id` is added to
-        // the first of them. The sum replaces the option's value in `archive_client`, so a later
-        // call cannot read the option there. It reads the option from a service, where
-        // `Config::set` has stored it too. Without services in this node, the default is used.
-        let option = self.services.first().map_or_else(
-            || cluster_service::Config::default().archive_response_stream_id,
-            |service| service.archive_response_stream_id,
-        );
-        self.archive_client.response_stream_id =
-            member.cluster_id.saturating_mul(100).saturating_add(100).saturating_add(option);
         let services = member.services_directory.as_ref().unwrap_or(&member.directory);
         for service in &mut self.services {
             service.directory.clone_from(services);
         }
         if let Some(service) = self.services.first() {
             self.cluster.app_version = SemanticVersion(service.app_version);
+            self.set_response_stream(service.archive_response_stream_id);
         }
         self.copy_secret();
     }

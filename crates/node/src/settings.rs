@@ -76,6 +76,18 @@ pub enum Idle {
 }
 
 impl Idle {
+    /// The word for this value in configurations.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Wait => "wait",
+            Self::Rest => "eager-wait",
+            Self::Backoff => "backoff",
+            Self::Yield => "yield",
+            Self::Spin => "spin",
+        }
+    }
+
     /// The idle strategy of a thread. Only a thread with sockets can sleep until a datagram
     /// arrives.
     #[must_use]
@@ -248,6 +260,7 @@ impl Settings {
         config.driver.sockets.reserved_ports = reserved_ports(own);
         config.cluster.member.member_id = self.member_id;
         config.cluster.member.members = members::to_text(&members);
+        config.set_response_stream(config.archive_client.response_stream_id);
         config.copy_shared_options();
         check_renamed(&self.properties)?;
         for (property, text) in &self.properties {

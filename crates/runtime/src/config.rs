@@ -77,12 +77,12 @@ pub fn variable_name(property: &str) -> String {
 /// `timeout: Nanos = Nanos::from_secs(5), "sample.timeout";`. See the module's documentation.
 #[macro_export]
 macro_rules! config {
-    ($(#[$meta:meta])* pub struct $Name:ident {
+    ($(#[$meta:meta])* $visibility:vis struct $Name:ident {
         $( $(#[doc = $doc:literal])+ $field:ident : $type:ty = $default:expr, $property:literal; )*
     }) => {
         $(#[$meta])*
         #[derive(Clone, Debug, PartialEq)]
-        pub struct $Name { $( $(#[doc = $doc])+ pub $field: $type, )* }
+        $visibility struct $Name { $( $(#[doc = $doc])+ $visibility $field: $type, )* }
 
         impl Default for $Name {
             fn default() -> Self {
@@ -95,7 +95,7 @@ macro_rules! config {
             ///
             /// # Errors
             /// No option has this name, or the text is not a valid value.
-            pub fn set(
+            $visibility fn set(
                 &mut self,
                 property: &str,
                 text: &str,
@@ -109,9 +109,16 @@ macro_rules! config {
                 }
             }
 
+            /// Every option with its present value as text, by property name.
+            #[must_use]
+            #[allow(dead_code)] // A private group of options may not need it.
+            $visibility fn values(&self) -> Vec<(&'static str, String)> {
+                vec![ $( ($property, $crate::config::Setting::show(&self.$field)), )* ]
+            }
+
             /// Every option with its default.
             #[must_use]
-            pub fn options() -> Vec<$crate::config::OptionRow> {
+            $visibility fn options() -> Vec<$crate::config::OptionRow> {
                 let default = Self::default();
                 vec![ $( $crate::config::OptionRow {
                     field: stringify!($field),
@@ -189,7 +196,7 @@ impl Setting for bool {
 
 macro_rules! settings_with_size {
     ($($type:ty),*) => {$(
-        /// A whole number; `k`, `m` and `g` multiply by powers of 1024.
+        /// A whole number, in hexadecimal after `0x`; `k`, `m` and `g` multiply by powers of 1024.
         impl Setting for $type {
             fn parse(text: &str) -> Result<Self, String> {
                 size(text).and_then(|value| value.try_into().ok()).ok_or_else(|| {
@@ -213,7 +220,12 @@ fn size(text: &str) -> Option<i128> {
         (at, 'g' | 'G') => (&text[..at], 1 << 30),
         _ => (text, 1),
     };
-    digits.parse::<i128>().ok()?.checked_mul(factor)
+    // Java reads properties that are numbers in hexadecimal too.
+    let number = match digits.strip_prefix("0x") {
+        Some(digits) => i128::from(u64::from_str_radix(digits, 16).ok()?),
+        None => digits.parse().ok()?,
+    };
+    number.checked_mul(factor)
 }
 
 /// A duration of at least 0: a whole number with `ns`, `us`, `ms` or `s`. Without a unit it is
@@ -312,6 +324,9 @@ mod tests {
         sample.set("sample.term.length", "16m").unwrap();
         sample.set("sample.timeout", "250ms").unwrap();
         assert_eq!(sample, Sample { term_length: 16 << 20, timeout: Nanos::from_millis(250) });
+        sample.set("sample.term.length", "0x1f").unwrap();
+        let values = [("sample.term.length", "31".into()), ("sample.timeout", "250ms".into())];
+        assert_eq!(sample.values(), values);
     }
 
     #[test]

@@ -128,3 +128,18 @@ fn every_option_has_a_unique_name_by_which_it_can_be_set() {
     assert_eq!(config, Config::default());
     assert!(config.set("aeron.cluster.unheard.of", "1").is_err());
 }
+
+#[test]
+fn the_clock_is_a_unit_or_a_class_of_aeron() {
+    let mut config = config();
+    for (text, unit) in [
+        ("io.aeron.cluster.NanosecondClusterClock", TimeUnit::Nanos),
+        ("io.aeron.cluster.MillisecondClusterClock", TimeUnit::Millis),
+        ("US", TimeUnit::Micros),
+    ] {
+        config.set(CLOCK, text).unwrap();
+        assert_eq!(config.check().unwrap().consensus.time_unit, unit);
+    }
+    let error = config.set(CLOCK, "org.example.Clock").unwrap_err().to_string();
+    assert!(error.starts_with("aeron.cluster.clock=org.example.Clock: expected ms, us"), "{error}");
+}

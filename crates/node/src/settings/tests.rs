@@ -107,6 +107,19 @@ fn the_stream_id_of_archive_responses_can_be_set() {
 }
 
 #[test]
+fn a_node_without_services_uses_the_stream_id_of_archive_responses_too() {
+    let stream = |properties: &[(&str, &str)]| {
+        let properties = properties.iter().map(|(name, text)| (name.to_string(), text.to_string()));
+        let properties = properties.collect();
+        let settings = Settings { cluster_id: 3, services: vec![], properties, ..base_settings() };
+        settings.config().unwrap().archive_client.response_stream_id
+    };
+    let later = ("aeron.cluster.max.sessions", "7");
+    assert_eq!(stream(&[later]), 420);
+    assert_eq!(stream(&[("aeron.archive.control.response.stream.id", "50"), later]), 450);
+}
+
+#[test]
 fn the_term_length_applies_to_all_streams() {
     let settings = Settings { term_length: Some(64 << 10), ..base_settings() };
     let config = settings.config().unwrap();
