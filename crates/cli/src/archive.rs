@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 
 use coracle::Archive;
 use coracle::archive::Config;
+use coracle::properties::{GivenOptions, aeron, set_in_all};
 use coracle::runtime::Nanos;
-use coracle::runtime::config::SettingError;
 use coracle::runtime::event_log::EventOptions;
 
-use crate::properties::{self, Properties, aeron};
+use crate::properties::{self, Properties};
 use crate::{Directory, Failure, output};
 
 /// How often to check whether a signal has asked the program to end, or the archive has failed.
@@ -34,25 +34,21 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let (mut config, mut client_config) = (Config::default(), coracle::client::Config::default());
     let mut events = EventOptions::default();
-    // Properties that are no options of the archive belong to its client of the driver, or to the
-    // event log.
-    let set = |name: &str, text: &str| match config.set(name, text) {
-        Err(SettingError::Unknown(_)) => match client_config.set(name, text) {
-            Err(SettingError::Unknown(_)) => events.set(name, text),
-            result => result,
-        },
-        result => result,
-    };
-    let mut given = arguments.properties.apply(&aeron::ARCHIVE, &rows, set)?;
+    let mut given = GivenOptions::read(&arguments.properties.sources(), &aeron::ARCHIVE, rows)?;
+    given.apply(|name, text| {
+        let results =
+            [config.set(name, text), client_config.set(name, text), events.set(name, text)];
+        set_in_all(name, results)
+    })?;
     if let Some(path) = &arguments.directory.path {
         client_config.directory.clone_from(path);
-        given.add("aeron.dir", path, "--dir or AERON_DIR");
+        given.add("aeron.dir", &path.display(), "--dir or AERON_DIR");
     }
     if let Some(path) = &arguments.archive_dir {
         config.storage.directory.clone_from(path);
-        given.add("aeron.archive.dir", path, "--archive-dir");
+        given.add("aeron.archive.dir", &path.display(), "--archive-dir");
     }
-    given.report(&rows)?;
+    arguments.properties.report(&given.configuration(), &mut given)?;
     if arguments.properties.print_configuration {
         return Ok(());
     }

@@ -1,16 +1,16 @@
 //! `coracle archiving-driver`: runs a media driver and its archive in one process, in the
 //! foreground, like Aeron's `ArchivingMediaDriver`.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
+use coracle::properties::{GivenOptions, aeron, options_of_all, set_in_all};
 use coracle::runtime::Nanos;
 use coracle::runtime::config::{OptionRow, SettingError};
 use coracle::runtime::event_log::EventOptions;
 use coracle::{Archive, Driver, archive, client, driver};
 
-use crate::properties::{self, Properties, aeron};
+use crate::properties::{self, Properties};
 use crate::{Directory, Failure, output};
 
 /// How often to check whether the program has received a signal, or a part has ended.
@@ -46,24 +46,17 @@ impl Config {
             self.client.set(name, text),
             self.events.set(name, text),
         ];
-        let is_known = |result: &Result<(), _>| !matches!(result, Err(SettingError::Unknown(_)));
-        let mut known = results.into_iter().filter(is_known).peekable();
-        if known.peek().is_none() {
-            return Err(SettingError::Unknown(name.to_string()));
-        }
-        known.collect()
+        set_in_all(name, results)
     }
 
     /// All options. Driver and client have some in common, which are listed once.
     fn options() -> Vec<OptionRow> {
-        let parts = [
+        options_of_all([
             driver::Config::options(),
             archive::Config::options(),
             client::Config::options(),
             EventOptions::options(),
-        ];
-        let mut names = BTreeSet::new();
-        parts.into_iter().flatten().filter(|row| names.insert(row.property)).collect()
+        ])
     }
 }
 
@@ -73,21 +66,22 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return properties::list(&rows);
     }
     let mut config = Config::default();
-    let set = |name: &str, text: &str| config.set(name, text);
-    let mut given = arguments.properties.apply(&aeron::ARCHIVING_DRIVER, &rows, set)?;
+    let sources = arguments.properties.sources();
+    let mut given = GivenOptions::read(&sources, &aeron::ARCHIVING_DRIVER, rows)?;
+    given.apply(|name, text| config.set(name, text))?;
     if let Some(path) = &arguments.directory.path {
         config.driver.directory.path.clone_from(path);
-        given.add("aeron.dir", path, "--dir or AERON_DIR");
+        given.add("aeron.dir", &path.display(), "--dir or AERON_DIR");
     }
     if let Some(path) = &arguments.archive_dir {
         config.archive.storage.directory.clone_from(path);
-        given.add("aeron.archive.dir", path, "--archive-dir");
+        given.add("aeron.archive.dir", &path.display(), "--archive-dir");
     }
-    given.report(&rows)?;
+    given.check_driver(&mut config.driver)?;
+    arguments.properties.report(&given.configuration(), &mut given)?;
     if arguments.properties.print_configuration {
         return Ok(());
     }
-    crate::driver::check(&mut config.driver, &given)?;
     config.client.directory.clone_from(&config.driver.directory.path);
     let stop = coracle::os::signal::termination()?;
     let _event_log = coracle::os::event_log::start(&config.events)?;

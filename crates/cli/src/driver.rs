@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 
 use coracle::Driver;
 use coracle::driver::Config;
+use coracle::properties::{GivenOptions, aeron, set_in_all};
 use coracle::runtime::Nanos;
-use coracle::runtime::config::SettingError;
 use coracle::runtime::event_log::EventOptions;
 
-use crate::properties::{self, GivenOptions, Properties, aeron};
+use crate::properties::{self, Properties};
 use crate::{Directory, Failure, output};
 
 /// How often to check whether the program has received a signal, or the driver has ended.
@@ -28,20 +28,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return properties::list(&rows);
     }
     let (mut config, mut events) = (Config::default(), EventOptions::default());
-    let set = |name: &str, text: &str| match config.set(name, text) {
-        Err(SettingError::Unknown(_)) => events.set(name, text),
-        result => result,
-    };
-    let mut given = arguments.properties.apply(&aeron::DRIVER, &rows, set)?;
+    let mut given = GivenOptions::read(&arguments.properties.sources(), &aeron::DRIVER, rows)?;
+    given.apply(|name, text| set_in_all(name, [config.set(name, text), events.set(name, text)]))?;
     if let Some(path) = &arguments.directory.path {
         config.directory.path.clone_from(path);
-        given.add("aeron.dir", path, "--dir or AERON_DIR");
+        given.add("aeron.dir", &path.display(), "--dir or AERON_DIR");
     }
-    given.report(&rows)?;
+    given.check_driver(&mut config)?;
+    arguments.properties.report(&given.configuration(), &mut given)?;
     if arguments.properties.print_configuration {
         return Ok(());
     }
-    check(&mut config, &given)?;
     let stop = coracle::os::signal::termination()?;
     let _event_log = coracle::os::event_log::start(&events)?;
     let driver = Driver::launch(config)?;
@@ -52,23 +49,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     driver.close()?;
     output::report(format_args!("driver closed"));
-    Ok(())
-}
-
-/// Checks the options of a driver, and warns about those without effect. Replaces the threading
-/// mode `INVOKER`, which Coracle's driver does not have, by `SHARED`.
-pub(crate) fn check(config: &mut Config, given: &GivenOptions) -> Result<(), Failure> {
-    config.check().map_err(|error| given.explain(&error))?;
-    let mode = &mut config.agents.threading_mode;
-    mode.make_ascii_uppercase();
-    if *mode == "INVOKER" {
-        // In this mode of Aeron, the program that embeds the driver runs the agents on one of its
-        // own threads.
-        output::report(format_args!("warning: aeron.threading.mode={mode}: the same as SHARED"));
-        *mode = "SHARED".to_string();
-    }
-    if let Some(warning) = coracle::unused_options_warning(config) {
-        output::report(format_args!("{warning}"));
-    }
     Ok(())
 }

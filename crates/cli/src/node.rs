@@ -3,19 +3,21 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use coracle::cluster::config::Clock;
 use coracle::cluster_service::ClusteredService;
-use coracle::node::config::Config;
 use coracle::node::{EchoService, Idle, Profile, Threads};
 use coracle::runtime::config::Setting as _;
-use coracle::{Node, NodeOptions};
+use coracle::{NodeConfiguration, NodeOptions};
 use order_book::OrderBookService;
 
-use crate::{Failure, output, properties};
+use crate::properties::{self, Properties};
+use crate::{Failure, output};
 
-/// Arguments override the configuration file. Sizes are written as 64k or 16m.
+/// Flags override property files, which override the configuration file. Sizes are written as 64k
+/// or 16m.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Configuration file in TOML; see docs/node.md.
+    /// Configuration file in TOML; see docs/node.md. A FILE whose name ends with .toml is the same.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Directory of the node's files: its archive and its cluster directory.
@@ -53,6 +55,9 @@ pub(crate) struct Arguments {
     /// Term length of all streams.
     #[arg(long, value_name = "SIZE", value_parser = i32::parse)]
     term_length: Option<i32>,
+    /// Unit of the time in the log: ms, us or ns [default: ms].
+    #[arg(long, value_name = "UNIT", value_parser = Clock::parse)]
+    time_unit: Option<Clock>,
     /// Services to run, separated by commas: echo, order-book. With the value "none", the node
     /// waits for services in processes of their own: see docs/node.md [default: echo].
     #[arg(long = "service", value_name = "SERVICE", value_delimiter = ',')]
@@ -60,37 +65,26 @@ pub(crate) struct Arguments {
     /// File with the secret that clients of cluster and archive must send. All members need it.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
-    /// Set an option of any part of the node, such as aeron.cluster.session.timeout=5s.
-    #[arg(long = "property", short = 'D', value_name = "NAME=VALUE")]
-    properties: Vec<String>,
-    /// List every option of every part with its default, and exit.
-    #[arg(long)]
-    options: bool,
+    #[command(flatten)]
+    properties: Properties,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    if arguments.options {
-        return properties::list(&Config::options());
+    if arguments.properties.options {
+        return properties::list(&NodeConfiguration::options());
     }
-    let options = options(arguments)?;
-    let names = options.service_names();
+    let mut configuration = configure(arguments)?;
+    let names = configuration.keys().service_names();
     let services = names.iter().map(|name| service(name)).collect::<Result<Vec<_>, _>>()?;
-    let (config, remark) = options.config()?;
-    if let Some(remark) = remark {
-        output::report(format_args!("the driver's files are on disk: {remark}"));
+    arguments.properties.report(&configuration.text(), configuration.given())?;
+    if arguments.properties.print_configuration {
+        return Ok(());
     }
-    let warnings = [
-        coracle::port_warning(&config),
-        coracle::own_name_warning(&config),
-        coracle::unused_options_warning(&config.driver),
-    ];
-    for warning in warnings.into_iter().flatten() {
-        output::report(format_args!("{warning}"));
-    }
+    let config = &configuration.config;
     let (member, member_id) = (config.cluster.member.clone(), config.cluster.member.member_id);
     let stop = coracle::os::signal::termination()?;
     let _event_log = coracle::os::event_log::start(&config.events)?;
-    let node = Node::launch(config, services)?;
+    let node = configuration.launch(services)?;
     output::report(format_args!(
         "member {member_id} of cluster {} runs {} in {}, driver in {}",
         member.cluster_id,
@@ -115,30 +109,36 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
-fn options(arguments: &Arguments) -> Result<NodeOptions, Failure> {
-    let mut options = match &arguments.config {
-        Some(path) => NodeOptions::read(path)?,
-        None => NodeOptions::default(),
-    };
-    let mut overrides = NodeOptions::default();
-    overrides.directory.clone_from(&arguments.directory);
-    overrides.aeron_directory.clone_from(&arguments.aeron_directory);
-    overrides.cluster_id = arguments.cluster_id;
-    overrides.member_id = arguments.member_id;
-    overrides.members.clone_from(&arguments.members);
-    overrides.hosts = Some(arguments.hosts.clone()).filter(|hosts| !hosts.is_empty());
-    overrides.base_port = arguments.base_port;
-    overrides.profile = arguments.profile;
-    overrides.threads = arguments.threads;
-    overrides.idle = arguments.idle;
-    overrides.term_length = arguments.term_length;
-    overrides.services = Some(arguments.services.clone()).filter(|names| !names.is_empty());
-    overrides.secret_file.clone_from(&arguments.secret_file);
-    for property in &arguments.properties {
-        overrides.add_property(property)?;
+fn configure(arguments: &Arguments) -> Result<NodeConfiguration, Failure> {
+    let mut sources = arguments.properties.sources();
+    let is_toml = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "toml");
+    let (mut in_toml, property_files): (Vec<_>, _) = sources.files.drain(..).partition(is_toml);
+    sources.files = property_files;
+    in_toml.extend(arguments.config.clone());
+    if let [first, second, ..] = &in_toml[..] {
+        let (first, second) = (first.display(), second.display());
+        return Err(format!("{first} and {second}: expected only one configuration file").into());
     }
-    options.override_with(overrides);
-    Ok(options)
+    Ok(NodeConfiguration::read(in_toml.pop().as_deref(), flags(arguments), &sources)?)
+}
+
+fn flags(arguments: &Arguments) -> NodeOptions {
+    let mut flags = NodeOptions::default();
+    flags.directory.clone_from(&arguments.directory);
+    flags.aeron_directory.clone_from(&arguments.aeron_directory);
+    flags.cluster_id = arguments.cluster_id;
+    flags.member_id = arguments.member_id;
+    flags.members.clone_from(&arguments.members);
+    flags.hosts = Some(arguments.hosts.clone()).filter(|hosts| !hosts.is_empty());
+    flags.base_port = arguments.base_port;
+    flags.profile = arguments.profile;
+    flags.threads = arguments.threads;
+    flags.idle = arguments.idle;
+    flags.term_length = arguments.term_length;
+    flags.time_unit = arguments.time_unit.map(|clock| clock.0);
+    flags.services = Some(arguments.services.clone()).filter(|names| !names.is_empty());
+    flags.secret_file.clone_from(&arguments.secret_file);
+    flags
 }
 
 /// Creates the service with this name. An empty name stands for the default.
@@ -170,28 +170,30 @@ mod tests {
         arguments: Arguments,
     }
 
-    fn parse(line: &[&str]) -> NodeOptions {
-        let line = ["node"].iter().chain(line);
-        options(&CommandLine::try_parse_from(line).unwrap().arguments).unwrap()
+    fn parse(line: &[&str]) -> Arguments {
+        CommandLine::try_parse_from(["node"].iter().chain(line)).unwrap().arguments
     }
 
     #[test]
     fn flags_alone_configure_a_node() {
-        let options = parse(&[
+        let arguments = parse(&[
             "--directory=/node",
             "--member-id=1",
-            "--hosts=a,b,c",
+            "--hosts=127.0.0.1,127.0.0.2,127.0.0.3",
             "--term-length=64k",
             "--threads=dedicated",
+            "--time-unit=us",
             "-Daeron.cluster.max.sessions=7",
         ]);
-        let settings = options.settings().unwrap();
-        assert_eq!((settings.member_id, settings.term_length), (1, Some(65_536)));
-        assert_eq!(settings.threads, Threads::Dedicated);
-        let config = settings.config().unwrap();
+        let config = configure(&arguments).unwrap().config;
+        assert_eq!((config.cluster.member.member_id, config.driver.terms.term_length), (1, 65_536));
+        assert_eq!(
+            (config.threads, config.cluster.time_unit.in_nanos()),
+            (Threads::Dedicated, 1_000)
+        );
         assert_eq!(config.cluster.limits.max_sessions, 7);
         // The ports of member 1 begin at 9100. Its archive has the second port.
-        assert_eq!(config.archive.control.channel, "aeron:udp?endpoint=b:9101");
+        assert_eq!(config.archive.control.channel, "aeron:udp?endpoint=127.0.0.2:9101");
     }
 
     #[test]
@@ -201,11 +203,13 @@ mod tests {
         let error = service("book").err().unwrap().to_string();
         assert_eq!(error, "service=book: expected echo, order-book or none");
         assert!(service("order-book").is_ok());
+        let error = configure(&parse(&["--config=b.toml", "a.toml"])).unwrap_err().to_string();
+        assert_eq!(error, "a.toml and b.toml: expected only one configuration file");
     }
 
     #[test]
     fn a_node_runs_the_default_service_several_or_none() {
-        let names = |line: &[&str]| describe(&parse(line).service_names());
+        let names = |line: &[&str]| describe(&flags(&parse(line)).service_names());
         assert_eq!(names(&[]), "echo");
         assert_eq!(names(&["--service=order-book"]), "order-book");
         assert_eq!(names(&["--service=echo,order-book"]), "echo and order-book");

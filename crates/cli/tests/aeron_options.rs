@@ -57,6 +57,35 @@ aeron.mtu.length=8k
 aeron.spies.simulate.connection=true
 ";
 
+/// For all members of a cluster, their Java services and their backup.
+const CLUSTER: &str = "\
+aeron.term.buffer.length=64k
+aeron.ipc.term.buffer.length=64k
+aeron.threading.mode=SHARED
+aeron.archive.threading.mode=SHARED
+aeron.archive.segment.file.length=1m
+aeron.archive.replication.channel=aeron:udp?endpoint=127.0.0.1:0
+aeron.cluster.id=3
+aeron.cluster.clock=io.aeron.cluster.NanosecondClusterClock
+aeron.cluster.file.sync.level=0
+aeron.cluster.idle.strategy=org.agrona.concurrent.BackoffIdleStrategy
+aeron.cluster.ingress.channel=aeron:udp?term-length=64k
+aeron.cluster.log.channel=aeron:udp?term-length=64k
+aeron.cluster.replication.channel=aeron:udp?endpoint=127.0.0.1:0
+aeron.cluster.authenticator.supplier=io.aeron.security.DefaultAuthenticatorSupplier
+aeron.cluster.authorisation.service.supplier=ALLOW_ALL
+aeron.cluster.service.class.name=org.example.Orders
+aeron.cluster.service.count=1
+orders.database.password=swordfish
+";
+
+/// Options that the script of Aeron's tutorial gives to each member.
+const TUTORIAL: [&str; 3] = [
+    "-Daeron.event.cluster.log=all",
+    "-Daeron.event.cluster.log.disable=CANVASS_POSITION,APPEND_POSITION,COMMIT_POSITION",
+    "-Daeron.cluster.tutorial.nodeId=0",
+];
+
 /// Options that Aeron's scripts give to an archive. Here the system chooses the ports.
 const CHANNELS: [&str; 3] = [
     "-Daeron.archive.control.channel=aeron:udp?endpoint=localhost:0",
@@ -87,8 +116,8 @@ impl Program {
         command.env("AERON_DIR", base.join("driver")).envs(variables.iter().copied());
         let mut child = command.spawn().unwrap();
         let output = BufReader::new(child.stdout.take().unwrap());
-        let is_running =
-            |line: &str| line.starts_with("driver in ") || line.starts_with("archive in ");
+        let starts = ["driver in ", "archive in ", "member ", "backup of "];
+        let is_running = |line: &str| starts.iter().any(|start| line.starts_with(start));
         let lines = output.lines().map(Result::unwrap);
         let printed = lines.take_while(|line| !is_running(line)).collect();
         Self { child, printed }
@@ -99,8 +128,48 @@ impl Program {
         let pid = self.child.id().to_string();
         assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
         assert_eq!(self.child.wait().unwrap().code(), Some(0), "{:?}", self.printed);
-        self.printed
+        std::mem::take(&mut self.printed)
     }
+}
+
+impl Drop for Program {
+    /// Ends the program if its test has failed.
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Repeats a check until it succeeds, for at most 30 s.
+fn wait_until(what: &str, mut is_done: impl FnMut() -> bool) {
+    for _ in 0..300 {
+        if is_done() {
+            return;
+        }
+        coracle::os::thread::sleep(coracle::runtime::Nanos::from_millis(100));
+    }
+    panic!("timeout: {what}");
+}
+
+/// Runs a command of `coracle` in this directory. Returns its output if it succeeds.
+fn output_of(base: &Path, arguments: &[&str]) -> Option<String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_coracle"));
+    let output = command.args(arguments).current_dir(base).output().unwrap();
+    output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+}
+
+/// Creates a directory with a file for a cluster whose members use the ports from `base_port`.
+fn cluster_directory(test: &str, base_port: u16, member_count: u16) -> PathBuf {
+    let members = (0..member_count).map(|id| {
+        let ports = (1..=5).map(|offset| format!(",127.0.0.1:{}", base_port + 10 * id + offset));
+        format!("{id}{}|", ports.collect::<String>())
+    });
+    let members: String = members.collect();
+    // As an editor on Windows saves it.
+    directory(
+        test,
+        &format!("\u{feff}{CLUSTER}aeron.cluster.members={members}\n").replace('\n', "\r\n"),
+    )
 }
 
 #[test]
@@ -167,4 +236,49 @@ fn one_file_serves_a_driver_and_its_archive_in_one_process_or_in_two() {
     assert_eq!((archive.stop(), driver.stop()), (vec![warning.to_string()], vec![]));
     assert!(base.join("files/archive/archive.catalog").exists());
     std::fs::remove_dir_all(&base).unwrap();
+}
+
+#[test]
+fn members_and_their_backup_start_from_property_files_alone() {
+    let base = cluster_directory("cluster", 31_600, 3);
+    let start = |name: &str, command: &[&str], own: &str| {
+        let directories = ["aeron.dir", "aeron.archive.dir", "aeron.cluster.dir"];
+        let directories = directories.map(|property| format!("{property}={name}/{property}\n"));
+        std::fs::create_dir(base.join(name)).unwrap();
+        let file = format!("{name}.properties");
+        std::fs::write(base.join(&file), directories.concat() + own).unwrap();
+        Program::start(&base, &[command, &["--strict", "all.properties", &file]].concat(), &[])
+    };
+    let members = ["0", "1", "2"]
+        .map(|id| start(id, &["node", "--service=echo"], &format!("aeron.cluster.member.id={id}")));
+    wait_until("the leader takes a snapshot", || {
+        (0..3)
+            .any(|id| output_of(&base, &["snapshot", &format!("{id}/aeron.cluster.dir")]).is_some())
+    });
+    let state = output_of(&base, &["describe", "2/aeron.cluster.dir"]).unwrap();
+    assert!(state.starts_with("member 2 of cluster 3: "), "{state}");
+    let own = "aeron.cluster.consensus.endpoints=127.0.0.1:31602,127.0.0.1:31612\n\
+               aeron.cluster.consensus.channel=aeron:udp?endpoint=127.0.0.1:31641\n\
+               aeron.cluster.backup.catchup.endpoint=127.0.0.1:31642";
+    let backup = start("copy", &["backup"], own);
+    let copied = base.join("copy/aeron.cluster.dir/recording.log");
+    wait_until("the backup has a copy", || copied.metadata().is_ok_and(|file| file.len() > 0));
+    assert_eq!(backup.stop(), [""; 0]);
+    assert_eq!(members.map(Program::stop), [[""; 0]; 3]);
+    std::fs::remove_dir_all(&base).unwrap();
+}
+
+#[test]
+fn a_node_without_a_service_starts_with_each_kind_of_file_for_drivers_and_archives() {
+    let files = [LOW_LATENCY, MANY_STREAMS, LOSS, ARCHIVE, "aeron.threading.mode=INVOKER"];
+    for file in files {
+        let base = cluster_directory("node", 31_650, 1);
+        std::fs::write(base.join("tuning.properties"), file).unwrap();
+        let line = ["node", "--strict", "all.properties", "tuning.properties"];
+        Program::start(&base, &[&line[..], &TUTORIAL[..]].concat(), &[]).stop();
+        // The defaults of Aeron, and the variable `AERON_DIR`.
+        assert!(base.join("aeron-cluster/cluster-mark.dat").exists(), "{file}");
+        assert!(base.join("driver/cnc.dat").exists(), "{file}");
+        std::fs::remove_dir_all(&base).unwrap();
+    }
 }

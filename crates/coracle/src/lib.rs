@@ -6,7 +6,8 @@
 //!
 //! [`run_service`] is the `main` function of a program that runs a node together with your
 //! [`service`]. [`run_service_container`] is the `main` function of a program that runs only the
-//! service, while the node runs in another process.
+//! service, while the node runs in another process. Both read their options as
+//! [`NodeConfiguration`] does: from a configuration file, property files and the environment.
 //!
 //! To run the agents on your own threads, use the lower-level crates, which are re-exported here.
 //! [`os::ports`] gives them access to the operating system.
@@ -35,15 +36,19 @@
 
 mod archive_session;
 mod archive_thread;
+mod backup_configuration;
 mod client_thread;
 pub mod cluster_control;
 mod cluster_session;
 pub mod directory;
 mod driver_threads;
+mod node_configuration;
 pub mod node_options;
 mod node_threads;
 mod own_name;
 mod port_warning;
+mod program_arguments;
+pub mod properties;
 mod relief_thread;
 mod service_container;
 mod unused_options;
@@ -65,9 +70,11 @@ pub use wire;
 
 pub use archive_session::{ArchiveSession, ArchiveSessionError};
 pub use archive_thread::{Archive, ArchiveStartError};
+pub use backup_configuration::{BackupConfiguration, BackupFlags};
 pub use client_thread::{Client, ClientStartError};
 pub use cluster_session::{ClusterSession, ClusterSessionError};
 pub use driver_threads::{Driver, DriverStartError};
+pub use node_configuration::NodeConfiguration;
 pub use node_options::{NodeOptions, NodeOptionsError};
 pub use node_threads::{Node, NodeStartError, run_service, run_services};
 pub use own_name::own_name_warning;

@@ -6,12 +6,25 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use cluster::config::{CLOCK, Clock};
+use consensus::TimeUnit;
 use node::config::check_renamed;
 use node::settings::BASE_PORT;
 use node::{Config, Idle, Members, Profile, Settings, SettingsError, Threads};
-use runtime::config::Setting;
-use serde::de::{Deserialize, Deserializer, Error as _};
+use runtime::config::{Setting, SettingError};
+use serde::de::{Deserialize, Deserializer, Error as _, IgnoredAny};
 use toml::Spanned;
+
+use crate::node_configuration::run_options::{AUTHORISATION, RunOptions};
+use crate::properties::aeron::{self, Treatment};
+use crate::properties::set_in_all;
+
+pub(crate) const MEMBERS: &str = "aeron.cluster.members";
+pub(crate) const MEMBER_ID: &str = "aeron.cluster.member.id";
+const CLUSTER_ID: &str = "aeron.cluster.id";
+
+/// Aeron's names for the keys `member_id` and `cluster_id`.
+pub(crate) const IDS: [&str; 2] = [MEMBER_ID, CLUSTER_ID];
 
 /// The properties that the key `secret_file` sets.
 const SECRET_FILE_PROPERTIES: [&str; 2] =
@@ -96,6 +109,9 @@ pub struct NodeOptions {
     /// Term length of all streams, such as 64k.
     #[serde(deserialize_with = "size")]
     pub term_length: Option<i32>,
+    /// Unit of the time in the log: `ms`, `us` or `ns`.
+    #[serde(deserialize_with = "time_unit")]
+    pub time_unit: Option<TimeUnit>,
     /// Name of the service. Tools print it, and a program with several services can choose one by
     /// this name. With `none`, the node runs no service: all run in processes of their own.
     pub service: Option<String>,
@@ -122,6 +138,13 @@ fn size<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i32>, D::Error> {
     Setting::parse(&text).map(Some).map_err(D::Error::custom)
 }
 
+fn time_unit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<TimeUnit>, D::Error> {
+    let text = String::deserialize(from)?;
+    let clock =
+        Clock::parse(&text).map_err(|cause| D::Error::custom(format!("{text}: {cause}")))?;
+    Ok(Some(clock.0))
+}
+
 /// Deserializes the table of properties, whose values may be texts, numbers and booleans.
 fn properties<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(String, String)>, D::Error> {
     let table: BTreeMap<String, toml::Value> = BTreeMap::deserialize(from)?;
@@ -143,12 +166,45 @@ fn text_of(value: &toml::Value) -> Result<String, String> {
     }
 }
 
-/// Positions of properties and of `services` in the file, to report the line of an invalid one.
+/// Names in a TOML table, with their positions in the file.
+type Names = BTreeMap<Spanned<String>, IgnoredAny>;
+
+/// The names of the properties in a file.
 #[derive(serde::Deserialize)]
-struct Positions {
-    services: Option<Spanned<toml::Value>>,
+struct PropertyNames {
     #[serde(default)]
-    properties: BTreeMap<String, Spanned<toml::Value>>,
+    properties: Names,
+}
+
+/// `path:line` of each key and property of a configuration file, by name.
+pub(crate) type Lines = BTreeMap<String, String>;
+
+/// Sets a property in the parts of a node, or the id of its member or cluster.
+pub(crate) fn set_property(
+    config: &mut Config,
+    name: &str,
+    text: &str,
+) -> Result<(), SettingError> {
+    if IDS.contains(&name) { config.cluster.set(name, text) } else { config.set(name, text) }
+}
+
+/// Checks a property in a configuration file. Unlike a property file, this file has no properties
+/// of applications, so every unknown name is an error.
+fn check_property(name: &str, text: &str) -> Result<(), String> {
+    let in_parts = set_property(&mut Config::default(), name, text);
+    match set_in_all(name, [in_parts, RunOptions::default().set(name, text)]) {
+        Err(SettingError::Unknown(_)) => match aeron::NODE.strict_treatment(name, text) {
+            Treatment::Ignore | Treatment::Warn(_) => Ok(()),
+            refused => Err(refused.message(name, text).unwrap_or_default()),
+        },
+        result => result.map_err(|error| error.to_string()),
+    }
+}
+
+/// Whether this is a valid property of Aeron that [`Config::set`] does not have.
+fn is_outside_config(name: &str, text: &str) -> bool {
+    let is_unknown = matches!(Config::default().set(name, text), Err(SettingError::Unknown(_)));
+    is_unknown && check_property(name, text).is_ok()
 }
 
 impl NodeOptions {
@@ -158,9 +214,13 @@ impl NodeOptions {
     /// The file cannot be read, is not TOML, or has an invalid key or value, whose line is
     /// reported.
     pub fn read(path: &Path) -> Result<Self, NodeOptionsError> {
+        Ok(Self::read_with_lines(path)?.0)
+    }
+
+    pub(crate) fn read_with_lines(path: &Path) -> Result<(Self, Lines), NodeOptionsError> {
         let text = read_text(path);
         let text = text.map_err(|error| NodeOptionsError::Io { path: path.into(), error })?;
-        Self::parse(&text, path)
+        Self::parse_with_lines(&text, path)
     }
 
     /// Like [`NodeOptions::read`], for a text; `path` is for error messages.
@@ -168,30 +228,36 @@ impl NodeOptions {
     /// # Errors
     /// As [`NodeOptions::read`].
     pub fn parse(text: &str, path: &Path) -> Result<Self, NodeOptionsError> {
-        let line_error = |offset: usize, cause: String| {
-            let line = text.bytes().take(offset).filter(|&byte| byte == b'\n').count() + 1;
-            NodeOptionsError::Line { path: path.into(), line, cause }
-        };
+        Ok(Self::parse_with_lines(text, path)?.0)
+    }
+
+    fn parse_with_lines(text: &str, path: &Path) -> Result<(Self, Lines), NodeOptionsError> {
+        let line_at = |offset| text.bytes().take(offset).filter(|&byte| byte == b'\n').count() + 1;
+        let error_in = |line, cause| NodeOptionsError::Line { path: path.into(), line, cause };
         let syntax_error = |error: toml::de::Error| {
             let offset = error.span().map_or(0, |span| span.start);
-            line_error(offset, error.message().replace('\n', "; "))
+            error_in(line_at(offset), error.message().replace('\n', "; "))
         };
         let options: Self = toml::from_str(text).map_err(syntax_error)?;
-        let positions: Positions = toml::from_str(text).map_err(syntax_error)?;
-        if let (Some(_), Some(services)) = (&options.service, &positions.services) {
+        let keys: Names = toml::from_str(text).map_err(syntax_error)?;
+        let PropertyNames { properties } = toml::from_str(text).map_err(syntax_error)?;
+        let names = keys.into_keys().chain(properties.into_keys());
+        let lines: BTreeMap<String, usize> =
+            names.map(|name| (name.get_ref().clone(), line_at(name.span().start))).collect();
+        let line_of = |name: &str| lines.get(name).copied().unwrap_or(1);
+        if options.service.is_some() && options.services.is_some() {
             let cause = "service and services are both given: give only one of them";
-            return Err(line_error(services.span().start, cause.to_string()));
+            return Err(error_in(line_of("services"), cause.to_string()));
         }
         // Checks the properties here, where their lines are known. A renamed option may be given
         // under both names, but only with the same value.
-        let mut config = Config::default();
         for (index, (name, text)) in options.properties.iter().enumerate() {
-            let offset = positions.properties.get(name).map_or(0, |value| value.span().start);
-            let result = config.set(name, text);
-            let result = result.and_then(|()| check_renamed(&options.properties[..=index]));
-            result.map_err(|error| line_error(offset, error.to_string()))?;
+            check_property(name, text).map_err(|cause| error_in(line_of(name), cause))?;
+            check_renamed(&options.properties[..=index])
+                .map_err(|error| error_in(line_of(name), error.to_string()))?;
         }
-        Ok(options)
+        let place = |(name, line)| (name, format!("{}:{line}", path.display()));
+        Ok((options, lines.into_iter().map(place).collect()))
     }
 
     /// Overrides these options with those that are set in `other`. Used for command lines, which
@@ -221,6 +287,7 @@ impl NodeOptions {
             threads,
             idle,
             term_length,
+            time_unit,
             service,
             services,
             secret_file,
@@ -242,6 +309,7 @@ impl NodeOptions {
         take(&mut self.threads, threads);
         take(&mut self.idle, idle);
         take(&mut self.term_length, term_length);
+        take(&mut self.time_unit, time_unit);
         take(&mut self.service, service);
         take(&mut self.services, services);
         take(&mut self.secret_file, secret_file);
@@ -262,11 +330,47 @@ impl NodeOptions {
 
     /// The names of the services that the node runs, in the order of their ids. A service without a
     /// name has an empty one. If `services` is set, `service` has no effect.
+    ///
+    /// Without both keys the node runs one service, or none if its members come from the property
+    /// `aeron.cluster.members`.
     #[must_use]
     pub fn service_names(&self) -> Vec<String> {
-        let service = || vec![self.service.clone().unwrap_or_default()];
+        let default = if self.has_aeron_defaults() { NO_SERVICE } else { "" };
+        let service = || vec![self.service.as_deref().unwrap_or(default).to_string()];
         let names = self.services.clone().unwrap_or_else(service);
         if names == [NO_SERVICE] { Vec::new() } else { names }
+    }
+
+    pub(crate) const fn has_members(&self) -> bool {
+        self.members.is_some() || self.hosts.is_some()
+    }
+
+    /// Whether the keys alone say which member the node is, and where its files are.
+    pub(crate) const fn is_complete(&self) -> bool {
+        self.directory.is_some() && self.member_id.is_some() && self.has_members()
+    }
+
+    /// Whether the node is configured like Aeron's `ClusteredMediaDriver`, whose defaults it then
+    /// has for directories, member id, profile and services.
+    pub(crate) fn has_aeron_defaults(&self) -> bool {
+        !self.has_members() && self.property(MEMBERS).is_some()
+    }
+
+    pub(crate) fn profile_or_default(&self) -> Profile {
+        let default = if self.has_aeron_defaults() { Profile::Reference } else { Profile::Safe };
+        self.profile.unwrap_or(default)
+    }
+
+    /// The last value of this property.
+    fn property(&self, name: &str) -> Option<&str> {
+        let last = self.properties.iter().rev().find(|(given, _)| given == name);
+        last.map(|(_, text)| text.as_str())
+    }
+
+    /// The id in this property, or else that in `key`.
+    fn id(&self, name: &'static str, key: Option<i32>) -> Result<Option<i32>, SettingsError> {
+        let parsed = self.property(name).map(|text| runtime::config::parse(name, text));
+        Ok(parsed.transpose()?.or(key))
     }
 
     /// The configuration of all parts of the node. Chooses the driver's directory if none is set.
@@ -276,12 +380,17 @@ impl NodeOptions {
     ///
     /// # Errors
     /// As [`NodeOptions::settings`]. Also if the settings are invalid, or if the system does not
-    /// report the free space in `/dev/shm`.
+    /// report the free space in `/dev/shm`. Also if the properties name an authorisation service:
+    /// only [`NodeConfiguration`](crate::NodeConfiguration) can apply that.
     pub fn config(&self) -> Result<(Config, Option<String>), NodeOptionsError> {
+        if let Some(text) = self.property(AUTHORISATION).filter(|text| !text.is_empty()) {
+            let cause = "this program cannot apply it: use coracle.cluster.access".to_string();
+            let error = SettingError::Invalid { property: AUTHORISATION, text: text.into(), cause };
+            return Err(SettingsError::from(error).into());
+        }
         let mut settings = self.settings()?;
         let config = settings.config()?;
-        let is_set_by_property = self.properties.iter().any(|(name, _)| name == "aeron.dir");
-        if is_set_by_property || settings.aeron_directory.is_some() {
+        if self.property("aeron.dir").is_some() || settings.aeron_directory.is_some() {
             return Ok((config, None));
         }
         let bytes = config.shared_memory();
@@ -294,33 +403,42 @@ impl NodeOptions {
 
     /// The settings of the node. A relative directory is resolved from the working directory.
     ///
+    /// The settings lack the idle strategies of `aeron.cluster.idle.strategy` and
+    /// `aeron.archive.idle.strategy`, and the authorisation service of the cluster.
+    /// [`NodeConfiguration`](crate::NodeConfiguration) applies these.
+    ///
     /// # Errors
     /// A required option is missing, `members` and `hosts` are both given, or the directory cannot
     /// be made absolute.
     pub fn settings(&self) -> Result<Settings, NodeOptionsError> {
-        let directory = self.directory.as_deref().ok_or(NodeOptionsError::Missing("directory"))?;
+        let has_aeron_defaults = self.has_aeron_defaults();
+        let directory =
+            self.directory.as_deref().or_else(|| has_aeron_defaults.then(|| Path::new(".")));
+        let directory = directory.ok_or(NodeOptionsError::Missing("directory"))?;
         let directory = std::path::absolute(directory).map_err(NodeOptionsError::Directory)?;
-        let members = match (&self.members, &self.hosts) {
-            (Some(_), Some(_)) => return Err(NodeOptionsError::Members),
-            (Some(members), None) => Members::Listed(members.clone()),
-            (None, Some(hosts)) => {
+        let members = match (&self.members, &self.hosts, self.property(MEMBERS)) {
+            (Some(_), Some(_), _) => return Err(NodeOptionsError::Members),
+            (Some(members), None, _) => Members::Listed(members.clone()),
+            (None, Some(hosts), _) => {
                 let base_port = self.base_port.unwrap_or(BASE_PORT);
                 Members::Hosts { hosts: hosts.clone(), base_port }
             }
-            (None, None) => return Err(NodeOptionsError::Missing("members or hosts")),
+            (None, None, Some(members)) => Members::Listed(members.to_string()),
+            (None, None, None) => return Err(NodeOptionsError::Missing("members or hosts")),
         };
-        let member_id = self.member_id.ok_or(NodeOptionsError::Missing("member_id"))?;
+        let member_id = self.id(MEMBER_ID, self.member_id)?;
+        let member_id = member_id.or_else(|| has_aeron_defaults.then_some(0));
+        let member_id = member_id.ok_or(NodeOptionsError::Missing("member_id"))?;
+        // The user's own properties come last, so that they override those of the keys.
+        let mut properties = self.properties_of_keys(&directory);
+        let own = self.properties.iter().filter(|(name, text)| !is_outside_config(name, text));
+        properties.extend(own.cloned());
+        let shared_directory = self.directory.is_none().then(runtime::config::default_directory);
         let defaults = Settings::new(directory, member_id, members);
-        // The properties of the secret file come first, so that the user's own ones override them.
-        let secret_file = self.secret_file.iter().flat_map(|path| {
-            let path = path.display().to_string();
-            SECRET_FILE_PROPERTIES.map(|name| (name.to_string(), path.clone()))
-        });
-        let properties = secret_file.chain(self.properties.iter().cloned()).collect();
         Ok(Settings {
-            aeron_directory: self.aeron_directory.clone(),
-            cluster_id: self.cluster_id.unwrap_or(defaults.cluster_id),
-            profile: self.profile.unwrap_or_default(),
+            aeron_directory: self.aeron_directory.clone().or(shared_directory),
+            cluster_id: self.id(CLUSTER_ID, self.cluster_id)?.unwrap_or(defaults.cluster_id),
+            profile: self.profile_or_default(),
             threads: self.threads.unwrap_or_default(),
             idle: self.idle.unwrap_or_default(),
             term_length: self.term_length,
@@ -329,6 +447,21 @@ impl NodeOptions {
             ..defaults
         })
     }
+
+    /// The properties for what [`Settings`] has no fields for. `directory` is that of the node, or
+    /// the working directory if the key is not given.
+    fn properties_of_keys(&self, directory: &Path) -> Vec<(String, String)> {
+        let mut properties = Vec::new();
+        if self.directory.is_none() {
+            properties.push(("aeron.archive.dir", directory.join("aeron-archive").show()));
+            properties.push(("aeron.cluster.dir", directory.join("aeron-cluster").show()));
+        }
+        if let Some(path) = &self.secret_file {
+            properties.extend(SECRET_FILE_PROPERTIES.map(|name| (name, path.show())));
+        }
+        properties.extend(self.time_unit.map(|unit| (CLOCK, Clock(unit).show())));
+        properties.into_iter().map(|(name, text)| (name.to_string(), text)).collect()
+    }
 }
 
 fn read_text(path: &Path) -> io::Result<String> {
@@ -336,7 +469,8 @@ fn read_text(path: &Path) -> io::Result<String> {
     if bytes.len() as u64 > LENGTH_MAX {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, "longer than 1 MiB"));
     }
-    String::from_utf8(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    let invalid = |_| io::Error::new(io::ErrorKind::InvalidData, "not UTF-8: save it as UTF-8");
+    String::from_utf8(bytes).map_err(invalid)
 }
 
 #[cfg(test)]
@@ -354,6 +488,7 @@ mod tests {
         threads = "dedicated"
         idle = "spin"
         term_length = "1m"
+        time_unit = "ns"
         service = "orders"
         secret_file = "/etc/orders.secret"
 
@@ -381,6 +516,7 @@ mod tests {
         assert_eq!(settings.services, ["orders"]);
         let config = settings.config().unwrap();
         assert_eq!(config.cluster.limits.max_sessions, 50);
+        assert_eq!(config.cluster.time_unit, TimeUnit::Nanos);
         assert_eq!(config.archive.access.secret.show(), "/etc/orders.secret");
         assert_eq!(config.cluster_access.secret.show(), "/etc/orders.secret");
     }
@@ -445,6 +581,27 @@ mod tests {
     fn options_of_services_can_be_set_in_a_file() {
         let text = "[properties]\n\"aeron.cluster.app.version\" = 512";
         assert_eq!(parse(text).unwrap().properties.len(), 1);
+    }
+
+    #[test]
+    fn a_file_may_have_every_property_of_aeron_that_a_node_does_not_refuse() {
+        let with = |line: &str| parse(&format!("{ALL_OPTIONS}\n{line}"));
+        let lines = "'aeron.cluster.member.id' = 2\n'aeron.cluster.id' = 7\n\
+                     'aeron.cluster.idle.strategy' = 'noop'\n'aeron.cluster.file.sync.level' = 1";
+        let member = with(lines).unwrap().config().unwrap().0.cluster.member;
+        assert_eq!((member.member_id, member.cluster_id), (2, 7));
+        let refused = |line| with(line).unwrap_err().to_string();
+        assert!(
+            refused("'aeron.cluster.authenticator.supplier' = 'x'").contains("loads no classes")
+        );
+        assert!(refused("'aeron.mtu.lenght' = 1").ends_with("did you mean aeron.mtu.length?"));
+        assert!(refused("threads = 'shared'").ends_with("no option is called threads"));
+    }
+
+    #[test]
+    fn an_authorisation_service_is_not_dropped_silently() {
+        let options = parse(&format!("{ALL_OPTIONS}\n'{AUTHORISATION}' = 'DENY_ALL'")).unwrap();
+        assert!(options.config().unwrap_err().to_string().contains("cannot apply it"));
     }
 
     #[test]

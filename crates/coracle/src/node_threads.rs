@@ -1,6 +1,6 @@
 //! [`Node`]: a whole node of a cluster, on threads of its own.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -16,11 +16,13 @@ use runtime::idle::IdleStrategy;
 use runtime::{Agent, Halt, Nanos, Ports};
 
 use crate::driver_threads::{DriverStartError, ThreadLayout, thread_layout};
-use crate::node_options::NodeOptions;
-use crate::own_name::{own_name_warning, with_reachable_names};
-use crate::port_warning::port_warning;
+use crate::node_configuration::NodeConfiguration;
+use crate::node_configuration::run_options::RunOptions;
+use crate::node_options::{MEMBERS, NodeOptions};
+use crate::own_name::with_reachable_names;
+use crate::program_arguments::{ProgramArguments, USAGE, exit_code};
+use crate::properties::Sources;
 use crate::relief_thread::ReliefThread;
-use crate::unused_options::unused_options_warning;
 
 /// Interval at which [`Node::wait_unless`] checks whether the node has ended or must stop.
 const INTERVAL: Nanos = Nanos::from_millis(100);
@@ -84,10 +86,21 @@ impl Node {
     /// # Errors
     /// As [`Node::launch`].
     pub fn launch_on(
+        config: Config,
+        services: Vec<Box<dyn ClusteredService>>,
+        authenticator: Box<dyn Authenticator>,
+        ports: &Ports,
+    ) -> Result<Self, NodeStartError> {
+        Self::launch_with(config, services, authenticator, ports, &RunOptions::default())
+    }
+
+    /// Like [`Node::launch_on`]. The idle strategies in `run` override `config.idle`.
+    pub(crate) fn launch_with(
         mut config: Config,
         services: Vec<Box<dyn ClusteredService>>,
         authenticator: Box<dyn Authenticator>,
         ports: &Ports,
+        run: &RunOptions,
     ) -> Result<Self, NodeStartError> {
         config.read_secrets(&os::read_only::read)?;
         let (threads, idle) = (config.threads, config.idle);
@@ -100,7 +113,7 @@ impl Node {
         let (ports, now) = (&with_reachable_names(ports, &config), os::clock::now());
         let clock = Arc::new(ActiveClock::new(step_max, now));
         let agents = node::launch(config, services, authenticator, ports, now)?;
-        let (relief, agents) = threads_of(agents, (threads, idle), (layout, &options));
+        let (relief, agents) = threads_of(agents, (threads, idle, run), (layout, &options));
         // The argument of `Idle::strategy` is whether the thread has sockets.
         let (strategy, network) = (idle.strategy(true), &ports.network);
         let relief =
@@ -187,21 +200,23 @@ type PlannedThread = (NodePart, Box<dyn Agent>, IdleStrategy);
 /// the order in which they are stopped later. `layout` and `options` are those of the driver.
 fn threads_of(
     agents: NodeAgents,
-    (threads, idle): (Threads, Idle),
+    (threads, idle, run): (Threads, Idle, &RunOptions),
     (layout, options): (ThreadLayout, &AgentConfig),
 ) -> (Relief, Vec<PlannedThread>) {
     if threads == Threads::Shared {
         let node = agents.together();
         // The node sends its messages during the pass. If it yields afterwards, the processes that
         // wait for them can run on the same core before the next pass.
-        let strategy = idle.strategy(true).yielding_after_work();
+        let strategy =
+            run.cluster_idle.unwrap_or_else(|| idle.strategy(true)).yielding_after_work();
         return (node.relief(), vec![(NodePart::Cluster, Box::new(node), strategy)]);
     }
     let parts = agents.apart();
     let relief = parts.cluster.relief();
+    let without_sockets = idle.strategy(false);
     let mut planned: Vec<PlannedThread> = vec![
-        (NodePart::Cluster, Box::new(parts.cluster), idle.strategy(false)),
-        (NodePart::Archive, Box::new(parts.archive), idle.strategy(false)),
+        (NodePart::Cluster, Box::new(parts.cluster), run.cluster_idle.unwrap_or(without_sockets)),
+        (NodePart::Archive, Box::new(parts.archive), run.archive_idle.unwrap_or(without_sockets)),
     ];
     for (agent, configured) in layout(parts.driver, options) {
         // `Wait` is the default. With it, the idle strategies in the driver's own options apply.
@@ -211,11 +226,12 @@ fn threads_of(
     (relief, planned)
 }
 
-/// The `main` function of a program that runs one service: `PROGRAM FILE.toml [NAME=VALUE ...]`.
+/// The `main` function of a program that runs one service:
+/// `PROGRAM [FILE.toml] [FILE.properties ...] [NAME=VALUE ...] [--strict] [--print-configuration]`.
 ///
-/// docs/node.md describes the file. Further arguments set options of any part of the node. The
-/// program runs until the cluster is shut down, or a signal asks the program to end
-/// ([`os::signal::termination`]). It writes errors to standard error.
+/// docs/node.md describes the TOML file, and docs/options.md the other arguments and the
+/// environment. The program runs until the cluster is shut down, or a signal asks the program to
+/// end ([`os::signal::termination`]). It writes warnings and errors to standard error.
 pub fn run_service(service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitCode {
     run_services(|| [service()])
 }
@@ -226,45 +242,26 @@ pub fn run_services<const COUNT: usize>(
     services: impl FnOnce() -> [Box<dyn ClusteredService>; COUNT],
 ) -> ExitCode {
     exit_code(|| {
-        let mut arguments = std::env::args().skip(1);
-        let path = arguments.next().ok_or("expected arguments: FILE.toml [NAME=VALUE ...]")?;
-        let mut options = NodeOptions::read(Path::new(&path))?;
-        arguments.try_for_each(|argument| options.add_property(&argument))?;
+        let arguments = ProgramArguments::parse(std::env::args().skip(1), Sources::environment())?;
+        let (file, flags) = (arguments.file.as_deref(), NodeOptions::default());
+        let mut merged = NodeConfiguration::merge(file, flags, &arguments.sources)?;
+        if std::env::args().len() <= 1 && merged.given.last(MEMBERS).is_none() {
+            return Err(USAGE.into());
+        }
         // The number of names is the number of services. A service without a name has an empty one.
-        if options.service.is_none() && options.services.is_none() {
-            options.services = Some(vec![String::new(); COUNT]);
+        if merged.options.service.is_none() {
+            merged.options.services.get_or_insert_with(|| vec![String::new(); COUNT]);
         }
-        let (config, remark) = options.config()?;
-        if let Some(remark) = remark {
-            print_to_stderr(&format!("the driver's files are on disk: {remark}"));
-        }
-        let unused = unused_options_warning(&config.driver);
-        let warnings = [port_warning(&config), own_name_warning(&config), unused];
-        for warning in warnings.into_iter().flatten() {
-            print_to_stderr(&warning);
+        let mut node = NodeConfiguration::of(merged)?;
+        let configuration = node.text();
+        arguments.report(node.given(), &configuration);
+        if arguments.only_prints {
+            return Ok(());
         }
         let stop = os::signal::termination()?;
-        let _event_log = os::event_log::start(&config.events)?;
-        Ok(Node::launch(config, services().into())?.wait_unless(&stop)?)
+        let _event_log = os::event_log::start(&node.config.events)?;
+        Ok(node.launch(services().into())?.wait_unless(&stop)?)
     })
-}
-
-/// Runs a program. Writes its error to standard error, if there is one.
-pub(crate) fn exit_code(
-    program: impl FnOnce() -> Result<(), Box<dyn std::error::Error>>,
-) -> ExitCode {
-    match program() {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            print_to_stderr(&error.to_string());
-            ExitCode::FAILURE
-        }
-    }
-}
-
-/// Writes a line to standard error. If the terminal was closed, the line is dropped.
-fn print_to_stderr(text: &str) {
-    let _ = writeln!(io::stderr(), "{text}");
 }
 
 impl Drop for Node {

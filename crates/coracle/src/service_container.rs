@@ -1,7 +1,6 @@
 //! [`ServiceContainer`]: a service in a process of its own, beside a running node.
 
 use std::io;
-use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,13 +9,22 @@ use std::thread::{self, JoinHandle};
 use cluster_service::{ClusteredService, Config, Container, MarkFileError, ServiceClient};
 use node::driver_directory;
 use os::thread::{AgentThread, sleep};
-use runtime::config::SettingError;
+use runtime::config::{OptionRow, SettingError};
 use runtime::event_log::EventOptions;
 use runtime::idle::IdleStrategy;
 use runtime::{Halt, Nanos};
 
-use crate::node_options::{NodeOptions, NodeOptionsError};
-use crate::node_threads::exit_code;
+use crate::node_configuration::merged::MergedOptions;
+use crate::node_configuration::run_options::RunOptions;
+use crate::node_options::{MEMBER_ID, MEMBERS, NodeOptions, NodeOptionsError};
+use crate::program_arguments::{ProgramArguments, exit_code};
+use crate::properties::Sources;
+use crate::properties::{
+    DerivedValues, GivenOptions, OptionsError, Origin, aeron, options_of_all, set_in_all,
+};
+
+/// The only one of the [`RunOptions`] that a service has.
+const IDLE_STRATEGY: &str = "aeron.cluster.idle.strategy";
 
 /// Interval at which [`ServiceContainer::wait_unless`] checks whether the container has ended or
 /// must stop.
@@ -58,15 +66,24 @@ impl ServiceContainer {
     /// # Errors
     /// See [`ServiceStartError`].
     pub fn launch(
+        config: Config,
+        aeron: client::Config,
+        service: Box<dyn ClusteredService>,
+    ) -> Result<Self, ServiceStartError> {
+        Self::launch_with(config, aeron, service, IdleStrategy::BACKOFF)
+    }
+
+    fn launch_with(
         mut config: Config,
         aeron: client::Config,
         service: Box<dyn ClusteredService>,
+        idle: IdleStrategy,
     ) -> Result<Self, ServiceStartError> {
         config.archive_secret.read(&os::read_only::read)?;
         let ports = os::ports(None)?;
         let container = Container::launch(config, aeron, service, &ports, os::clock::now())?;
         let client = ClientThread::spawn(container.client())?;
-        let thread = AgentThread::spawn(Box::new(container), IdleStrategy::BACKOFF, ports.network)?;
+        let thread = AgentThread::spawn(Box::new(container), idle, ports.network)?;
         Ok(Self { thread: Some(thread), _client: client })
     }
 
@@ -148,21 +165,29 @@ impl Drop for ClientThread {
 }
 
 /// The `main` function of a program that runs one service beside a running node:
-/// `PROGRAM [FILE.toml] [NAME=VALUE ...]`.
+/// `PROGRAM [FILE.toml] [FILE.properties ...] [NAME=VALUE ...] [--strict] [--print-configuration]`.
 ///
 /// `FILE.toml` is the configuration file of the node. Without it, and for nodes of Aeron, the
 /// properties `aeron.dir` and `aeron.cluster.dir` name the directories of driver and cluster. If
-/// there are several services, each needs its own `aeron.cluster.service.id`.
+/// there are several services, each needs its own `aeron.cluster.service.id`. The program also
+/// reads the environment: see docs/options.md.
 ///
 /// The program runs until the cluster is shut down, the consensus module ends, or a signal asks the
 /// program to end ([`os::signal::termination`]). It writes errors to standard error.
 pub fn run_service_container(service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitCode {
     exit_code(|| {
-        let arguments: Vec<String> = std::env::args().skip(1).collect();
-        let ContainerOptions { service: config, aeron, events } = configure(&arguments)?;
+        let arguments = ProgramArguments::parse(std::env::args().skip(1), Sources::environment())?;
+        let (options, mut given) = configure(&arguments)?;
+        let configuration = given.configuration_with(&options.derived_values(&arguments));
+        arguments.report(&mut given, &configuration);
+        if arguments.only_prints {
+            return Ok(());
+        }
+        let ContainerOptions { service: config, aeron, events, idle } = options;
         let stop = os::signal::termination()?;
         let _event_log = os::event_log::start(&events)?;
-        Ok(ServiceContainer::launch(config, aeron, service())?.wait_unless(&stop)?)
+        let idle = idle.unwrap_or(IdleStrategy::BACKOFF);
+        Ok(ServiceContainer::launch_with(config, aeron, service(), idle)?.wait_unless(&stop)?)
     })
 }
 
@@ -173,31 +198,64 @@ struct ContainerOptions {
     /// Those of the container's client of the driver.
     aeron: client::Config,
     events: EventOptions,
+    idle: Option<IdleStrategy>,
 }
 
-fn configure(arguments: &[String]) -> Result<ContainerOptions, Box<dyn std::error::Error>> {
-    let (file, properties) = match arguments.split_first() {
-        Some((first, rest)) if !first.contains('=') => (Some(Path::new(first)), rest),
-        _ => (None, arguments),
-    };
-    let mut options = match file {
-        Some(path) => options_of_node(&NodeOptions::read(path)?)?,
-        None => ContainerOptions::default(),
-    };
-    for property in properties {
-        let parts = property.split_once('=');
-        let (name, text) = parts.ok_or_else(|| NodeOptionsError::Property(property.clone()))?;
-        let (name, text) = (name.trim(), text.trim());
-        let result = match options.service.set(name, text) {
-            Err(SettingError::Unknown(_)) => options.aeron.set(name, text),
-            result => result,
-        };
-        match result {
-            Err(SettingError::Unknown(_)) => options.events.set(name, text)?,
-            result => result?,
+impl ContainerOptions {
+    fn set(&mut self, name: &str, text: &str) -> Result<(), SettingError> {
+        if name == IDLE_STRATEGY {
+            self.idle = runtime::config::parse(IDLE_STRATEGY, text)?;
+            return Ok(());
         }
+        let results =
+            [self.service.set(name, text), self.aeron.set(name, text), self.events.set(name, text)];
+        set_in_all(name, results)
     }
-    Ok(options)
+
+    fn rows() -> Vec<OptionRow> {
+        let mut idle = RunOptions::options();
+        idle.retain(|row| row.property == IDLE_STRATEGY);
+        options_of_all([
+            Config::options(),
+            idle,
+            client::Config::options(),
+            EventOptions::options(),
+        ])
+    }
+
+    /// The values that follow from the keys in the configuration file of the node.
+    fn derived_values(&self, arguments: &ProgramArguments) -> DerivedValues {
+        let Some(file) = &arguments.file else { return DerivedValues::new() };
+        let defaults = [Config::default().values(), client::Config::default().values()].concat();
+        let values = [self.service.values(), self.aeron.values()].concat().into_iter();
+        let changed = values.filter(|value| !defaults.contains(value));
+        changed.map(|(name, value)| (name, (value, file.display().to_string()))).collect()
+    }
+}
+
+fn configure(
+    arguments: &ProgramArguments,
+) -> Result<(ContainerOptions, GivenOptions), OptionsError> {
+    let given = GivenOptions::read(&arguments.sources, &aeron::SERVICE, ContainerOptions::rows())?;
+    let file = arguments.file.as_deref();
+    let MergedOptions { options: mut keys, mut given, .. } =
+        MergedOptions::new(given, file, NodeOptions::default(), str::to_string)?;
+    let mut options = ContainerOptions::default();
+    if file.is_some() {
+        // With this property, the services have a directory other than `aeron.cluster.dir`.
+        if given.last("aeron.cluster.services.dir").is_some() {
+            given.options.retain(|option| {
+                option.name != "aeron.cluster.dir" || matches!(option.origin, Origin::Flag(_))
+            });
+        }
+        // The keys may be incomplete without these properties.
+        let names = [MEMBERS, MEMBER_ID, "aeron.cluster.services.dir"];
+        let properties = names.iter().filter_map(|name| given.last(name));
+        keys.properties = properties.map(|it| (it.name.clone(), it.value.clone())).collect();
+        options = options_of_node(&keys)?;
+    }
+    given.apply(|name, text| options.set(name, text))?;
+    Ok((options, given))
 }
 
 /// The options of a service in a process of its own, from those of its node.
@@ -212,46 +270,56 @@ fn options_of_node(options: &NodeOptions) -> Result<ContainerOptions, NodeOption
     settings.services = vec![String::new()];
     let mut config = settings.config()?;
     let service = config.services.remove(0);
-    Ok(ContainerOptions { service, aeron: config.client, events: config.events })
+    Ok(ContainerOptions { service, aeron: config.client, events: config.events, idle: None })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
 
-    fn arguments(texts: &[&str]) -> Vec<String> {
-        texts.iter().map(ToString::to_string).collect()
+    fn read(line: &[&str], variables: &[(&str, &str)]) -> Result<ContainerOptions, String> {
+        let variables = variables.iter().map(|(name, text)| (name.to_string(), text.to_string()));
+        let sources = Sources { variables: variables.collect(), ..Sources::default() };
+        let arguments = ProgramArguments::parse(line.iter().map(ToString::to_string), sources)?;
+        configure(&arguments).map(|(options, _)| options).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn properties_name_the_node_of_a_service() {
-        let ContainerOptions { service: config, aeron, events } = configure(&arguments(&[
-            "aeron.dir=/dev/shm/orders",
+    fn properties_and_variables_name_the_node_of_a_service() {
+        let line = [
             "aeron.cluster.dir = /var/lib/orders/cluster",
             "aeron.cluster.service.id=1",
+            "aeron.cluster.idle.strategy=org.agrona.concurrent.YieldingIdleStrategy",
+            "aeron.cluster.authenticator.supplier=org.example.OfTheModule",
             "aeron.event.log.filename=/var/log/orders",
-        ]))
-        .unwrap();
-        assert_eq!(aeron.directory, Path::new("/dev/shm/orders"));
-        assert_eq!(config.directory, Path::new("/var/lib/orders/cluster"));
-        assert_eq!(config.service_id, 1);
-        assert_eq!(events.file.as_deref(), Some(Path::new("/var/log/orders")));
-        let error = |text| configure(&arguments(&["aeron.dir=x", text])).err().unwrap().to_string();
-        assert_eq!(error("aeron.no.such=1"), "no option is called aeron.no.such");
-        assert_eq!(error("x"), "x: expected NAME=VALUE");
+        ];
+        let options = read(&line, &[("AERON_DIR", "/dev/shm/orders")]).unwrap();
+        assert_eq!(options.aeron.directory, Path::new("/dev/shm/orders"));
+        assert_eq!(options.service.directory, Path::new("/var/lib/orders/cluster"));
+        assert_eq!((options.service.service_id, options.idle), (1, Some(IdleStrategy::Yield)));
+        assert_eq!(options.events.file.as_deref(), Some(Path::new("/var/log/orders")));
+        let error = read(&["aeron.no.such=1", "--strict"], &[]).err().unwrap();
+        assert_eq!(error, "no option is called aeron.no.such");
     }
 
     #[test]
     fn a_service_takes_its_options_from_the_file_of_its_node() {
-        let text = "directory = \"/var/lib/orders\"\naeron_directory = \"/dev/shm/orders\"\n\
-                    cluster_id = 2\nmember_id = 0\nhosts = [\"a\"]\nservice = \"none\"\n\
-                    secret_file = \"/etc/secret\"\n\
-                    [properties]\n\"aeron.cluster.service.snapshot.threshold\" = \"5s\"";
-        let options = NodeOptions::parse(text, Path::new("node.toml")).unwrap();
-        let ContainerOptions { service: config, aeron, .. } = options_of_node(&options).unwrap();
+        let text = "directory = '/var/lib/orders'\naeron_directory = '/dev/shm/orders'\n\
+                    cluster_id = 2\nmember_id = 0\nhosts = ['a']\nservice = 'none'\n\
+                    secret_file = '/etc/secret'\n\
+                    [properties]\n'aeron.cluster.service.snapshot.threshold' = '5s'\n\
+                    'aeron.cluster.dir' = '/cluster'\n'aeron.cluster.services.dir' = '/services'";
+        let path = std::env::temp_dir().join(format!("coracle-service-{}", std::process::id()));
+        std::fs::write(&path, text).unwrap();
+        let variables = [("AERON_DIR", "/other"), ("AERON_CLUSTER_SERVICE_ID", "1")];
+        let ContainerOptions { service: config, aeron, .. } =
+            read(&[path.to_str().unwrap()], &variables).unwrap();
+        std::fs::remove_file(path).unwrap();
         assert_eq!(aeron.directory, Path::new("/dev/shm/orders"));
-        assert_eq!(config.directory, Path::new("/var/lib/orders/cluster"));
-        assert_eq!((config.cluster_id, config.service_id), (2, 0));
+        assert_eq!(config.directory, Path::new("/services"));
+        assert_eq!((config.cluster_id, config.service_id), (2, 1));
         assert_eq!(config.snapshot_threshold, Nanos::from_secs(5));
         assert!(config.archive_secret.is_set());
     }

@@ -3,8 +3,10 @@
 //! One property file can serve driver, archive, cluster and application. So a program ignores the
 //! options of other programs, and only warns about unknown names.
 
-use coracle::runtime::event_log::EventOptions;
-use coracle::{archive, archive_client, client, cluster, cluster_client, cluster_service, driver};
+use runtime::config::variable_name;
+use runtime::event_log::EventOptions;
+
+use crate::node_configuration::run_options::RunOptions;
 
 /// Options that Coracle does not have: their names, the values for which Coracle behaves as Aeron
 /// does, and a hint for users who set another value.
@@ -12,12 +14,13 @@ type Missing = (&'static [&'static str], &'static [&'static str], &'static str);
 
 /// The options of Aeron that a program of Coracle does not have, although Aeron's counterpart uses
 /// them.
-pub(crate) struct Program {
+#[derive(Debug)]
+pub struct Program {
     /// If a user sets one of these options, the program prints a warning, because it behaves
     /// differently from Aeron's.
     without_effect: &'static [Missing],
     /// If a user sets one of these options, the program does not start, because it would be less
-    /// secure than the user expects.
+    /// secure than the user expects, or would not work with the other members.
     refused: &'static [Missing],
     /// Programs that this one runs in the same process.
     parts: &'static [&'static Self],
@@ -25,8 +28,14 @@ pub(crate) struct Program {
 
 const NO_EXTENSIONS: &str = "Coracle loads no classes or libraries";
 
+const ARCHIVE_SECRET: &str =
+    "Coracle loads no classes: use coracle.archive.secret.file and coracle.archive.access";
+
+/// Aeron's authenticator that accepts every client.
+const DEFAULT_AUTHENTICATOR: &str = "io.aeron.security.DefaultAuthenticatorSupplier";
+
 /// `coracle driver`.
-pub(crate) static DRIVER: Program = Program {
+pub static DRIVER: Program = Program {
     without_effect: &[
         (
             &["aeron.name.resolver.supplier"],
@@ -123,7 +132,7 @@ pub(crate) static DRIVER: Program = Program {
 };
 
 /// `coracle archive`.
-pub(crate) static ARCHIVE: Program = Program {
+pub static ARCHIVE: Program = Program {
     without_effect: &[
         (
             &[
@@ -140,20 +149,90 @@ pub(crate) static ARCHIVE: Program = Program {
             "an archive has one thread, as with SHARED",
         ),
     ],
-    refused: &[(
-        &["aeron.archive.authenticator.supplier", "aeron.archive.authorisation.service.supplier"],
-        &["io.aeron.security.DefaultAuthenticatorSupplier", "ALLOW_ALL"],
-        "Coracle loads no classes: use coracle.archive.secret.file and coracle.archive.access",
-    )],
+    refused: &[
+        (&["aeron.archive.authenticator.supplier"], &[DEFAULT_AUTHENTICATOR], ARCHIVE_SECRET),
+        (
+            &["aeron.archive.authorisation.service.supplier"],
+            &["ALLOW_ALL"],
+            "expected ALLOW_ALL. With DENY_ALL no client could use the archive, and Coracle loads \
+             no classes: use coracle.archive.secret.file and coracle.archive.access",
+        ),
+    ],
     parts: &[],
 };
 
 /// `coracle archiving-driver`.
-pub(crate) static ARCHIVING_DRIVER: Program =
+pub static ARCHIVING_DRIVER: Program =
     Program { without_effect: &[], refused: &[], parts: &[&DRIVER, &ARCHIVE] };
 
-/// Options of Aeron that each of these programs ignores. Coracle does not need them, or they belong
-/// to Aeron's cluster, which none of these programs runs.
+/// A program that runs only a service.
+pub static SERVICE: Program = Program {
+    without_effect: &[(
+        &["aeron.cluster.service.delegating.error.handler"],
+        &[],
+        "errors of services are in their error logs, which coracle describe prints",
+    )],
+    refused: &[],
+    parts: &[],
+};
+
+/// `coracle node`, and a program that runs a node with its services.
+pub static NODE: Program = Program {
+    without_effect: &[
+        (
+            &["aeron.cluster.replication.progress.interval"],
+            &["0"],
+            "members check the progress of replications at a fixed interval",
+        ),
+        (
+            &["aeron.cluster.replication.progress.timeout"],
+            &["10s", "10000000000"],
+            "this timeout cannot be set",
+        ),
+    ],
+    refused: &[
+        (
+            &["aeron.cluster.authenticator.supplier"],
+            &[DEFAULT_AUTHENTICATOR],
+            "Coracle loads no classes: use secret_file and coracle.cluster.access",
+        ),
+        (&["aeron.cluster.consensus.module.extension"], &[], NO_EXTENSIONS),
+        (
+            // Both of Aeron's timer services fire the same timers.
+            &["aeron.cluster.timer.service.supplier"],
+            &[
+                "io.aeron.cluster.WheelTimerServiceSupplier",
+                "io.aeron.cluster.PriorityHeapTimerServiceSupplier",
+            ],
+            NO_EXTENSIONS,
+        ),
+        (
+            &["aeron.cluster.accept.standby.snapshots"],
+            &["false", "off", "0"],
+            "members of Coracle cannot use the snapshots of standbys",
+        ),
+    ],
+    parts: &[&DRIVER, &ARCHIVE, &SERVICE],
+};
+
+/// `coracle backup`.
+pub static BACKUP: Program = Program {
+    without_effect: &[
+        (&["aeron.cluster.backup.source.type"], &["ANY"], "a backup copies from any member"),
+        (
+            &["cluster.backup.initial.replay.start"],
+            &["BEGINNING"],
+            "a backup copies all of the log that the member has",
+        ),
+    ],
+    refused: &[],
+    parts: &[&DRIVER, &ARCHIVE],
+};
+
+/// The programs that have tables of their own.
+static PROGRAMS: [&Program; 5] = [&DRIVER, &ARCHIVE, &SERVICE, &NODE, &BACKUP];
+
+/// Options of Aeron that every program ignores, because Coracle does not need them.
 const IGNORED: &[&str] = &[
     "aeron.archive.max.catalog.entries",
     "aeron.archive.message.retry.attempts",
@@ -162,23 +241,12 @@ const IGNORED: &[&str] = &[
     "aeron.client.close.linger.duration",
     "aeron.client.idle.sleep.duration",
     "aeron.client.pre.touch.mapped.memory",
-    "aeron.cluster.accept.standby.snapshots",
-    "aeron.cluster.authenticator.supplier",
-    "aeron.cluster.authorisation.service.supplier",
-    "aeron.cluster.clock",
-    "aeron.cluster.consensus.endpoints",
     "aeron.cluster.consensus.module.agent.role.name",
-    "aeron.cluster.consensus.module.extension",
     "aeron.cluster.file.sync.level",
-    "aeron.cluster.idle.strategy",
     "aeron.cluster.member.endpoints",
-    "aeron.cluster.replication.progress.interval",
-    "aeron.cluster.replication.progress.timeout",
     "aeron.cluster.service.class.name",
-    "aeron.cluster.service.delegating.error.handler",
     "aeron.cluster.standby.snapshot.notification.processing.delay",
     "aeron.cluster.ticks.per.wheel",
-    "aeron.cluster.timer.service.supplier",
     "aeron.cluster.wheel.tick.resolution",
     "aeron.debug.receive.control.loss.seed",
     "aeron.debug.receive.data.loss.seed",
@@ -189,6 +257,8 @@ const IGNORED: &[&str] = &[
     "aeron.driver.cpuset.warnings.as.errors",
     "aeron.driver.resource.free.limit",
     "aeron.enable.experimental.features",
+    "aeron.event.buffer.length",
+    "aeron.event.log.reader.classname",
     "aeron.fallback.logger",
     "aeron.name.resolver.csv.lookup.table.args",
     "aeron.network.publication.max.messages.per.send",
@@ -203,21 +273,20 @@ const IGNORED: &[&str] = &[
 
 /// Prefixes of the names of further options that every program ignores. These options belong to
 /// Aeron's samples and tools, and to parts of Aeron whose options Coracle does not have.
-const IGNORED_GROUPS: [&str; 9] = [
-    "aeron.cluster.backup.",
+const IGNORED_GROUPS: [&str; 8] = [
     "aeron.cluster.tool.",
     "aeron.cluster.tutorial.",
     "aeron.driver.async.executor.",
     "aeron.driver.native.resource.agent.",
-    "aeron.event.",
     "aeron.log.inspector.",
     "aeron.sample.",
     "aeron.samples.",
+    "aeron.stress.",
 ];
 
 /// What a program does with an option that it does not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Treatment {
+pub(crate) enum Treatment {
     /// Nothing: the option belongs to another program, or makes no difference.
     Ignore,
     /// The program prints a warning with this hint.
@@ -228,7 +297,29 @@ pub(super) enum Treatment {
     Unknown(Option<&'static str>),
 }
 
+impl Treatment {
+    /// The text of the warning or the error. It has the value only if that is the reason, because
+    /// the value of an unknown property may be a password.
+    pub(crate) fn message(self, name: &str, value: &str) -> Option<String> {
+        Some(match self {
+            Self::Ignore => return None,
+            Self::Warn(hint) => format!("{name} has no effect in Coracle: {hint}"),
+            Self::Refuse(cause) => format!("{name}={value}: {cause}"),
+            Self::Unknown(None) => format!("no option is called {name}"),
+            Self::Unknown(Some(known)) => {
+                format!("no option is called {name}: did you mean {known}?")
+            }
+        })
+    }
+}
+
 impl Program {
+    /// Like [`Program::treatment`], but for a place that has no properties of applications. There,
+    /// every name that neither Aeron nor Coracle has is unknown, whatever it begins with.
+    pub(crate) fn strict_treatment(&self, name: &str, value: &str) -> Treatment {
+        if is_known(name) { self.treatment(name, value) } else { Treatment::Unknown(nearest(name)) }
+    }
+
     /// Names of the options that the program refuses or warns about. The caller looks for them in
     /// the environment too.
     pub(super) fn missing_names(&self) -> Vec<&'static str> {
@@ -264,12 +355,15 @@ fn names(rows: &'static [Missing]) -> impl Iterator<Item = &'static str> {
 fn is_unknown(name: &str) -> bool {
     let lower_case = name.to_ascii_lowercase();
     let is_option = lower_case.starts_with("aeron.") || lower_case.starts_with("coracle.");
-    let is_ignored = IGNORED_GROUPS.iter().any(|group| name.starts_with(group));
-    is_option && !is_ignored && !known_names().contains(&name)
+    is_option && !is_known(name)
+}
+
+fn is_known(name: &str) -> bool {
+    IGNORED_GROUPS.iter().any(|group| name.starts_with(group)) || known_names().contains(&name)
 }
 
 /// The names of all options of Aeron and Coracle, except those of [`IGNORED_GROUPS`].
-fn known_names() -> Vec<&'static str> {
+pub(super) fn known_names() -> Vec<&'static str> {
     let parts = [
         driver::Config::options(),
         client::Config::options(),
@@ -277,16 +371,28 @@ fn known_names() -> Vec<&'static str> {
         archive_client::Config::options(),
         cluster::config::Config::options(),
         cluster::authentication::AccessConfig::options(),
+        cluster::cluster_backup::Config::options(),
+        RunOptions::options(),
         cluster_service::Config::options(),
         cluster_client::Config::options(),
         EventOptions::options(),
     ];
     let mut all: Vec<_> = parts.into_iter().flatten().map(|row| row.property).collect();
-    for program in [&DRIVER, &ARCHIVE] {
+    for program in PROGRAMS {
         all.extend(names(program.without_effect).chain(names(program.refused)));
     }
     all.extend(IGNORED);
+    all.sort_unstable();
+    all.dedup();
     all
+}
+
+/// The variable of an option, if `variable` differs from it in one or two letters. Other variables
+/// with the same prefix belong to scripts, such as `AERON_HOME`.
+pub(super) fn misspelled_variable(variable: &str) -> Option<String> {
+    let known = known_names().into_iter().map(variable_name);
+    let (letters, nearest) = known.map(|known| (distance(variable, &known), known)).min()?;
+    (1..=2).contains(&letters).then_some(nearest)
 }
 
 /// The known name that differs least from `name`, if at most a quarter of the letters differ.
@@ -384,6 +490,21 @@ mod tests {
     }
 
     #[test]
+    fn a_node_accepts_the_stock_classes_of_aeron_and_refuses_others() {
+        for (name, stock) in [
+            ("aeron.cluster.authenticator.supplier", DEFAULT_AUTHENTICATOR),
+            ("aeron.archive.authorisation.service.supplier", "ALLOW_ALL"),
+            ("aeron.cluster.timer.service.supplier", "io.aeron.cluster.WheelTimerServiceSupplier"),
+            ("aeron.cluster.consensus.module.extension", ""),
+            ("aeron.cluster.accept.standby.snapshots", "FALSE"),
+        ] {
+            assert_eq!(NODE.treatment(name, stock), Treatment::Ignore, "{name}");
+            assert!(matches!(NODE.treatment(name, "org.example.Own"), Treatment::Refuse(_)));
+            assert_eq!(SERVICE.treatment(name, "org.example.Own"), Treatment::Ignore, "{name}");
+        }
+    }
+
+    #[test]
     fn for_an_unknown_name_the_most_similar_one_is_suggested() {
         let suggestion = |name| match DRIVER.treatment(name, "1") {
             Treatment::Unknown(suggestion) => suggestion,
@@ -397,8 +518,8 @@ mod tests {
 
     #[test]
     fn coracle_has_none_of_the_options_that_are_listed_as_missing() {
-        let rows = [driver::Config::options(), archive::Config::options()].concat();
-        let programs = [&DRIVER, &ARCHIVE].into_iter();
+        let rows = [node::Config::options(), cluster::cluster_backup::Config::options()].concat();
+        let programs = PROGRAMS.into_iter();
         let missing = programs.flat_map(|it| names(it.without_effect).chain(names(it.refused)));
         for name in missing.chain(IGNORED.iter().copied()) {
             assert!(rows.iter().all(|row| row.property != name), "{name}");

@@ -1,0 +1,136 @@
+//! [`NodeConfiguration`]: a node as its configuration file, its flags, property files and the
+//! environment describe it.
+
+mod keys;
+pub(crate) mod merged;
+pub(crate) mod run_options;
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use cluster_service::ClusteredService;
+use node::{Config, Profile, Threads};
+use runtime::config::OptionRow;
+
+use crate::node_options::NodeOptions;
+use crate::node_threads::{Node, NodeStartError};
+use crate::own_name::own_name_warning;
+use crate::port_warning::port_warning;
+use crate::properties::{GivenOptions, OptionsError, Sources, aeron, options_of_all};
+use merged::MergedOptions;
+use run_options::RunOptions;
+
+/// All options of a node, from all sources. docs/options.md says which source overrides which.
+#[derive(Debug)]
+pub struct NodeConfiguration {
+    /// The options of all parts. A program may change them before the launch.
+    pub config: Config,
+    run: RunOptions,
+    merged: MergedOptions,
+}
+
+impl NodeConfiguration {
+    /// Reads the options of a node. `file` is its configuration file in TOML, and `flags` has the
+    /// keys that are given on the command line.
+    ///
+    /// # Errors
+    /// See [`OptionsError`].
+    pub fn read(
+        file: Option<&Path>,
+        flags: NodeOptions,
+        sources: &Sources,
+    ) -> Result<Self, OptionsError> {
+        Self::of(Self::merge(file, flags, sources)?)
+    }
+
+    /// The first half of [`NodeConfiguration::read`], after which the caller may change the keys.
+    pub(crate) fn merge(
+        file: Option<&Path>,
+        flags: NodeOptions,
+        sources: &Sources,
+    ) -> Result<MergedOptions, OptionsError> {
+        let given = GivenOptions::read(sources, &aeron::NODE, Self::options())?;
+        MergedOptions::new(given, file, flags, |key| format!("--{}", key.replace('_', "-")))
+    }
+
+    /// The second half of [`NodeConfiguration::read`].
+    pub(crate) fn of(mut merged: MergedOptions) -> Result<Self, OptionsError> {
+        let mut run = RunOptions::default();
+        merged.apply(|name, text| run.set(name, text))?;
+        merged.choose_threads();
+        let config = merged.config()?;
+        let shared_idle = merged.threading_option("aeron.shared.idle.strategy");
+        if config.threads == Threads::Shared && shared_idle.is_some() {
+            run.cluster_idle = run.cluster_idle.or(Some(config.driver.agents.shared_idle));
+        }
+        if let (Some(_), Some(_), Some(option)) = (
+            run.authorisation,
+            config.cluster_access.access,
+            merged.given.last(run_options::AUTHORISATION),
+        ) {
+            let cause = "coracle.cluster.access is set too: give only one of them";
+            return Err(option.error(&format!("{}={}: {cause}", option.name, option.value)));
+        }
+        merged.given.warnings.extend(port_warning(&config));
+        merged.given.warnings.extend(own_name_warning(&config));
+        Ok(Self { config, run, merged })
+    }
+
+    /// All properties of a node with their defaults, ordered by name.
+    #[must_use]
+    pub fn options() -> Vec<OptionRow> {
+        let ids = cluster::config::MemberConfig::options();
+        let mut rows = options_of_all([Config::options(), RunOptions::options(), ids]);
+        rows.sort_by_key(|row| row.property);
+        rows
+    }
+
+    /// The keys of the configuration file and of the flags together.
+    #[must_use]
+    pub const fn keys(&self) -> &NodeOptions {
+        &self.merged.options
+    }
+
+    /// The given properties, with the warnings for the user.
+    pub const fn given(&mut self) -> &mut GivenOptions {
+        &mut self.merged.given
+    }
+
+    /// Each option on a line, with its value and its origin.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let keys = self.keys();
+        let profile = match keys.profile_or_default() {
+            Profile::Safe => "safe",
+            Profile::Reference => "aeron-defaults",
+        };
+        let threads = if self.config.threads == Threads::Shared { "shared" } else { "dedicated" };
+        let services = self.config.services.iter().map(cluster_service::Config::display_name);
+        let services = services.reduce(|all, name| format!("{all},{name}"));
+        let mut text = String::new();
+        for (key, value) in [
+            ("profile", profile),
+            ("service", services.as_deref().unwrap_or("none")),
+            ("threads", threads),
+            ("idle", self.config.idle.word()),
+        ] {
+            // Writing to a `String` cannot fail.
+            let _ = writeln!(text, "{key}={value}  [{}]", self.merged.origin_of_key(key));
+        }
+        text + &self.merged.given.configuration_with(&self.merged.derived_values(&self.config))
+    }
+
+    /// Starts the node with these services, one for each of [`NodeOptions::service_names`].
+    ///
+    /// # Errors
+    /// See [`NodeStartError`].
+    pub fn launch(self, services: Vec<Box<dyn ClusteredService>>) -> Result<Node, NodeStartError> {
+        let Self { mut config, run, .. } = self;
+        config.read_secrets(&os::read_only::read)?;
+        let authenticator = run.authorise(config.cluster_access.authenticator());
+        Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+//! Which properties follow from each key of a node, and which variables a node ignores.
+
+use crate::node_options::NodeOptions;
+
+/// A key of the configuration file, which is also a flag.
+#[derive(Debug)]
+pub(super) struct Key {
+    pub(super) name: &'static str,
+    pub(super) is_in: fn(&NodeOptions) -> bool,
+    /// The properties whose values follow from the key.
+    pub(super) properties: &'static [&'static str],
+}
+
+/// The properties that follow from the endpoints of the members.
+pub(super) const OF_MEMBERS: &[&str] = &[
+    "aeron.cluster.members",
+    "aeron.archive.control.channel",
+    "aeron.archive.replication.channel",
+    "aeron.cluster.replication.channel",
+    "coracle.reserved.ports",
+];
+
+/// If two keys determine a property, the later one in this list overrides the earlier one.
+pub(super) static KEYS: [Key; 13] = [
+    Key {
+        name: "directory",
+        is_in: |keys| keys.directory.is_some(),
+        properties: &["aeron.dir", "aeron.archive.dir", "aeron.cluster.dir"],
+    },
+    Key {
+        name: "aeron_directory",
+        is_in: |keys| keys.aeron_directory.is_some(),
+        properties: &["aeron.dir"],
+    },
+    Key {
+        name: "cluster_id",
+        is_in: |keys| keys.cluster_id.is_some(),
+        properties: &["aeron.cluster.id"],
+    },
+    Key {
+        name: "member_id",
+        is_in: |keys| keys.member_id.is_some(),
+        properties: &["aeron.cluster.member.id"],
+    },
+    Key { name: "hosts", is_in: |keys| keys.hosts.is_some(), properties: OF_MEMBERS },
+    Key { name: "members", is_in: |keys| keys.members.is_some(), properties: OF_MEMBERS },
+    // A profile only changes defaults, so every property overrides it.
+    Key { name: "profile", is_in: |keys| keys.profile.is_some(), properties: &[] },
+    Key { name: "threads", is_in: |keys| keys.threads.is_some(), properties: &[] },
+    Key {
+        name: "service",
+        is_in: |keys| keys.service.is_some() || keys.services.is_some(),
+        properties: &[],
+    },
+    Key {
+        name: "idle",
+        is_in: |keys| keys.idle.is_some(),
+        properties: &[
+            "aeron.cluster.idle.strategy",
+            "aeron.archive.idle.strategy",
+            "aeron.shared.idle.strategy",
+        ],
+    },
+    Key {
+        name: "term_length",
+        is_in: |keys| keys.term_length.is_some(),
+        properties: &[
+            "aeron.term.buffer.length",
+            "aeron.ipc.term.buffer.length",
+            "aeron.cluster.log.channel",
+            "aeron.archive.segment.file.length",
+        ],
+    },
+    Key {
+        name: "time_unit",
+        is_in: |keys| keys.time_unit.is_some(),
+        properties: &["aeron.cluster.clock"],
+    },
+    Key {
+        name: "secret_file",
+        is_in: |keys| keys.secret_file.is_some(),
+        properties: &["coracle.archive.secret.file", "coracle.cluster.secret.file"],
+    },
+];
+
+/// Parts of the names of properties that say where a member is, how it keeps its data, and which
+/// clients may use it.
+const IDENTITY_AND_SAFETY: [&str; 13] = [
+    ".dir",
+    ".channel",
+    ".id",
+    ".members",
+    ".port.range",
+    ".resolver.",
+    ".clock",
+    ".service.count",
+    ".app.version",
+    ".sync.level",
+    ".checksum",
+    ".authorisation.",
+    "coracle.",
+];
+
+/// Whether a node whose keys name its directory, its id and the members ignores the variable of
+/// this property. Such variables are often set for other programs on the host. With `AERON_DIR`,
+/// for example, all nodes on the host would try to use the same directory.
+pub(crate) fn is_variable_ignored(property: &str) -> bool {
+    let is_contained = |part: &&str| {
+        // `.id` must not match `.idle`.
+        if *part == ".id" { property.ends_with(part) } else { property.contains(part) }
+    };
+    // Services that share the file of their node each need their own id.
+    property != "aeron.cluster.service.id" && IDENTITY_AND_SAFETY.iter().any(is_contained)
+}

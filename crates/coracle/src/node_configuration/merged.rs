@@ -1,0 +1,225 @@
+//! [`MergedOptions`]: decides between the keys of a node and its properties.
+//!
+//! A source overrides those before it in this list: environment, configuration file, property
+//! files, command line. Within the configuration file and the command line, properties override
+//! keys.
+
+use std::path::Path;
+
+use node::{Config, Profile, SettingsError, Threads};
+use runtime::config::SettingError;
+
+use super::keys::{KEYS, Key, OF_MEMBERS, is_variable_ignored};
+use crate::node_options::{self, MEMBER_ID, MEMBERS, NodeOptions, NodeOptionsError};
+use crate::properties::{
+    DerivedValues, GivenOption, GivenOptions, OptionsError, Origin, set_in_all,
+};
+
+const THREADING_MODE: &str = "aeron.threading.mode";
+
+/// The keys and properties of a node, without those that another source overrides.
+#[derive(Debug)]
+pub(crate) struct MergedOptions {
+    /// The keys. After [`MergedOptions::apply`] also the properties that the parts of a node have.
+    pub(crate) options: NodeOptions,
+    pub(crate) given: GivenOptions,
+    /// The keys that are given, in the order of [`KEYS`].
+    keys: Vec<(&'static Key, Origin)>,
+}
+
+impl MergedOptions {
+    /// Adds a configuration file and flags to the given properties. `flag_of` returns the flag that
+    /// sets a key, for messages.
+    pub(crate) fn new(
+        mut given: GivenOptions,
+        file: Option<&Path>,
+        mut flags: NodeOptions,
+        flag_of: fn(&str) -> String,
+    ) -> Result<Self, OptionsError> {
+        let (mut options, lines) =
+            file.map(NodeOptions::read_with_lines).transpose()?.unwrap_or_default();
+        let line_of = |name: &str| {
+            // The table of keys has `service` for `services` too.
+            let line = lines.get(name).or_else(|| lines.get("services"));
+            Origin::ConfigurationFile(line.cloned().unwrap_or_default())
+        };
+        let in_file = options.properties.drain(..);
+        let in_file = in_file.map(|(name, text)| GivenOption::new(&name, &text, line_of(&name)));
+        let after_variables = given.options.partition_point(is_variable);
+        given.options.splice(after_variables..after_variables, in_file);
+        for (name, text) in flags.properties.drain(..) {
+            given.add(&name, &text, "-D");
+        }
+        // The own endpoints of the member must follow from the list that is in effect.
+        let listed = given.last(MEMBERS).filter(|it| matches!(it.origin, Origin::PropertyFile(_)));
+        let listed = listed.filter(|_| options.has_members());
+        let has_replaced_members = listed.is_some();
+        if let Some(listed) = listed {
+            (options.members, options.hosts) = (Some(listed.value.clone()), None);
+        }
+        options.override_with(flags.clone());
+        let keys = KEYS.iter().filter(|key| (key.is_in)(&options)).map(|key| {
+            let is_flag = (key.is_in)(&flags);
+            (key, if is_flag { Origin::Flag(flag_of(key.name)) } else { line_of(key.name) })
+        });
+        let keys = keys.collect();
+        let mut merged = Self { options, given, keys };
+        if has_replaced_members && !flags.has_members() {
+            merged.keys.retain(|(key, _)| key.name != "members");
+        }
+        merged.remove_overridden();
+        Ok(merged)
+    }
+
+    fn remove_overridden(&mut self) {
+        for option in std::mem::take(&mut self.given.options) {
+            let name = &option.name;
+            let warning = if let Some((key, origin)) = self.overriding_key(&option) {
+                // Users expect that `--member-id` overrides `aeron.cluster.member.id` in a file.
+                let is_expected = key.properties.len() == 1 && !is_variable(&option);
+                (!is_expected).then(|| format!("{name} is not used, because {origin} overrides it"))
+            } else if is_variable(&option)
+                && self.options.is_complete()
+                && is_variable_ignored(name)
+            {
+                Some(format!("{name} is not used: set it in a file or with -D"))
+            } else {
+                self.given.options.push(option);
+                continue;
+            };
+            self.given.warnings.extend(warning.map(|text| option.warning(&text)));
+        }
+    }
+
+    /// The key that determines this property and comes from a later source.
+    fn overriding_key(&self, option: &GivenOption) -> Option<&(&'static Key, Origin)> {
+        let mut keys = self.keys.iter().rev();
+        keys.find(|(key, origin)| {
+            let is_flag = matches!(origin, Origin::Flag(_));
+            key.properties.contains(&option.name.as_str())
+                && match option.origin {
+                    Origin::Variable(_) => true,
+                    Origin::PropertyFile(_) => is_flag,
+                    // These properties override flags too, unless they are another name of the key.
+                    Origin::ConfigurationFile(_) => is_flag && is_name_of_key(&option.name),
+                    Origin::Flag(_) => false,
+                }
+        })
+    }
+
+    /// Checks the properties, and keeps those of the node's parts. `set_other` sets the options
+    /// that the program has besides these.
+    pub(crate) fn apply(
+        &mut self,
+        mut set_other: impl FnMut(&str, &str) -> Result<(), SettingError>,
+    ) -> Result<(), OptionsError> {
+        let (mut checked, properties) = (Config::default(), &mut self.options.properties);
+        self.given.apply(|name, text| {
+            let result = node_options::set_property(&mut checked, name, text);
+            if result.is_ok() {
+                properties.push((name.to_string(), text.to_string()));
+            }
+            set_in_all(name, [result, set_other(name, text)])
+        })
+    }
+
+    /// The value of an option for the threads of Aeron's driver, if it applies to the threads of
+    /// the node too. Otherwise the keys `threads` and `idle` decide.
+    pub(super) fn threading_option(&self, name: &str) -> Option<&GivenOption> {
+        self.given.last(name).filter(|option| {
+            matches!(option.origin, Origin::PropertyFile(_)) || self.options.has_aeron_defaults()
+        })
+    }
+
+    /// Gives the parts of the node threads of their own if the driver is to have several.
+    pub(super) fn choose_threads(&mut self) {
+        let has_one_thread = |mode: &str| ["SHARED", "INVOKER"].contains(&&*mode.to_uppercase());
+        let Some(mode) = self.given.last(THREADING_MODE).filter(|it| !has_one_thread(&it.value))
+        else {
+            return;
+        };
+        if self.options.threads.is_none() && self.threading_option(THREADING_MODE).is_some() {
+            self.options.threads = Some(Threads::Dedicated);
+        } else if self.options.threads != Some(Threads::Dedicated) {
+            let text = format!("{THREADING_MODE}={} has no effect: threads is shared", mode.value);
+            let warning = mode.warning(&text);
+            self.given.warnings.push(warning);
+        }
+    }
+
+    /// The options of all parts. Call [`MergedOptions::apply`] first.
+    pub(crate) fn config(&mut self) -> Result<Config, OptionsError> {
+        let (mut config, remark) = self.options.config().map_err(|error| self.explain(error))?;
+        self.given.check_driver(&mut config.driver)?;
+        let remark = remark.map(|remark| format!("the driver's files are on disk: {remark}"));
+        self.given.warnings.extend(remark);
+        Ok(config)
+    }
+
+    /// Adds the place of the option to an error, or the properties that can replace a missing key.
+    fn explain(&self, error: NodeOptionsError) -> OptionsError {
+        let option = match &error {
+            NodeOptionsError::Settings(SettingsError::Stranger(_)) => {
+                self.given.last(MEMBER_ID).or_else(|| self.given.last(MEMBERS))
+            }
+            NodeOptionsError::Settings(
+                SettingsError::Members(_) | SettingsError::NoMembers | SettingsError::Endpoint(_),
+            ) => self.given.last(MEMBERS),
+            NodeOptionsError::Missing(_) if !self.options.has_members() => {
+                return OptionsError::Invalid(format!("{error}, or the property {MEMBERS}"));
+            }
+            _ => None,
+        };
+        match option {
+            Some(option) => option.error(&error),
+            None => error.into(),
+        }
+    }
+
+    /// Where the value of `profile`, `service`, `threads` or `idle` comes from.
+    pub(super) fn origin_of_key(&self, name: &str) -> String {
+        let given = self.keys.iter().find(|(key, _)| key.name == name);
+        let origin = match (given, name) {
+            (Some((_, origin)), _) => return origin.to_string(),
+            (None, "threads") if self.options.threads.is_some() => "from aeron.threading.mode",
+            (None, "service") if self.options.services.is_some() => "the program",
+            (None, "profile" | "service") if self.options.has_aeron_defaults() => {
+                "default with aeron.cluster.members"
+            }
+            (None, _) => "default",
+        };
+        origin.to_string()
+    }
+
+    /// The values in `config` that follow from the keys and the profile.
+    pub(crate) fn derived_values(&self, config: &Config) -> DerivedValues {
+        let mut without_profile = self.options.clone();
+        without_profile.profile = Some(Profile::Reference);
+        let without_profile = without_profile.settings().ok().and_then(|it| it.config().ok());
+        let without_profile = without_profile.as_ref().unwrap_or(config).derived_values();
+        let defaults = Config::default().derived_values();
+        let mut derived = DerivedValues::new();
+        for (name, value) in config.derived_values() {
+            let key = self.keys.iter().rev().find(|(key, _)| key.properties.contains(&name));
+            let origin = match key {
+                Some((_, origin)) => origin.to_string(),
+                None if defaults.get(name) == Some(&value) => continue,
+                None if without_profile.get(name) != Some(&value) => "profile safe".to_string(),
+                None if OF_MEMBERS.contains(&name) => format!("from {MEMBERS}"),
+                None => "default of a node".to_string(),
+            };
+            derived.insert(name, (value, origin));
+        }
+        derived
+    }
+}
+
+fn is_variable(option: &GivenOption) -> bool {
+    matches!(option.origin, Origin::Variable(_))
+}
+
+/// Whether this property is Aeron's name for the value of a key.
+fn is_name_of_key(property: &str) -> bool {
+    node_options::IDS.contains(&property)
+        || ["aeron.cluster.clock", "aeron.cluster.idle.strategy"].contains(&property)
+}

@@ -1,0 +1,120 @@
+//! [`ProgramArguments`]: the command line of a program whose `main` function is
+//! [`run_service`](crate::run_service) or [`run_service_container`](crate::run_service_container).
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use crate::properties::{GivenOptions, Sources};
+
+/// The arguments, for error messages.
+pub(crate) const USAGE: &str = "expected arguments: [FILE.toml] [FILE.properties ...] \
+                                [NAME=VALUE ...] [--strict] [--print-configuration]";
+
+/// The files, properties and flags on a command line.
+#[derive(Debug)]
+pub(crate) struct ProgramArguments {
+    /// The configuration file of the node.
+    pub(crate) file: Option<PathBuf>,
+    pub(crate) sources: Sources,
+    /// Whether the program prints its configuration and exits.
+    pub(crate) only_prints: bool,
+}
+
+impl ProgramArguments {
+    /// Adds the arguments to `sources`. The first file is the configuration file, unless its name
+    /// ends with `.properties`.
+    pub(crate) fn parse(
+        arguments: impl IntoIterator<Item = String>,
+        sources: Sources,
+    ) -> Result<Self, String> {
+        let mut parsed = Self { file: None, sources, only_prints: false };
+        let mut arguments = arguments.into_iter();
+        while let Some(argument) = arguments.next() {
+            let sources = &mut parsed.sources;
+            match argument.as_str() {
+                "--strict" => sources.is_strict = true,
+                "--print-configuration" => parsed.only_prints = true,
+                "-D" => sources.properties.push(arguments.next().ok_or("-D needs NAME=VALUE")?),
+                flag if flag.starts_with("-D") => sources.properties.push(flag[2..].to_string()),
+                flag if flag.starts_with('-') => return Err(format!("{flag}: {USAGE}")),
+                text if text.contains('=') && !Path::new(text).is_file() => {
+                    sources.properties.push(argument);
+                }
+                _ => parsed.add_file(argument.into())?,
+            }
+        }
+        Ok(parsed)
+    }
+
+    fn add_file(&mut self, path: PathBuf) -> Result<(), String> {
+        let has_extension = |expected: &str| path.extension().is_some_and(|it| it == expected);
+        let is_first = self.file.is_none() && self.sources.files.is_empty();
+        if !has_extension("toml") && (has_extension("properties") || !is_first) {
+            self.sources.files.push(path);
+        } else if let Some(first) = &self.file {
+            let (first, second) = (first.display(), path.display());
+            return Err(format!("{first} and {second}: expected only one configuration file"));
+        } else {
+            self.file = Some(path);
+        }
+        Ok(())
+    }
+
+    /// Writes the warnings to standard error. Writes `configuration` to standard output if the user
+    /// wants to see it.
+    pub(crate) fn report(&self, given: &mut GivenOptions, configuration: &str) {
+        given.take_warnings().iter().for_each(|warning| print_to_stderr(warning));
+        if self.only_prints || given.is_printed_at_start() {
+            let _ = io::stdout().write_all(configuration.as_bytes());
+        }
+    }
+}
+
+/// Runs a program. Writes its error to standard error, if there is one.
+pub(crate) fn exit_code(
+    program: impl FnOnce() -> Result<(), Box<dyn std::error::Error>>,
+) -> ExitCode {
+    match program() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            print_to_stderr(&error.to_string());
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Writes a line to standard error. If the terminal was closed, the line is dropped.
+fn print_to_stderr(text: &str) {
+    let _ = writeln!(io::stderr(), "{text}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Result<ProgramArguments, String> {
+        ProgramArguments::parse(line.split(' ').map(str::to_string), Sources::default())
+    }
+
+    #[test]
+    fn the_first_file_is_the_configuration_file_unless_it_is_a_property_file() {
+        let files = |line| parse(line).map(|it| (it.file, it.sources.files)).unwrap();
+        assert_eq!(files("node.conf extra"), (Some("node.conf".into()), vec!["extra".into()]));
+        assert_eq!(files("a.properties"), (None, vec!["a.properties".into()]));
+        assert_eq!(
+            files("a.properties n.toml"),
+            (Some("n.toml".into()), vec!["a.properties".into()])
+        );
+        let two = parse("a.toml b.toml").unwrap_err();
+        assert_eq!(two, "a.toml and b.toml: expected only one configuration file");
+    }
+
+    #[test]
+    fn properties_may_be_written_as_for_java() {
+        let parsed = parse("a=1 -Db=2 -D c=x.toml --strict --print-configuration").unwrap();
+        assert_eq!(parsed.sources.properties, ["a=1", "b=2", "c=x.toml"]);
+        assert!(parsed.sources.is_strict && parsed.only_prints && parsed.file.is_none());
+        assert_eq!(parse("--help").unwrap_err(), format!("--help: {USAGE}"));
+    }
+}
