@@ -40,12 +40,13 @@ impl FragmentAssembler {
             on_message(fragment);
             return;
         }
-        self.find_or_create(&fragment).on_fragment(fragment, on_message);
+        self.find_or_create(fragment.session_id()).on_fragment(fragment, on_message);
     }
 
     /// Like [`FragmentAssembler::on_fragment`], for controlled polls. Returns the action that
     /// `on_message` returns, or [`Action::Continue`] if the fragment completes no message. After
     /// [`Action::Abort`], the same fragment can be passed again.
+    #[inline(always)]
     pub fn on_fragment_controlled(
         &mut self,
         fragment: Fragment<'_>,
@@ -54,7 +55,7 @@ impl FragmentAssembler {
         if fragment.is_whole() {
             return on_message(fragment);
         }
-        self.find_or_create(&fragment).on_fragment_controlled(fragment, on_message)
+        self.find_or_create(fragment.session_id()).on_part(fragment, on_message)
     }
 
     /// Drops the buffer of a session, with any incomplete message.
@@ -74,9 +75,8 @@ impl FragmentAssembler {
         self.sessions.binary_search_by_key(&session_id, |(id, _)| *id)
     }
 
-    /// The assembler for the fragment's session. Creates it for the first fragment.
-    fn find_or_create(&mut self, fragment: &Fragment<'_>) -> &mut ImageAssembler {
-        let session_id = fragment.session_id();
+    /// The assembler of a session. Creates it at the first call.
+    fn find_or_create(&mut self, session_id: SessionId) -> &mut ImageAssembler {
         let at = self.find(session_id).unwrap_or_else(|at| {
             self.sessions.insert(at, (session_id, ImageAssembler::new()));
             at
@@ -113,6 +113,7 @@ impl ImageAssembler {
     }
 
     /// Like `on_fragment`, for controlled polls; see [`FragmentAssembler::on_fragment_controlled`].
+    #[inline(always)]
     pub fn on_fragment_controlled(
         &mut self,
         fragment: Fragment<'_>,
@@ -121,6 +122,17 @@ impl ImageAssembler {
         if fragment.is_whole() {
             return on_message(fragment);
         }
+        self.on_part(fragment, on_message)
+    }
+
+    /// Adds a fragment that is not a whole message.
+    #[cold]
+    #[inline(never)]
+    fn on_part(
+        &mut self,
+        fragment: Fragment<'_>,
+        on_message: impl FnOnce(Fragment<'_>) -> Action,
+    ) -> Action {
         if fragment.header.flags & BEGIN != 0 {
             self.begin(&fragment);
             return Action::Continue;

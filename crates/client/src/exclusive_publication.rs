@@ -33,7 +33,7 @@ impl ExclusivePublication {
     ///
     /// # Errors
     /// See [`OfferError`].
-    #[inline]
+    #[inline(always)]
     pub fn offer(&mut self, message: &[u8]) -> Result<Position, OfferError> {
         let limit = self.setup.open_limit()?;
         let appended = self.appender.append_one(limit, message, |_, _| 0);
@@ -58,11 +58,27 @@ impl ExclusivePublication {
         appended.map_err(|error| self.setup.offer_error(error))
     }
 
+    /// Like [`ExclusivePublication::offer_batch`], but puts `prefix` before each message, for
+    /// example the header of a protocol.
+    ///
+    /// # Errors
+    /// No message was published: see [`OfferError`].
+    #[inline]
+    pub fn offer_prefixed_batch<const N: usize, M: AsRef<[u8]>>(
+        &mut self,
+        prefix: &[u8; N],
+        messages: &[M],
+    ) -> Result<usize, OfferError> {
+        let limit = self.setup.open_limit()?;
+        let appended = self.appender.append_prefixed_batch(limit, prefix, messages, |_, _| 0);
+        appended.map_err(|error| self.setup.offer_error(error))
+    }
+
     /// Publishes the parts as one message.
     ///
     /// # Errors
     /// See [`OfferError`].
-    #[inline]
+    #[inline(always)]
     pub fn offer_vectored(&mut self, parts: &[&[u8]]) -> Result<Position, OfferError> {
         self.offer_with_reserved(parts, |_, _| 0)
     }
@@ -73,7 +89,7 @@ impl ExclusivePublication {
     ///
     /// # Errors
     /// See [`OfferError`].
-    #[inline]
+    #[inline(always)]
     pub fn offer_with_reserved(
         &mut self,
         parts: &[&[u8]],
@@ -115,8 +131,23 @@ impl ExclusivePublication {
     /// # Errors
     /// See [`OfferError`]; `WrongBlock` if the block breaks one of these rules.
     pub fn offer_block(&mut self, block: &[u8]) -> Result<Position, OfferError> {
+        self.offer_extended_block(block, 0, |_| 0)
+    }
+
+    /// Like [`ExclusivePublication::offer_block`], but `extend` can put more frames after the block
+    /// without a copy: see [`ExclusiveAppender::append_extended_block`].
+    ///
+    /// # Errors
+    /// As for [`ExclusivePublication::offer_block`]. `extend` is not called then.
+    pub fn offer_extended_block(
+        &mut self,
+        block: &[u8],
+        space_length: usize,
+        extend: impl FnOnce(&mut [u8]) -> usize,
+    ) -> Result<Position, OfferError> {
         let limit = self.setup.open_limit()?;
-        self.appender.append_block(limit, block).map_err(|error| match error {
+        let appended = self.appender.append_extended_block(limit, block, space_length, extend);
+        appended.map_err(|error| match error {
             BlockError::Append(error) => self.setup.offer_error(error),
             BlockError::Length { .. } | BlockError::Elsewhere { .. } => {
                 OfferError::WrongBlock { position: self.appender.position() }

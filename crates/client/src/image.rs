@@ -225,6 +225,8 @@ impl Image {
 
     /// Like a controlled poll, but passes copies of the fragments to the handler: see [`Reading`].
     /// Closes the image if the publisher has overwritten unread data.
+    #[cold]
+    #[inline(never)]
     fn copied_poll(
         &mut self,
         bound: Position,

@@ -284,7 +284,7 @@ impl Publication {
     ///
     /// # Errors
     /// See [`OfferError`].
-    #[inline]
+    #[inline(always)]
     pub fn offer_vectored(&self, parts: &[&[u8]]) -> Result<Position, OfferError> {
         self.offer_with_reserved(parts, |_, _| 0)
     }
@@ -295,7 +295,7 @@ impl Publication {
     ///
     /// # Errors
     /// See [`OfferError`].
-    #[inline]
+    #[inline(always)]
     pub fn offer_with_reserved(
         &self,
         parts: &[&[u8]],

@@ -19,6 +19,9 @@ compile_error!(
 /// For some distances between source and target, this instruction copies at a twentieth of the
 /// usual speed (measured on Zen 3).
 const COPY_PIECE_LENGTH: usize = 1024;
+/// A copy into a buffer is not cut if the distance between source and target is a multiple of this.
+/// `rep movsb` is then the fastest way, because it does not read the old content of the target.
+const FAST_DISTANCE: usize = 32;
 
 /// Length of the header of a frame in bytes: four words.
 const HEADER_LENGTH: usize = 32;
@@ -34,11 +37,12 @@ const HEADER_LENGTH: usize = 32;
 ///    within.
 /// 2. *Alive*: the `Arc<Region>` keeps the memory for as long as this value exists.
 /// 3. *Aligned*: `base` is 8-aligned and offsets of atomics are multiples of their size.
-/// 4. *No references*: bytes are loaded, stored and copied, never borrowed. The one exception is
-///    `published`, which borrows the bytes of a published frame: an acquire load has returned a
-///    positive length for the frame. The publisher limit, and the rules for cleaning terms, ensure
-///    that these bytes are not written again before every reader that borrows them has passed the
-///    frame.
+/// 4. *No references*: bytes are loaded, stored and copied, never borrowed. There are two
+///    exceptions. `published` borrows the bytes of a published frame: an acquire load has returned
+///    a positive length for the frame. The publisher limit, and the rules for cleaning terms,
+///    ensure that these bytes are not written again before every reader that borrows them has
+///    passed the frame. `with_unreachable` lends bytes that only the log's single publisher may
+///    access.
 /// 5. *Racing copies*: words that pass between threads are atomics. Plain copies touch only bytes
 ///    that a protocol gave to one side (a claimed range, a published record). Where a copy may
 ///    still race (a lapped broadcast receiver, another process that breaks the protocol), its bytes
@@ -286,7 +290,7 @@ impl AtomicBuffer {
     /// Writes a whole frame: first the header as in [`AtomicBuffer::store_header_first`], then the
     /// payload. The last store, with release ordering, replaces the first half of the first word by
     /// `length`, which makes the frame visible to readers.
-    #[inline]
+    #[inline(always)]
     pub fn store_frame(&self, offset: usize, words: [i64; 4], payload: &[u8], length: i32) {
         let address = self.range(offset, HEADER_LENGTH + payload.len());
         if offset & 7 != 0 {
@@ -312,7 +316,7 @@ impl AtomicBuffer {
 
     /// Writes a whole frame without ordering, for a frame that readers reach only after an earlier
     /// one, which is not published yet.
-    #[inline]
+    #[inline(always)]
     pub fn store_unreachable_frame(&self, offset: usize, words: [i64; 4], payload: &[u8]) {
         let address = self.range(offset, HEADER_LENGTH + payload.len());
         if offset & 7 != 0 {
@@ -356,7 +360,7 @@ impl AtomicBuffer {
     }
 
     /// Copies `source` to `offset`, without ordering.
-    #[inline]
+    #[inline(always)]
     pub fn copy_in(&self, offset: usize, source: &[u8]) {
         let target = self.range(offset, source.len());
         // SAFETY: condition 1 as checked by `range`.
@@ -412,22 +416,78 @@ impl AtomicBuffer {
         // SAFETY: conditions 1 and 2; condition 4 by the caller.
         unsafe { std::slice::from_raw_parts(address.as_ptr(), length) }
     }
+
+    /// Lets `write` change a range in place.
+    ///
+    /// # Safety
+    /// Condition 4: the caller is the only publisher of a log, and the range lies in the active
+    /// term, after a frame that is not published yet. So no reader reaches it.
+    pub(crate) unsafe fn with_unreachable<R>(
+        &self,
+        offset: usize,
+        length: usize,
+        write: impl FnOnce(&mut [u8]) -> R,
+    ) -> R {
+        let address = self.range(offset, length);
+        // SAFETY: conditions 1 and 2; condition 4 by the caller.
+        write(unsafe { std::slice::from_raw_parts_mut(address.as_ptr(), length) })
+    }
 }
 
-/// Copies `source` to `target`, in pieces.
+/// Copies `source` to `target`.
 ///
 /// # Safety
 /// Condition 1: at `target` an [`AtomicBuffer`] has at least as many bytes as `source`.
 #[inline(always)]
-unsafe fn copy_to(mut target: NonNull<u8>, source: &[u8]) {
-    if source.len() <= COPY_PIECE_LENGTH {
+unsafe fn copy_to(target: NonNull<u8>, source: &[u8]) {
+    // Short messages are copied without a call of the C library, which would cost more than the
+    // copy.
+    match source.len() {
+        // SAFETY: condition 1 by the caller.
+        16..=32 => unsafe { copy_both_ends::<16>(target, source) },
+        // SAFETY: as above.
+        33..=64 => unsafe { copy_both_ends::<32>(target, source) },
+        // SAFETY: as above.
+        65..=128 => unsafe { copy_both_ends::<64>(target, source) },
         // SAFETY: condition 1 by the caller; condition 5 for races. `source` does not overlap the
         // target, because borrowed bytes are not written (condition 4).
-        unsafe { ptr::copy_nonoverlapping(source.as_ptr(), target.as_ptr(), source.len()) };
-        return;
+        0..16 | 129..=COPY_PIECE_LENGTH => unsafe {
+            ptr::copy_nonoverlapping(source.as_ptr(), target.as_ptr(), source.len());
+        },
+        // SAFETY: condition 1 by the caller.
+        _ => unsafe { copy_long(target, source) },
     }
-    for piece in source.chunks(COPY_PIECE_LENGTH) {
-        // SAFETY: as above, for a part of the same range.
+}
+
+/// Copies the first and the last `N` bytes of `source`. They may overlap. Together they are all of
+/// `source` if it has `N` to `2 * N` bytes.
+///
+/// # Safety
+/// As for [`copy_to`].
+#[inline(always)]
+unsafe fn copy_both_ends<const N: usize>(target: NonNull<u8>, source: &[u8]) {
+    let (Some(first), Some(last)) = (source.first_chunk::<N>(), source.last_chunk::<N>()) else {
+        return;
+    };
+    // SAFETY: condition 1 by the caller, because `source` has at least `N` bytes; condition 5 for
+    // races.
+    unsafe { target.cast::<[u8; N]>().write(*first) };
+    // SAFETY: as above.
+    let target = unsafe { target.add(source.len() - N) };
+    // SAFETY: as above.
+    unsafe { target.cast::<[u8; N]>().write(*last) };
+}
+
+/// Copies more than [`COPY_PIECE_LENGTH`] bytes.
+///
+/// # Safety
+/// As for [`copy_to`].
+unsafe fn copy_long(mut target: NonNull<u8>, source: &[u8]) {
+    let distance = target.addr().get().wrapping_sub(source.as_ptr().addr());
+    let piece_length =
+        if distance.is_multiple_of(FAST_DISTANCE) { source.len() } else { COPY_PIECE_LENGTH };
+    for piece in source.chunks(piece_length) {
+        // SAFETY: as in `copy_to`, for a part of the same range.
         unsafe { ptr::copy_nonoverlapping(piece.as_ptr(), target.as_ptr(), piece.len()) };
         // SAFETY: condition 1: the pieces add up to the length of the source.
         target = unsafe { target.add(piece.len()) };

@@ -330,6 +330,20 @@ impl AtomicBuffer {
         self.copy_out(offset, &mut bytes);
         bytes.into()
     }
+
+    /// # Safety
+    /// This version has no condition, because `write` gets a copy.
+    pub(crate) unsafe fn with_unreachable<R>(
+        &self,
+        offset: usize,
+        length: usize,
+        write: impl FnOnce(&mut [u8]) -> R,
+    ) -> R {
+        let mut bytes = vec![0; length];
+        let result = write(&mut bytes);
+        self.copy_in(offset, &bytes);
+        result
+    }
 }
 
 /// Bytes of a published range.

@@ -7,6 +7,7 @@
 
 #![allow(unsafe_code)]
 
+pub mod aligned;
 pub mod broadcast;
 #[cfg(not(loom))]
 pub mod buffer;

@@ -35,11 +35,19 @@ impl Subscriber {
 #[derive(Default)]
 pub(crate) struct Subscribers {
     list: Vec<Subscriber>,
+    has_had_untethered: bool,
 }
 
 impl Subscribers {
     pub(crate) fn add(&mut self, subscriber: Subscriber) {
+        self.has_had_untethered |= subscriber.untethered.is_some();
         self.list.push(subscriber);
+    }
+
+    /// Whether an untethered subscriber was ever added. Its client may still read the log after the
+    /// subscriber was detached or removed.
+    pub(crate) const fn has_had_untethered(&self) -> bool {
+        self.has_had_untethered
     }
 
     /// Removes a subscriber; the caller frees its counter.

@@ -48,8 +48,44 @@ impl LogBuffer {
     ///
     /// # Errors
     /// See [`AppendError`].
-    #[inline]
+    #[inline(always)]
     pub fn append(
+        &self,
+        limit: Position,
+        parts: &[&[u8]],
+        mut reserved: impl Reserved,
+    ) -> Result<Position, AppendError> {
+        let Some(length) = self.single_length(parts) else {
+            return self.append_in_frames(limit, parts, reserved);
+        };
+        let frame_length = length + HEADER_LENGTH;
+        let framed = align_frame(frame_length);
+        let (term, term_id, offset) = self.claim_range(limit, length, framed)?;
+        let mut header =
+            self.stream().header(FrameType::DATA, flags::UNFRAGMENTED, term_id, offset);
+        header.reserved_value = reserved(offset, frame_length);
+        frame::write_parts(term, header, parts, frame_length);
+        Ok(self.position_of(term_id, offset + framed))
+    }
+
+    /// Appends a message that is in one piece, like [`LogBuffer::append`] with one part.
+    ///
+    /// # Errors
+    /// See [`AppendError`].
+    #[inline]
+    pub fn append_one(
+        &self,
+        limit: Position,
+        message: &[u8],
+        reserved: impl Reserved,
+    ) -> Result<Position, AppendError> {
+        self.append(limit, &[message], reserved)
+    }
+
+    /// Appends a message that may need several frames.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn append_in_frames(
         &self,
         limit: Position,
         parts: &[&[u8]],
@@ -62,47 +98,11 @@ impl LogBuffer {
         Ok(self.position_of(term_id, offset + framed))
     }
 
-    /// Appends a message that is in one piece, like [`LogBuffer::append`] with one part, but faster
-    /// if the message fits into a single frame.
-    ///
-    /// # Errors
-    /// See [`AppendError`].
-    #[inline]
-    pub fn append_one(
-        &self,
-        limit: Position,
-        message: &[u8],
-        mut reserved: impl Reserved,
-    ) -> Result<Position, AppendError> {
-        let Some(length) = self.single_length(message) else {
-            return self.append_in_frames(limit, message, reserved);
-        };
-        let frame_length = length + HEADER_LENGTH;
-        let framed = align_frame(frame_length);
-        let (term, term_id, offset) = self.claim_range(limit, length, framed)?;
-        let mut header =
-            self.stream().header(FrameType::DATA, flags::UNFRAGMENTED, term_id, offset);
-        header.reserved_value = reserved(offset, frame_length);
-        frame::write(term, header, message, frame_length);
-        Ok(self.position_of(term_id, offset + framed))
-    }
-
-    #[cold]
-    #[inline(never)]
-    pub(super) fn append_in_frames(
-        &self,
-        limit: Position,
-        message: &[u8],
-        reserved: impl Reserved,
-    ) -> Result<Position, AppendError> {
-        self.append(limit, &[message], reserved)
-    }
-
     /// The length of a message, if it fits into a single frame.
-    #[inline]
-    pub(super) fn single_length(&self, message: &[u8]) -> Option<i32> {
-        let longest = self.payload_length_max();
-        i32::try_from(message.len()).ok().filter(|length| *length <= longest)
+    #[inline(always)]
+    pub(super) fn single_length(&self, parts: &[&[u8]]) -> Option<i32> {
+        let length = parts.iter().fold(0_usize, |sum, part| sum.saturating_add(part.len()));
+        i32::try_from(length).ok().filter(|length| *length <= self.payload_length_max())
     }
 
     /// Claims space for a message of at most [`LogBuffer::payload_length_max`] bytes, which the
@@ -139,7 +139,7 @@ impl LogBuffer {
     /// Adds `framed` bytes, the length of the message with headers and alignment, to the tail.
     /// Returns the buffer and the id of the term, and the offset of the claimed space in this term.
     /// `length` is the length of the message alone.
-    #[inline]
+    #[inline(always)]
     pub(super) fn claim_range(
         &self,
         limit: Position,
@@ -162,13 +162,12 @@ impl LogBuffer {
             self.metadata.fetch_add_i64(layout::tail_counter_offset(index), i64::from(framed));
         let old_tail = layout::RawTail(old_tail);
         // The log may have rotated since this thread read the count, so the term id comes from the
-        // tail to which the length was added.
+        // tail to which the length was added. Each tail counter always belongs to the same buffer.
         let term_id = old_tail.term_id();
         let offset = old_tail.claimed();
         if offset + i64::from(framed) > i64::from(self.term_length()) {
             return Err(self.on_end_of_term(term_id, offset, framed));
         }
-        let index = index_of(term_id.terms_since(self.initial_term_id()));
         #[allow(clippy::cast_possible_truncation)] // Below the term length, as just checked.
         Ok((&self.terms[index], term_id, offset as i32))
     }

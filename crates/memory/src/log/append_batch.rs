@@ -14,10 +14,12 @@ use super::frame::{self, HEADER_LENGTH};
 use crate::buffer::AtomicBuffer;
 
 /// Messages that are appended together, each in a frame of its own.
-pub(super) struct Batch<'a, M> {
+pub(super) struct Batch<'a, const N: usize, M> {
+    /// Bytes that the payload of each frame begins with, before its message.
+    prefix: &'a [u8; N],
     first: &'a [u8],
     others: &'a [M],
-    /// Length of the first message in bytes.
+    /// Length of the first message in bytes, with the prefix.
     pub(super) first_length: i32,
     /// Length of all frames in bytes, with headers and alignment.
     pub(super) framed_length: i32,
@@ -47,8 +49,8 @@ impl LogBuffer {
     ) -> Result<usize, AppendError> {
         let Some((first, others)) = messages.split_first() else { return Ok(0) };
         let first = first.as_ref();
-        let Some(batch) = self.batch_at(self.producer_position(), limit, first, others) else {
-            return self.append_in_frames(limit, first, reserved).map(|_| 1);
+        let Some(batch) = self.batch_at(self.producer_position(), limit, &[], first, others) else {
+            return self.append_in_frames(limit, &[first], reserved).map(|_| 1);
         };
         let (term, term_id, offset) =
             self.claim_range(limit, batch.first_length, batch.framed_length)?;
@@ -58,14 +60,15 @@ impl LogBuffer {
     /// Selects the messages that can be appended together at `position`; `None` if the first one
     /// needs several frames. The other rules are described at [`LogBuffer::append_batch`].
     #[inline]
-    pub(super) fn batch_at<'a, M: AsRef<[u8]>>(
+    pub(super) fn batch_at<'a, const N: usize, M: AsRef<[u8]>>(
         &self,
         position: Position,
         limit: Position,
+        prefix: &'a [u8; N],
         first: &'a [u8],
         others: &'a [M],
-    ) -> Option<Batch<'a, M>> {
-        let first_length = self.single_length(first)?;
+    ) -> Option<Batch<'a, N, M>> {
+        let first_length = self.single_length(&[prefix, first])?;
         let in_term = self.term_length() - position.term_offset(self.term_length());
         // If another publisher claims space first, the batch begins after `position`, and may end
         // beyond `limit`. The driver leaves room for one message of maximum length there, so a
@@ -75,14 +78,14 @@ impl LogBuffer {
         let mut framed_length = align_frame(first_length + HEADER_LENGTH);
         let mut count = 0;
         for message in others {
-            let Some(length) = self.single_length(message.as_ref()) else { break };
+            let Some(length) = self.single_length(&[prefix, message.as_ref()]) else { break };
             let end = framed_length + align_frame(length + HEADER_LENGTH);
             if end > room {
                 break;
             }
             (framed_length, count) = (end, count + 1);
         }
-        Some(Batch { first, others: &others[..count], first_length, framed_length })
+        Some(Batch { prefix, first, others: &others[..count], first_length, framed_length })
     }
 
     /// Writes a batch into claimed space, and returns its number of messages.
@@ -93,12 +96,12 @@ impl LogBuffer {
     #[inline]
     #[allow(clippy::cast_sign_loss)] // Offsets in a term are not negative.
     #[allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap)] // Checked by `batch_at`.
-    pub(super) fn write_batch<M: AsRef<[u8]>>(
+    pub(super) fn write_batch<const N: usize, M: AsRef<[u8]>>(
         &self,
         term: &AtomicBuffer,
         term_id: TermId,
         offset: i32,
-        batch: &Batch<'_, M>,
+        batch: &Batch<'_, N, M>,
         mut reserved: impl Reserved,
     ) -> Result<usize, AppendError> {
         let (stream, end) = (self.stream(), offset + batch.framed_length);
@@ -109,16 +112,22 @@ impl LogBuffer {
         };
         let first_length = batch.first_length + HEADER_LENGTH;
         frame::begin(term, header(offset, first_length), batch.framed_length);
-        term.copy_in(offset as usize + DATA_HEADER_LENGTH, batch.first);
+        term.copy_in(offset as usize + DATA_HEADER_LENGTH, batch.prefix);
+        term.copy_in(offset as usize + DATA_HEADER_LENGTH + N, batch.first);
         let mut at = offset + align_frame(first_length);
         for message in batch.others {
             let payload = message.as_ref();
-            let frame_length = payload.len() as i32 + HEADER_LENGTH;
+            let frame_length = (N + payload.len()) as i32 + HEADER_LENGTH;
             let next = at + align_frame(frame_length);
             // The space after the batch may belong to another publisher.
             assert!(next <= end, "a message became longer while it was appended");
             let words = frame::words(&header(at, frame_length));
-            term.store_unreachable_frame(at as usize, words, payload);
+            if N == 0 {
+                term.store_unreachable_frame(at as usize, words, payload);
+            } else {
+                term.store_unreachable_frame(at as usize, words, batch.prefix);
+                term.copy_in(at as usize + DATA_HEADER_LENGTH + N, payload);
+            }
             at = next;
         }
         assert!(at == end, "a message became shorter while it was appended");

@@ -1,7 +1,7 @@
 //! Appending by a single publisher. The publisher keeps the tail in its own fields, and also stores
 //! it in the log for the driver.
 
-use wire::frame::{FrameType, flags};
+use wire::frame::{DataHeader, FrameType, flags};
 use wire::log::{self as layout, RawTail};
 use wire::position::{FRAME_ALIGNMENT, Position, TermId, align_frame};
 
@@ -17,6 +17,8 @@ pub struct ExclusiveAppender {
     term_id: TermId,
     /// Index of the buffer that holds the term.
     index: usize,
+    /// The buffer with that index. Kept here, so that an append need not look it up.
+    term: AtomicBuffer,
     /// Offset of the next frame; the term length if the term is full.
     offset: i32,
     /// Position at which the term begins.
@@ -60,7 +62,8 @@ impl ExclusiveAppender {
         let (term_id, offset) = (tail.term_id(), tail.offset(log.term_length()));
         let term_begin = log.position_of(term_id, 0).0;
         let index = index_of(term_id.terms_since(log.initial_term_id()));
-        Self { log, term_id, index, offset, term_begin }
+        let term = log.terms[index].clone();
+        Self { log, term_id, index, term, offset, term_begin }
     }
 
     /// The log that this appender writes.
@@ -70,6 +73,7 @@ impl ExclusiveAppender {
     }
 
     /// The position after everything appended so far.
+    #[inline]
     #[must_use]
     pub fn position(&self) -> Position {
         Position(self.term_begin + i64::from(self.offset))
@@ -91,8 +95,71 @@ impl ExclusiveAppender {
     ///
     /// # Errors
     /// See [`AppendError`].
-    #[inline]
+    #[inline(always)]
     pub fn append(
+        &mut self,
+        limit: Position,
+        parts: &[&[u8]],
+        mut reserved: impl Reserved,
+    ) -> Result<Position, AppendError> {
+        let Some(length) = self.log.single_length(parts) else {
+            return self.append_in_frames(limit, parts, reserved);
+        };
+        let header = self.begin_frame(limit, length, &mut reserved)?;
+        frame::write_parts(&self.term, header, parts, length + HEADER_LENGTH);
+        Ok(self.position())
+    }
+
+    /// Appends a message that is in one piece, like [`ExclusiveAppender::append`] with one part.
+    ///
+    /// # Errors
+    /// See [`AppendError`].
+    #[inline(always)]
+    pub fn append_one(
+        &mut self,
+        limit: Position,
+        message: &[u8],
+        mut reserved: impl Reserved,
+    ) -> Result<Position, AppendError> {
+        let Some(length) = self.log.single_length(&[message]) else {
+            return self.append_one_in_frames(limit, message, reserved);
+        };
+        let header = self.begin_frame(limit, length, &mut reserved)?;
+        frame::write(&self.term, header, message, length + HEADER_LENGTH);
+        Ok(self.position())
+    }
+
+    /// Claims space for a frame with `length` bytes of payload, and returns its header.
+    #[inline(always)]
+    fn begin_frame(
+        &mut self,
+        limit: Position,
+        length: i32,
+        reserved: &mut impl Reserved,
+    ) -> Result<DataHeader, AppendError> {
+        let frame_length = length + HEADER_LENGTH;
+        let offset = self.advance(limit, length, align_frame(frame_length))?;
+        let (kind, flags) = (FrameType::DATA, flags::UNFRAGMENTED);
+        let header = self.log.stream().header(kind, flags, self.term_id, offset);
+        Ok(DataHeader { reserved_value: reserved(offset, frame_length), ..header })
+    }
+
+    /// A separate function, so that the caller needs no list of parts for short messages.
+    #[cold]
+    #[inline(never)]
+    fn append_one_in_frames(
+        &mut self,
+        limit: Position,
+        message: &[u8],
+        reserved: impl Reserved,
+    ) -> Result<Position, AppendError> {
+        self.append_in_frames(limit, &[message], reserved)
+    }
+
+    /// Appends a message that may need several frames.
+    #[cold]
+    #[inline(never)]
+    fn append_in_frames(
         &mut self,
         limit: Position,
         parts: &[&[u8]],
@@ -101,43 +168,8 @@ impl ExclusiveAppender {
         let length = self.log.checked_length(parts)?;
         let framed = self.log.framed_length(length);
         let offset = self.advance(limit, length, framed)?;
-        self.log.write_message(self.term(), self.term_id, offset, length, parts, reserved);
+        self.log.write_message(&self.term, self.term_id, offset, length, parts, reserved);
         Ok(self.position())
-    }
-
-    /// Appends a message that is in one piece, like [`ExclusiveAppender::append`] with one part,
-    /// but faster if the message fits into a single frame.
-    ///
-    /// # Errors
-    /// See [`AppendError`].
-    #[inline]
-    pub fn append_one(
-        &mut self,
-        limit: Position,
-        message: &[u8],
-        mut reserved: impl Reserved,
-    ) -> Result<Position, AppendError> {
-        let Some(length) = self.log.single_length(message) else {
-            return self.append_in_frames(limit, message, reserved);
-        };
-        let frame_length = length + HEADER_LENGTH;
-        let offset = self.advance(limit, length, align_frame(frame_length))?;
-        let (kind, flags) = (FrameType::DATA, flags::UNFRAGMENTED);
-        let mut header = self.log.stream().header(kind, flags, self.term_id, offset);
-        header.reserved_value = reserved(offset, frame_length);
-        frame::write(self.term(), header, message, frame_length);
-        Ok(self.position())
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn append_in_frames(
-        &mut self,
-        limit: Position,
-        message: &[u8],
-        reserved: impl Reserved,
-    ) -> Result<Position, AppendError> {
-        self.append(limit, &[message], reserved)
     }
 
     /// Appends as many of the messages as possible, from the first one on, and returns how many.
@@ -152,14 +184,29 @@ impl ExclusiveAppender {
         messages: &[M],
         reserved: impl Reserved,
     ) -> Result<usize, AppendError> {
+        self.append_prefixed_batch(limit, &[], messages, reserved)
+    }
+
+    /// Like [`ExclusiveAppender::append_batch`], but puts `prefix` before each message.
+    ///
+    /// # Errors
+    /// Nothing was appended: see [`AppendError`].
+    #[inline]
+    pub fn append_prefixed_batch<const N: usize, M: AsRef<[u8]>>(
+        &mut self,
+        limit: Position,
+        prefix: &[u8; N],
+        messages: &[M],
+        reserved: impl Reserved,
+    ) -> Result<usize, AppendError> {
         let Some((first, others)) = messages.split_first() else { return Ok(0) };
         let first = first.as_ref();
-        let Some(batch) = self.log.batch_at(self.position(), limit, first, others) else {
+        let Some(batch) = self.log.batch_at(self.position(), limit, prefix, first, others) else {
             // The first message needs several frames, so it is appended alone.
-            return self.append_in_frames(limit, first, reserved).map(|_| 1);
+            return self.append_in_frames(limit, &[prefix, first], reserved).map(|_| 1);
         };
         let offset = self.advance(limit, batch.first_length, batch.framed_length)?;
-        self.log.write_batch(self.term(), self.term_id, offset, &batch, reserved)
+        self.log.write_batch(&self.term, self.term_id, offset, &batch, reserved)
     }
 
     /// Claims space for a message of at most one frame, which the caller writes in place.
@@ -173,7 +220,7 @@ impl ExclusiveAppender {
             .filter(|&length| length <= longest)
             .ok_or(AppendError::TooLong { length, longest })?;
         let offset = self.advance(limit, length, align_frame(length + HEADER_LENGTH))?;
-        Ok(self.log.begin_claim(self.term(), self.term_id, offset, length))
+        Ok(self.log.begin_claim(&self.term, self.term_id, offset, length))
     }
 
     /// Appends one padding frame, which readers skip: a header and `length` bytes.
@@ -194,7 +241,7 @@ impl ExclusiveAppender {
         let offset = self.advance(limit, length, align_frame(length + HEADER_LENGTH))?;
         let (kind, flags) = (FrameType::PADDING, flags::UNFRAGMENTED);
         let header = self.log.stream().header(kind, flags, self.term_id, offset);
-        let term = self.term();
+        let term = &self.term;
         frame::begin(term, header, length + HEADER_LENGTH);
         frame::publish(term, offset, length + HEADER_LENGTH);
         Ok(self.position())
@@ -207,6 +254,28 @@ impl ExclusiveAppender {
     /// # Errors
     /// See [`BlockError`].
     pub fn append_block(&mut self, limit: Position, block: &[u8]) -> Result<Position, BlockError> {
+        self.append_extended_block(limit, block, 0, |_| 0)
+    }
+
+    /// Like [`ExclusiveAppender::append_block`], but also lets the caller write more frames
+    /// directly into the log. Readers see these frames together with the block.
+    ///
+    /// `extend` gets the space after the block: `space_length` bytes, or fewer at the end of the
+    /// term. It returns the length of the whole frames that it has put at the start of the space.
+    /// What it has written after them is erased.
+    ///
+    /// # Errors
+    /// See [`BlockError`]. `extend` is not called then.
+    ///
+    /// # Panics
+    /// When `extend` returns a length that exceeds the space, or is not a multiple of 32.
+    pub fn append_extended_block(
+        &mut self,
+        limit: Position,
+        block: &[u8],
+        space_length: usize,
+        extend: impl FnOnce(&mut [u8]) -> usize,
+    ) -> Result<Position, BlockError> {
         if self.offset >= self.log.term_length() {
             if self.position() >= Position::limit(self.log.term_length()) {
                 return Err(AppendError::MaxPositionExceeded.into());
@@ -222,8 +291,8 @@ impl ExclusiveAppender {
             .ok()
             .filter(|length| (1..=room).contains(length) && length % FRAME_ALIGNMENT == 0)
             .ok_or(BlockError::Length { length: block.len(), room })?;
-        let header = wire::frame::DataHeader::read(block)
-            .ok_or(BlockError::Length { length: block.len(), room })?;
+        let header =
+            DataHeader::read(block).ok_or(BlockError::Length { length: block.len(), room })?;
         let stream = self.log.stream();
         let follows = header.frame_type == FrameType::DATA
             && header.frame_length >= HEADER_LENGTH
@@ -235,21 +304,41 @@ impl ExclusiveAppender {
             let (term_id, term_offset) = (header.term_id, header.term_offset);
             return Err(BlockError::Elsewhere { term_id, term_offset });
         }
-        let offset = self.offset;
-        self.store_tail(offset + aligned);
-        let term = self.term();
-        let at = usize::try_from(offset).unwrap_or(0);
+        let at = usize::try_from(self.offset).unwrap_or(0);
+        let end = self.offset + aligned + self.extend_at(at + block.len(), space_length, extend);
+        self.store_tail(end);
         let (_, rest) = block.split_at(wire::frame::DATA_HEADER_LENGTH);
-        term.copy_in(at + wire::frame::DATA_HEADER_LENGTH, rest);
-        term.store_header_last(at, frame::words(&header));
-        self.offset = offset + aligned;
+        self.term.copy_in(at + wire::frame::DATA_HEADER_LENGTH, rest);
+        self.term.store_header_last(at, frame::words(&header));
+        self.offset = end;
         Ok(self.position())
+    }
+
+    /// Calls `extend` as described at [`ExclusiveAppender::append_extended_block`], and returns its
+    /// result. `at` is the offset after the block, which is not published yet.
+    fn extend_at(
+        &self,
+        at: usize,
+        space_length: usize,
+        extend: impl FnOnce(&mut [u8]) -> usize,
+    ) -> i32 {
+        let extend_and_erase = |space: &mut [u8]| {
+            let length = extend(space);
+            space[length..].fill(0);
+            length
+        };
+        let space_length = space_length.min(self.term.length() - at);
+        // SAFETY: this is the only publisher, and readers stop before the block.
+        let length = unsafe { self.term.with_unreachable(at, space_length, extend_and_erase) };
+        let length = i32::try_from(length).expect("the length is at most that of a term");
+        assert!(length % FRAME_ALIGNMENT == 0, "{length} bytes are not whole frames");
+        length
     }
 
     /// Claims `framed` bytes in the term, for a message of `length` bytes. Returns the offset of
     /// the claimed space. If the term has no room, returns an error, and rotates to the next term
     /// unless this is the last one.
-    #[inline]
+    #[inline(always)]
     fn advance(&mut self, limit: Position, length: i32, framed: i32) -> Result<i32, AppendError> {
         if self.position() >= limit {
             return Err(self.log.at_limit(self.position(), length));
@@ -271,7 +360,7 @@ impl ExclusiveAppender {
         // Readers of the tail cap it at the term length.
         self.store_tail(self.offset.saturating_add(framed));
         if self.offset < self.log.term_length() {
-            self.log.pad_to_end(self.term(), self.term_id, self.offset);
+            self.log.pad_to_end(&self.term, self.term_id, self.offset);
             self.offset = self.log.term_length();
         }
         let end = self.term_begin + i64::from(self.log.term_length());
@@ -286,6 +375,7 @@ impl ExclusiveAppender {
         let count = self.count().wrapping_add(1);
         self.term_id = self.term_id.wrapping_add(1);
         self.index = index_of(count);
+        self.term = self.log.terms[self.index].clone();
         self.term_begin += i64::from(self.log.term_length());
         self.offset = 0;
         self.store_tail(0);
@@ -303,11 +393,5 @@ impl ExclusiveAppender {
     /// The active term count.
     fn count(&self) -> i32 {
         self.term_id.terms_since(self.log.initial_term_id())
-    }
-
-    /// The buffer of the current term.
-    #[inline]
-    fn term(&self) -> &AtomicBuffer {
-        &self.log.terms[self.index]
     }
 }

@@ -22,6 +22,25 @@ impl LogBuffer {
     /// publisher can detect that a payload was zeroed while it was copied: the header has changed.
     #[must_use]
     pub fn clean(&self, cleaned: Position, target: Position, length_max: usize) -> Position {
+        self.clean_with(cleaned, target, length_max, zero_headers_first)
+    }
+
+    /// Like [`LogBuffer::clean`], but faster, because it zeroes headers and payloads in any order.
+    /// Only for logs whose readers have all passed `target`, as tethered subscribers have.
+    #[must_use]
+    pub fn clean_consumed(&self, cleaned: Position, target: Position) -> Position {
+        let zero = |term: &AtomicBuffer, offset, end| term.zero(offset + 8, end - offset - 8);
+        self.clean_with(cleaned, target, usize::MAX, zero)
+    }
+
+    /// `zero` gets the term and two offsets. It zeroes the bytes between them, except the first 8.
+    fn clean_with(
+        &self,
+        cleaned: Position,
+        target: Position,
+        length_max: usize,
+        zero: impl FnOnce(&AtomicBuffer, usize, usize),
+    ) -> Position {
         let Ok(dirty) = usize::try_from(target.0.saturating_sub(cleaned.0)) else {
             return cleaned;
         };
@@ -30,20 +49,7 @@ impl LogBuffer {
         if length == 0 {
             return cleaned;
         }
-        let end = offset + length;
-        // The header of the first frame, without its first word, which has the length.
-        zero_words(term, offset + 8, end.min(offset + DATA_HEADER_LENGTH), 8);
-        for start in (offset + 8..end).step_by(BLOCK_LENGTH) {
-            let block_end = end.min(start + BLOCK_LENGTH);
-            // Frames begin at multiples of the alignment. Where the old ones began is not known, so
-            // the first word at each multiple is zeroed.
-            let alignment = FRAME_ALIGNMENT as usize;
-            zero_words(term, start.next_multiple_of(alignment), block_end, alignment);
-            // Release: pairs with the acquire fence of a reader between its copy of the payload and
-            // its second look at the header.
-            release_fence();
-            term.zero(start, block_end - start);
-        }
+        zero(term, offset, offset + length);
         // Release: a reader that sees a length of zero also sees the other zeros.
         term.store_i64_release(offset, 0);
         // Release: the driver's later writes become visible after the zeros. So if a reader that
@@ -51,6 +57,24 @@ impl LogBuffer {
         // that the header has changed.
         release_fence();
         Position(cleaned.0 + length as i64)
+    }
+}
+
+/// Zeroes the bytes from `offset + 8` to `end`. Changes the header of each frame before its
+/// payload.
+fn zero_headers_first(term: &AtomicBuffer, offset: usize, end: usize) {
+    // The header of the first frame, without its first word, which has the length.
+    zero_words(term, offset + 8, end.min(offset + DATA_HEADER_LENGTH), 8);
+    for start in (offset + 8..end).step_by(BLOCK_LENGTH) {
+        let block_end = end.min(start + BLOCK_LENGTH);
+        // Frames begin at multiples of the alignment. Where the old ones began is not known, so
+        // the first word at each multiple is zeroed.
+        let alignment = FRAME_ALIGNMENT as usize;
+        zero_words(term, start.next_multiple_of(alignment), block_end, alignment);
+        // Release: pairs with the acquire fence of a reader between its copy of the payload and
+        // its second look at the header.
+        release_fence();
+        term.zero(start, block_end - start);
     }
 }
 

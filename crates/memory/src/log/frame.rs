@@ -68,11 +68,24 @@ pub(crate) fn publish(term: &AtomicBuffer, offset: i32, length: i32) {
 }
 
 /// Writes and publishes a frame whose payload is in one piece.
-#[inline]
+#[inline(always)]
 #[allow(clippy::cast_sign_loss)] // As above.
 pub(crate) fn write(term: &AtomicBuffer, mut header: DataHeader, payload: &[u8], length: i32) {
     header.frame_length = -length;
     term.store_frame(header.term_offset as usize, words(&header), payload, length);
+}
+
+/// Writes and publishes a frame whose payload is in several parts.
+#[inline(always)]
+#[allow(clippy::cast_sign_loss)] // As above.
+pub(crate) fn write_parts(term: &AtomicBuffer, header: DataHeader, parts: &[&[u8]], length: i32) {
+    begin(term, header, length);
+    let mut at = header.term_offset as usize + DATA_HEADER_LENGTH;
+    for part in parts {
+        term.copy_in(at, part);
+        at += part.len();
+    }
+    publish(term, header.term_offset, length);
 }
 
 /// The length of the frame at an offset: positive once it is published.

@@ -366,6 +366,38 @@ fn a_block_that_does_not_begin_with_a_data_frame_is_refused() {
 }
 
 #[test]
+fn frames_after_a_block_become_visible_with_it_and_an_incomplete_one_is_erased() {
+    let (source, target) = (log(), log());
+    (0..4).for_each(|_| assert!(append(&source, 32).is_ok()));
+    let mut frames = Vec::new();
+    source.read_block(Position(0), 4_096, |bytes| frames.extend_from_slice(bytes));
+    let mut appender = ExclusiveAppender::new(target.clone());
+    let appended = appender.append_extended_block(NO_LIMIT, &frames[..64], 160, |space| {
+        space.copy_from_slice(&frames[64..224]);
+        assert_eq!(read_all(&target, 0), (vec![], 0));
+        128
+    });
+    assert_eq!((appended, target.producer_position()), (Ok(Position(192)), Position(192)));
+    assert_eq!(read_all(&target, 0), (vec![(0xC0, 32); 3], 192));
+    assert_eq!([192, 200, 208, 216].map(|offset| target.terms[0].load_i64(offset)), [0; 4]);
+}
+
+#[test]
+fn messages_of_every_length_and_division_into_parts_are_copied_exactly() {
+    let bytes: Vec<u8> = (0..=255).cycle().take(300).collect();
+    for length in 0..=bytes.len() {
+        let (message, log) = (&bytes[..length], log());
+        let (first, second) = message.split_at(length / 3);
+        let mut exclusive = ExclusiveAppender::new(log.clone());
+        exclusive.append_one(NO_LIMIT, message, no_reserved_value).unwrap();
+        exclusive.append(NO_LIMIT, &[first, &[], second], no_reserved_value).unwrap();
+        log.append(NO_LIMIT, &[first, second], no_reserved_value).unwrap();
+        let read = log.read(Position(0), NO_LIMIT, 9, |_, payload, _| assert_eq!(payload, message));
+        assert_eq!(read.fragments, 3);
+    }
+}
+
+#[test]
 fn a_block_is_refused_at_the_end_of_the_last_term() {
     let last = INITIAL.wrapping_add(i32::MAX);
     let mut target = ExclusiveAppender::new(log_at(last, TERM));
@@ -474,13 +506,19 @@ fn cleaning_zeroes_the_whole_range_and_nothing_else() {
     let log = log();
     let (term, _) = log.term_at(Position(0));
     for length in [8, 16, 32, 40, 4_096, 4_104, 4_136, 10_000] {
-        term.copy_in(0, &[1; 12_000]);
-        let end = Position(64 + length);
-        assert_eq!(log.clean(Position(64), end, usize::MAX), end);
-        let mut bytes = [0; 12_000];
-        term.copy_out(0, &mut bytes);
-        let range = 64..end.0 as usize;
-        assert!(bytes.iter().enumerate().all(|(at, &byte)| (byte == 0) == range.contains(&at)));
+        for is_consumed in [false, true] {
+            term.copy_in(0, &[1; 12_000]);
+            let (begin, end) = (Position(64), Position(64 + length));
+            let cleaned = match is_consumed {
+                true => log.clean_consumed(begin, end),
+                false => log.clean(begin, end, usize::MAX),
+            };
+            assert_eq!(cleaned, end);
+            let mut bytes = [0; 12_000];
+            term.copy_out(0, &mut bytes);
+            let range = 64..end.0 as usize;
+            assert!(bytes.iter().enumerate().all(|(at, &byte)| (byte == 0) == range.contains(&at)));
+        }
     }
 }
 

@@ -147,8 +147,12 @@ impl PublicationRecord {
     /// Cleans the log up to the position `target`.
     fn clean(&mut self, target: i64) {
         while self.clean_position < target {
-            let cleaned =
-                self.log.clean(Position(self.clean_position), Position(target), usize::MAX);
+            let (from, to) = (Position(self.clean_position), Position(target));
+            let cleaned = if self.subscribers.has_had_untethered() {
+                self.log.clean(from, to, usize::MAX)
+            } else {
+                self.log.clean_consumed(from, to)
+            };
             if cleaned.0 == self.clean_position {
                 return;
             }

@@ -138,3 +138,23 @@ fn a_message_that_becomes_longer_is_refused() {
     let message = || Growing(Cell::new(0));
     let _ = log().append_batch(NO_LIMIT, &[message(), message()], no_reserved_value);
 }
+
+/// With the prefix, the third message needs two frames.
+#[test]
+fn each_message_of_a_prefixed_batch_begins_with_the_prefix() {
+    let messages = [0, 100, 1_373, 1_372, 5].map(|length| vec![filler_byte(length); length]);
+    let (expected_log, log) = (log(), log());
+    for message in &messages {
+        expected_log.append(NO_LIMIT, &[b"head", message], no_reserved_value).unwrap();
+    }
+    let mut appender = ExclusiveAppender::new(log.clone());
+    append_all(&messages, |rest| {
+        appender.append_prefixed_batch(NO_LIMIT, b"head", rest, no_reserved_value)
+    });
+    let [bytes, expected] = [log, expected_log].map(|log| {
+        let mut bytes = vec![0; 4_096];
+        log.terms[0].copy_out(0, &mut bytes);
+        bytes
+    });
+    assert!(bytes == expected);
+}
