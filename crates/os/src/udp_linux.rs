@@ -22,6 +22,7 @@ use std::ptr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use memory::aligned::AlignedBytes;
 use runtime::network::{BufferLengths, Datagram, Outgoing, Socket};
 use socket2::SockAddr;
 
@@ -299,7 +300,7 @@ impl Zeroable for Control<u16> {}
 
 /// Memory for the arguments of a system call that receives.
 pub(crate) struct ReceiveScratch {
-    bytes: Box<[u8]>,
+    bytes: AlignedBytes,
     sources: Box<[libc::sockaddr_storage; RECEIVE_BATCH]>,
     controls: Box<[Control<libc::c_int>; RECEIVE_BATCH]>,
     /// Used instead of `controls` if `is_timed` is set.
@@ -317,7 +318,7 @@ impl Default for ReceiveScratch {
     fn default() -> Self {
         let nothing = libc::iovec { iov_base: ptr::null_mut(), iov_len: 0 };
         Self {
-            bytes: vec![0; RECEIVE_BATCH * DATAGRAM_LENGTH_MAX].into(),
+            bytes: AlignedBytes::zeroed(RECEIVE_BATCH * DATAGRAM_LENGTH_MAX),
             sources: Box::new([zeroed(); RECEIVE_BATCH]),
             controls: Box::new([zeroed(); RECEIVE_BATCH]),
             timed_controls: Box::new([TimedControls::EMPTY; RECEIVE_BATCH]),
