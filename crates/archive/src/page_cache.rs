@@ -8,12 +8,15 @@
 //! a recording to the disk, at least 4 MiB at a time. After another 64 MiB of the recording, the
 //! archive asks the host to drop the written pages.
 //!
+//! While new pages are slow, much less stays cached: see [`CacheLimit`].
+//!
 //! The host may ignore these requests: neither the content of files nor their durability depends on
 //! them.
 
 use std::path::Path;
 
 use runtime::background::PathRange;
+use wire::time::Nanos;
 
 use crate::segment::{self, Layout};
 
@@ -27,6 +30,61 @@ const ALIGNMENT: u64 = 1 << 20;
 /// Pages are dropped once the recording has grown by this many bytes after the request to write
 /// them, so that the disk has had time. If a page is still dirty at that time, it stays cached.
 const DROP_DISTANCE: i64 = 64 << 20;
+
+/// Shorter writes are not measured, because most of their time is that of the system call.
+const MEASURED_WRITE_MIN: usize = 16 << 10;
+/// The speed of writes is averaged over this many bytes.
+const SAMPLE_LENGTH: i64 = 16 << 20;
+/// Writes are slow if a sample takes longer than this, which is a speed of 1 GB/s. Writes reach 3
+/// to 6 GB/s if the kernel has free pages, and 0.4 GB/s if a hypervisor has to provide each page.
+const SLOW_SAMPLE: Nanos = Nanos(SAMPLE_LENGTH);
+/// How many bytes of each recording stay cached after slow writes.
+const SHORT_LIMIT: i64 = 4 << 20;
+/// The short limit applies until this many bytes were written without a slow sample.
+const SHORT_LIMIT_SPAN: i64 = 16 << 30;
+
+/// Decides how many bytes of each recording stay cached, from the speed of writes.
+///
+/// A growing cache needs pages that the kernel has not used recently. Some hypervisors take such
+/// pages away, and need ten times as long to provide one as the write to it takes. With a short
+/// limit, the recordings use the same few pages again and again.
+pub(crate) struct CacheLimit {
+    /// `coracle.archive.cached.length`.
+    configured: i64,
+    /// Length and duration of the writes in the current sample.
+    sample: (i64, Nanos),
+    /// The short limit applies for this many more bytes.
+    short_for: i64,
+}
+
+impl CacheLimit {
+    pub(crate) const fn new(configured: i64) -> Self {
+        Self { configured, sample: (0, Nanos(0)), short_for: 0 }
+    }
+
+    /// Number of bytes at the end of each recording that stay cached. `None` if only the kernel
+    /// manages the cache.
+    pub(crate) fn length(&self) -> Option<i64> {
+        let limit = if self.short_for > 0 { SHORT_LIMIT } else { i64::MAX };
+        (self.configured > 0).then_some(self.configured.min(limit))
+    }
+
+    /// Called after `length` bytes were written in the time `took`.
+    pub(crate) fn on_write(&mut self, length: usize, took: Nanos) {
+        self.short_for = (self.short_for - length as i64).max(0);
+        if length < MEASURED_WRITE_MIN {
+            return;
+        }
+        let (bytes, time) = (self.sample.0 + length as i64, self.sample.1 + took);
+        self.sample = (bytes, time);
+        if bytes >= SAMPLE_LENGTH {
+            self.sample = (0, Nanos(0));
+            if time > SLOW_SAMPLE {
+                self.short_for = SHORT_LIMIT_SPAN;
+            }
+        }
+    }
+}
 
 /// Requests to the host.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -97,6 +155,40 @@ mod tests {
     use super::*;
 
     const MIB: i64 = 1 << 20;
+
+    /// Reports writes of 1 MiB, each of which took `micros` microseconds.
+    fn write(limit: &mut CacheLimit, count: usize, micros: i64) {
+        (0..count).for_each(|_| limit.on_write(1 << 20, Nanos::from_micros(micros)));
+    }
+
+    #[test]
+    fn little_stays_cached_from_slow_writes_until_writes_have_long_been_fast() {
+        let mut limit = CacheLimit::new(2_048 * MIB);
+        write(&mut limit, 160, 300);
+        assert_eq!(limit.length(), Some(2_048 * MIB));
+        write(&mut limit, 16, 2_500);
+        assert_eq!(limit.length(), Some(4 * MIB));
+        write(&mut limit, 16_383, 300);
+        assert_eq!(limit.length(), Some(4 * MIB));
+        write(&mut limit, 1, 300);
+        assert_eq!(limit.length(), Some(2_048 * MIB));
+    }
+
+    #[test]
+    fn short_writes_do_not_count_as_slow() {
+        let mut limit = CacheLimit::new(2_048 * MIB);
+        (0..1 << 20).for_each(|_| limit.on_write(128, Nanos::from_micros(2)));
+        assert_eq!(limit.length(), Some(2_048 * MIB));
+    }
+
+    #[test]
+    fn slow_writes_neither_raise_a_lower_limit_nor_introduce_one() {
+        for (configured, expected) in [(0, None), (MIB, Some(MIB))] {
+            let mut limit = CacheLimit::new(configured);
+            write(&mut limit, 16, 2_500);
+            assert_eq!(limit.length(), expected);
+        }
+    }
 
     /// Base position of a segment and a range in it, both in MiB.
     type Part = (i64, Range<u64>);

@@ -31,7 +31,7 @@ use crate::catalog::Recording;
 use crate::config::StorageConfig;
 use crate::control::refusal::Refusal;
 use crate::counters::IoTotals;
-use crate::page_cache::PageAdvice;
+use crate::page_cache::{CacheLimit, PageAdvice};
 use crate::writer::{KeptSpares, Store, Writer};
 
 /// Events for the conductor.
@@ -79,9 +79,7 @@ pub(crate) struct Recorder {
     segment_jobs: Box<dyn Background>,
     /// Prepared segments of recordings that have ended and may soon be extended.
     spares: KeptSpares,
-    /// Number of bytes at the end of each recording that stay in the page cache. With 0 no pages
-    /// are dropped.
-    cached_length: i64,
+    cache_limit: CacheLimit,
     /// Queue for dropping cached pages. Separate from the other two, because the host may need a
     /// long time for it.
     cache_jobs: Box<dyn Background>,
@@ -108,7 +106,7 @@ impl Recorder {
             sync_jobs: ports.background(),
             segment_jobs: ports.background(),
             spares: KeptSpares::default(),
-            cached_length: config.cached_length,
+            cache_limit: CacheLimit::new(config.cached_length),
             cache_jobs: ports.background(),
             dropping_pages: None,
             uses_large_folios,
@@ -203,12 +201,14 @@ impl Recorder {
             let mut result = Ok(());
             let writer = &mut session.writer;
             let (segments, files) = (&mut *self.segment_jobs, &self.store.files);
-            let totals = &mut self.written;
+            let (totals, cache_limit) = (&mut self.written, &mut self.cache_limit);
             let written = session.image.block_poll(limit, |block| {
                 let begin = files.io_time();
                 let length = i64::try_from(block.bytes.len()).unwrap_or(i64::MAX);
                 result = writer.write(block.bytes, length, segments);
-                totals.add(block.bytes.len(), begin, files.io_time());
+                let end = files.io_time();
+                totals.add(block.bytes.len(), begin, end);
+                cache_limit.on_write(block.bytes.len(), end - begin);
             });
             done += usize::from(written > 0);
             if let Err(error) = result {
@@ -226,9 +226,7 @@ impl Recorder {
     /// Asks the host to write and drop cached pages of old data, unless it is still busy with the
     /// last request.
     fn drop_pages(&mut self) {
-        if self.cached_length <= 0 {
-            return;
-        }
+        let Some(cached_length) = self.cache_limit.length() else { return };
         if let Some(ticket) = self.dropping_pages {
             let mut is_done = false;
             self.cache_jobs.poll(&mut |finished, _| is_done |= finished == ticket);
@@ -239,7 +237,7 @@ impl Recorder {
         }
         let mut advice = PageAdvice::default();
         for session in &mut self.sessions {
-            session.writer.add_page_advice(self.cached_length, &mut advice);
+            session.writer.add_page_advice(cached_length, &mut advice);
         }
         let PageAdvice { to_write, to_drop } = advice;
         // There are pages to drop only if there are pages to write.

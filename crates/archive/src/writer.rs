@@ -21,6 +21,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use memory::aligned::AlignedBytes;
 use runtime::background::{Background, Job, Ticket};
 use runtime::files::{File, Files, read_exact_at, write_all_at};
 
@@ -70,7 +71,7 @@ pub struct Writer {
     unsynced: Vec<Arc<dyn File>>,
     is_directory_unsynced: bool,
     /// Copy of a block, into which checksums are written.
-    scratch: Vec<u8>,
+    scratch: AlignedBytes,
     header_checksums: Option<ChecksumWriter>,
     /// Whether the last frame may look as if a power cut had torn it: it has no checksum and
     /// contains a page of zeros, or it was written before this writer was opened and has no header
@@ -154,7 +155,7 @@ impl Writer {
             file,
             next: NextSegment::NotRequested,
             is_directory_unsynced: true,
-            scratch: Vec::new(),
+            scratch: AlignedBytes::default(),
             header_checksums: checksums,
             // Without header checksums, the frame before `position` may look torn. A file with
             // header checksums already shows that the frame is synced.
@@ -214,8 +215,8 @@ impl Writer {
         }
         match self.store.checksum {
             Some(checksum) if !is_padding => {
-                self.scratch.clear();
-                self.scratch.extend_from_slice(stored);
+                self.scratch.reset(stored.len());
+                self.scratch.copy_from_slice(stored);
                 store_checksums(&mut self.scratch, checksum);
                 write_block(&*self.file, &self.scratch, offset)?;
                 if let Some(checksums) = &mut self.header_checksums {

@@ -5,9 +5,9 @@
 //! Frames that were recorded without checksums have their session id there (`payload.rs`).
 
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 
+use memory::aligned::AlignedBytes;
 use runtime::files::{File, read_exact_at};
 
 use crate::catalog::Recording;
@@ -23,8 +23,8 @@ use crate::writer::Store;
 
 /// The next part of a recording.
 pub(crate) enum Part {
-    /// Complete data frames, with this length in bytes. They are at the start of the reader's
-    /// buffer.
+    /// Complete data frames, with this length in bytes. They are at the start of the buffer that
+    /// was read into.
     Block(usize),
     /// A padding frame of this length in bytes, header included.
     Padding(i64),
@@ -50,7 +50,7 @@ pub(crate) struct Reader {
     /// are needed.
     has_sessions: bool,
     open: Option<OpenSegment>,
-    pub(crate) buffer: Vec<u8>,
+    pub(crate) buffer: AlignedBytes,
     /// Bytes read since the owner last took this value, and the time that the reads took.
     pub(crate) read: IoTotals,
 }
@@ -58,7 +58,7 @@ pub(crate) struct Reader {
 impl Reader {
     pub(crate) fn new(recording: Recording, checksum: Option<Checksum>) -> Self {
         let check = checksum.map(|checksum| PayloadCheck::new(&recording, Some(checksum)));
-        let (open, buffer, read) = (None, Vec::new(), IoTotals::default());
+        let (open, buffer, read) = (None, AlignedBytes::default(), IoTotals::default());
         Self { recording, check, has_sessions: false, open, buffer, read }
     }
 
@@ -113,14 +113,25 @@ impl Reader {
         end: i64,
     ) -> Result<Part, Refusal> {
         let mut buffer = std::mem::take(&mut self.buffer);
-        buffer.resize(length.max(HEADER_LENGTH), 0);
-        let result = self.fill(store, position, &mut buffer[..length]);
+        buffer.reset(length.max(HEADER_LENGTH));
+        let result = self.read_into(store, position, &mut buffer[..length], end);
         self.buffer = buffer;
-        result?;
+        result
+    }
+
+    /// Like [`Reader::next`], but reads into `target`, and only once.
+    pub(crate) fn read_into(
+        &mut self,
+        store: &Store,
+        position: i64,
+        target: &mut [u8],
+        end: i64,
+    ) -> Result<Part, Refusal> {
+        self.fill(store, position, target)?;
         let mut at = 0;
         while position + (at as i64) < end {
-            let Some(header) = Header::read(&self.buffer[at..length]) else { break };
-            self.check(store, &header, at..length, position + at as i64, end)?;
+            let Some(header) = Header::read(&target[at..]) else { break };
+            self.check(store, &header, &target[at..], position + at as i64, end)?;
             if header.is_padding() {
                 if at == 0 {
                     return Ok(Part::Padding(header.aligned_length()));
@@ -128,7 +139,7 @@ impl Reader {
                 break;
             }
             let frame_end = at + header.stored_length();
-            if frame_end > length {
+            if frame_end > target.len() {
                 break;
             }
             at = frame_end;
@@ -139,13 +150,13 @@ impl Reader {
         Ok(Part::Block(at))
     }
 
-    /// Checks the frame at `position`. `range` is the part of the buffer from this frame on. If the
-    /// buffer ends within the frame, the payload is not checked.
+    /// Checks the frame at `position`. `frame` has the bytes that were read from there on. If they
+    /// end within the frame, the payload is not checked.
     fn check(
         &mut self,
         store: &Store,
         header: &Header,
-        range: Range<usize>,
+        frame: &[u8],
         position: i64,
         end: i64,
     ) -> Result<(), Refusal> {
@@ -157,11 +168,10 @@ impl Reader {
         if self.check.is_none() {
             return Ok(());
         }
-        if !self.header_matches(position, &self.buffer[range.clone()]) {
+        if !self.header_matches(position, frame) {
             return Err(self.corrupt(position, "frame header does not match its checksum"));
         }
         let Some(check) = &mut self.check else { return Ok(()) };
-        let frame = &self.buffer[range];
         if header.stored_length() <= frame.len()
             && check.check(frame, header) == PayloadStatus::Unknown
             && self.is_damaged(store, header, position, end)?

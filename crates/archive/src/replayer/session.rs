@@ -5,7 +5,7 @@ use memory::counters::CounterReader;
 use runtime::point::{Point, strikes};
 use wire::counters::CounterId;
 use wire::frame::{SESSION_ID_OFFSET, STREAM_ID_OFFSET};
-use wire::position::StreamId;
+use wire::position::{SessionId, StreamId};
 use wire::time::{Nanos, Now};
 
 use super::ReplayEvent;
@@ -20,6 +20,10 @@ use crate::writer::Store;
 /// How long to wait before the publication is requested again if the driver has no space for its
 /// log. The driver logs an error for each attempt.
 const SPACE_INTERVAL: Nanos = Nanos::from_millis(500);
+
+/// Longest read directly into the log of the publication, in bytes. The frames are then still in
+/// the processor's cache when they are checked.
+const DIRECT_READ_MAX: usize = 448 << 10;
 
 /// The position up to which a recording can be read.
 pub(crate) enum RecordedEnd {
@@ -356,17 +360,15 @@ impl Replay {
             0 => self.read_next(publication, store, end)?,
             ready => Part::Block(ready),
         };
-        let (offered, length) = match next {
-            Part::Block(length) => {
-                (publication.offer_block(&self.reader.buffer[..length]), length as i64)
-            }
+        let offered = match next {
+            Part::Block(length) => self.offer_block(publication, store, length, end),
             Part::Padding(length) => {
                 let payload_length = usize::try_from(length).unwrap_or(0) - HEADER_LENGTH;
-                (publication.append_padding(payload_length), length)
+                publication.append_padding(payload_length).map(|_| length)
             }
         };
         match offered {
-            Ok(_) => {
+            Ok(length) => {
                 self.position += length;
                 self.refused_length = 0;
                 Ok(1)
@@ -380,33 +382,77 @@ impl Replay {
         }
     }
 
-    /// Reads the next data frames, or a padding frame. Gives data frames the session id and stream
-    /// id of the publication. The last frame may extend beyond `end`, because the client may have
-    /// requested an end within a frame.
+    /// Offers the block of `length` bytes in the reader's buffer, and reads the frames after it
+    /// directly into the log, which saves a copy. Returns the length of all these frames.
+    fn offer_block(
+        &mut self,
+        publication: &mut ExclusivePublication,
+        store: &Store,
+        length: usize,
+        end: i64,
+    ) -> Result<i64, OfferError> {
+        let after = self.position + length as i64;
+        // A shorter block is followed by padding, or is the last one that can be read now.
+        let space_length = if length >= self.frame_length_max() && after < end {
+            self.readable_length().saturating_sub(length).min(DIRECT_READ_MAX)
+        } else {
+            0
+        };
+        let (session_id, stream_id) = (publication.session_id(), publication.stream_id());
+        let block = std::mem::take(&mut self.reader.buffer);
+        let mut direct_length = 0;
+        let offered = publication.offer_extended_block(&block[..length], space_length, |space| {
+            // Padding and errors are left to the next read into the buffer.
+            if !space.is_empty()
+                && let Ok(Part::Block(length)) = self.reader.read_into(store, after, space, end)
+            {
+                set_ids(&mut space[..length], session_id, stream_id);
+                direct_length = length;
+            }
+            direct_length
+        });
+        self.reader.buffer = block;
+        offered.map(|_| (length + direct_length) as i64)
+    }
+
+    /// No data frame of the recording is longer than this.
+    fn frame_length_max(&self) -> usize {
+        usize::try_from(self.reader.recording.mtu_length).unwrap_or(0).max(HEADER_LENGTH)
+    }
+
+    /// Number of bytes that this pass may read from the position of the replay on.
+    fn readable_length(&self) -> usize {
+        let term_length = i64::from(self.reader.recording.term_buffer_length);
+        let term_rest = term_length - (self.position & (term_length - 1));
+        let recorded_rest = self.recorded_end() - self.position;
+        usize::try_from(term_rest.min(recorded_rest)).unwrap_or(0).min(self.request.buffer_length)
+    }
+
+    /// Reads the next few data frames, or a padding frame, into the reader's buffer. The last frame
+    /// may extend beyond `end`, because the client may have requested an end within a frame.
     fn read_next(
         &mut self,
         publication: &ExclusivePublication,
         store: &Store,
         end: i64,
     ) -> Result<Part, Refusal> {
-        let term_length = i64::from(self.reader.recording.term_buffer_length);
-        let term_rest = term_length - (self.position & (term_length - 1));
-        let buffer_length = i64::try_from(self.request.buffer_length).unwrap_or(i64::MAX);
-        let recorded_rest = self.recorded_end() - self.position;
-        let length = usize::try_from(buffer_length.min(term_rest).min(recorded_rest)).unwrap_or(0);
+        let length = self.readable_length().min(2 * self.frame_length_max());
         let next = self.reader.next(store, self.position, length, end)?;
         if let Part::Block(length) = next {
-            let session_id = publication.session_id().0.to_le_bytes();
-            let stream_id = self.request.stream_id.to_le_bytes();
-            let mut rest = &mut self.reader.buffer[..length];
-            while let Some(header) = Header::read(rest) {
-                rest[SESSION_ID_OFFSET..][..4].copy_from_slice(&session_id);
-                rest[STREAM_ID_OFFSET..][..4].copy_from_slice(&stream_id);
-                let frame_length = header.stored_length().clamp(HEADER_LENGTH, rest.len());
-                rest = &mut rest[frame_length..];
-            }
+            let frames = &mut self.reader.buffer[..length];
+            set_ids(frames, publication.session_id(), publication.stream_id());
         }
         Ok(next)
+    }
+}
+
+/// Gives recorded frames the session id and the stream id of the replay's publication.
+fn set_ids(mut frames: &mut [u8], session_id: SessionId, stream_id: StreamId) {
+    while let Some(header) = Header::read(frames) {
+        frames[SESSION_ID_OFFSET..][..4].copy_from_slice(&session_id.0.to_le_bytes());
+        frames[STREAM_ID_OFFSET..][..4].copy_from_slice(&stream_id.0.to_le_bytes());
+        let frame_length = header.stored_length().clamp(HEADER_LENGTH, frames.len());
+        frames = &mut frames[frame_length..];
     }
 }
 
