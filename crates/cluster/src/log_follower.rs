@@ -1,5 +1,7 @@
 //! Reads the log from a replay, a catch-up or the live stream, up to the limit that the core sets.
 
+mod run;
+
 use client::{Action, Fragment, Image, ImageAssembler};
 use consensus::{ClusterSessionId, Consensus, CorrelationId, Input, LeadershipTermId, LogEvent};
 use runtime::Now;
@@ -7,6 +9,8 @@ use wire::bytes::{DecodeError, SemanticVersion};
 use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::log::Log;
 use wire::position::Position;
+
+use run::Run;
 
 /// Flag in the last frame of a message.
 const END_FLAG: u8 = 0x40;
@@ -52,7 +56,8 @@ pub trait LogConsumer {
         None
     }
     /// Handles an event of the log ([`Input::Log`]), or a position up to which the log was read
-    /// although no event for the core ends there ([`Input::Consumed`]).
+    /// although no event for the core ends there ([`Input::Consumed`]). Of consecutive messages of
+    /// one client, the consumer may get only the last one.
     fn take(&mut self, input: Input<'_>);
     /// Handles the end of a message whose beginning was not read. The message ends at `position`.
     /// This happens if this member appended the message as the leader, and lost its leadership when
@@ -138,13 +143,18 @@ impl LogFollower {
         self.on_image(image.correlation_id(), image.position());
         let mut result = Ok(());
         let limit = consumer.limit();
+        let mut run = Run::default();
         let count = image.bounded_controlled_poll(limit, fragment_limit, |fragment| {
+            if run.extend(&fragment) || run.restart(&fragment, consumer) {
+                return Action::Continue;
+            }
             let read = self.on_fragment(fragment, consumer);
             read.unwrap_or_else(|error| {
                 result = Err(error);
                 Action::Abort
             })
         });
+        run.end(consumer);
         self.last_read = Some((image.correlation_id(), image.position()));
         on_consumed(image.position(), consumer);
         result.map(|()| count)
@@ -164,6 +174,7 @@ impl LogFollower {
 
     /// Handles one fragment. If the fragment ends beyond the limit, a later poll handles it. An
     /// earlier event of this poll may have lowered the limit.
+    #[inline(never)]
     fn on_fragment(
         &mut self,
         fragment: Fragment<'_>,

@@ -72,6 +72,7 @@ impl LogPublisher {
     /// # Errors
     /// See [`AppendError`]: this member cannot continue as the leader, unless
     /// [`AppendError::is_of_message`] is true.
+    #[inline(always)]
     pub fn append_message(
         &mut self,
         header: SessionHeader,
@@ -84,6 +85,7 @@ impl LogPublisher {
 
 /// The outcome of an offer. A log without a connected follower counts as back pressured: it cannot
 /// grow until one connects.
+#[inline(always)]
 fn outcome(offered: Result<Position, OfferError>) -> Result<Outcome, AppendError> {
     match offered {
         Ok(position) => Ok(Outcome::Appended(position)),

@@ -15,6 +15,8 @@ struct Recorder {
     timers: Vec<(Position, i64)>,
     /// End positions of messages whose beginning was not read.
     rests: Vec<Position>,
+    /// End position and session id of each session message.
+    messages: Vec<(i64, i64)>,
 }
 
 impl LogConsumer for Recorder {
@@ -32,6 +34,10 @@ impl LogConsumer for Recorder {
                 self.position = position;
                 self.timers.push((position, correlation_id.0));
             }
+            Input::Log { position, event: LogEvent::SessionMessage { session, .. } } => {
+                self.position = position;
+                self.messages.push((position.0, session.0));
+            }
             Input::Consumed(position) => self.position = position,
             other => panic!("{other:?}"),
         }
@@ -45,7 +51,7 @@ impl LogConsumer for Recorder {
 
 fn recorder(limit: i64) -> Recorder {
     let (timers, rests) = (Vec::new(), Vec::new());
-    Recorder { limit: Position(limit), position: Position(0), timers, rests }
+    Recorder { limit: Position(limit), position: Position(0), timers, rests, messages: Vec::new() }
 }
 
 /// A timer event of 32 bytes. With the frame header it takes 64 bytes of the log.
@@ -179,4 +185,31 @@ fn the_log_of_another_major_version_of_the_application_is_refused() {
     let (theirs, ours) = (VERSION, SemanticVersion::new(1, 0, 0));
     assert_eq!(decode(&buffer, ours), Err(ReadError::AppVersion { theirs, ours }));
     assert!(decode(&buffer, SemanticVersion::new(0, 9, 9)).is_ok());
+}
+
+/// Reads one message of 64 bytes for each session id, as far as runs accept them. Returns the end
+/// positions and session ids that the consumer gets, and the number of accepted messages.
+fn read_runs(sessions: &[i64], limit: i64) -> (Vec<(i64, i64)>, usize) {
+    let (mut run, mut consumer) = (Run::default(), recorder(limit));
+    let accepted = (1..).zip(sessions).take_while(|&(number, &cluster_session_id)| {
+        let header =
+            SessionMessageHeader { leadership_term_id: 1, cluster_session_id, timestamp: 7 };
+        let message = header.to_bytes();
+        let fragment = fragment(&message, 0xC0, number * 64);
+        run.extend(&fragment) || run.restart(&fragment, &mut consumer)
+    });
+    let accepted = accepted.count();
+    run.end(&mut consumer);
+    (consumer.messages, accepted)
+}
+
+#[test]
+fn the_consumer_gets_the_last_of_consecutive_messages_of_each_session() {
+    assert_eq!(read_runs(&[1, 1, 1, 2, 1, 1], 4_096), (vec![(192, 1), (256, 2), (384, 1)], 6));
+}
+
+#[test]
+fn a_run_ends_at_the_limit_and_before_a_message_of_a_service() {
+    assert_eq!(read_runs(&[1, 1, 1], 160), (vec![(128, 1)], 2));
+    assert_eq!(read_runs(&[1, 1, -5, 1], 4_096), (vec![(128, 1)], 2));
 }

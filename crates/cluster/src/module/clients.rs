@@ -3,11 +3,11 @@
 
 use consensus::{
     Admit, ClusterSessionId, Consensus, Ingress as Request, Input, LeadershipTermId, Outcome,
-    PRINCIPAL_BYTES_MAX,
+    PRINCIPAL_BYTES_MAX, SessionHeader,
 };
 use runtime::{Halt, Now};
 use wire::cluster::ingress::{SessionMessageHeader, payload_length_max};
-use wire::position::SessionId;
+use wire::position::{Position, SessionId};
 
 use super::failed;
 use crate::authentication::Authenticator;
@@ -38,16 +38,28 @@ pub(super) struct ClientMessageHandler<'a> {
     /// Why the module must end: the log does not accept messages any more.
     pub(super) failure: Option<Halt>,
     pub(super) now: Now,
+    /// `None` before the first message. After the last one, the caller calls [`Self::end_run`].
+    pub(super) run: Option<Run>,
+}
+
+/// Consecutive messages of one session. The core admits the first one, and is informed when the run
+/// ends. Its decision holds for the whole run, because the core gets no other input meanwhile.
+#[derive(Clone, Copy)]
+pub(super) struct Run {
+    header: SessionHeader,
+    /// The position of the log after the last message.
+    end: Position,
 }
 
 impl IngressHandler for ClientMessageHandler<'_> {
-    #[inline]
+    #[inline(always)]
     fn message(&mut self, header: &SessionMessageHeader, payload: &[u8]) -> IngressOutcome {
         let session = ClusterSessionId(header.cluster_session_id);
         self.append(session, LeadershipTermId(header.leadership_term_id), payload)
     }
 
     fn take(&mut self, message: FromClient<'_>, transport: SessionId) -> IngressOutcome {
+        self.end_run();
         match message {
             FromClient::Message { leadership_term_id, session, payload } => {
                 self.append(session, leadership_term_id, payload)
@@ -67,22 +79,39 @@ impl IngressHandler for ClientMessageHandler<'_> {
 }
 
 impl ClientMessageHandler<'_> {
-    #[inline]
+    /// Reports the messages of the current run to the core.
+    pub(super) fn end_run(&mut self) {
+        if let Some(Run { header, end }) = self.run.take() {
+            self.core.appended(header.session, end, self.now);
+        }
+    }
+
+    #[inline(always)]
     fn append(
         &mut self,
         session: ClusterSessionId,
         term: LeadershipTermId,
         payload: &[u8],
     ) -> IngressOutcome {
-        let header = match self.core.admit(session, term, self.now) {
-            Admit::Append(header) => header,
-            Admit::Drop => return IngressOutcome::Done,
-            Admit::Wait => return IngressOutcome::Wait,
+        let header = match self.run {
+            Some(Run { header, .. })
+                if header.session == session && header.leadership_term_id == term =>
+            {
+                header
+            }
+            _ => {
+                self.end_run();
+                match self.core.admit(session, term, self.now) {
+                    Admit::Append(header) => header,
+                    Admit::Drop => return IngressOutcome::Done,
+                    Admit::Wait => return IngressOutcome::Wait,
+                }
+            }
         };
         let Some(log) = &mut self.log else { return IngressOutcome::Wait };
         match log.append_message(header, payload) {
-            Ok(Outcome::Appended(position)) => {
-                self.core.appended(session, position, self.now);
+            Ok(Outcome::Appended(end)) => {
+                self.run = Some(Run { header, end });
                 IngressOutcome::Of(session)
             }
             Ok(_) => IngressOutcome::Wait,
@@ -104,6 +133,7 @@ impl ClientMessageHandler<'_> {
     fn refuse(&mut self, session: ClusterSessionId, length: usize, longest: usize) {
         let detail =
             format!("a message of {length} bytes exceeds the cluster's limit of {longest}");
+        self.end_run();
         self.core.refuse_message(session, &detail);
         self.findings.push(format!("session {}: {detail}", session.0));
     }

@@ -171,9 +171,11 @@ impl Module {
             findings: Vec::new(),
             failure: None,
             now,
+            run: None,
         };
         let on_error = |error: StreamError| findings.push(error.to_string());
         let count = ingress.receive(limit, &mut handler, on_error);
+        handler.end_run();
         let ClientMessageHandler { opened, findings: new_findings, failure, .. } = handler;
         findings.extend(new_findings);
         for (session, mut origin) in opened {
