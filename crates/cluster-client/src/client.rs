@@ -155,7 +155,24 @@ impl ClusterClient {
     /// See [`OfferError`].
     #[inline]
     pub fn offer(&mut self, payload: &[u8]) -> Result<(), OfferError> {
-        self.offer_parts(&[payload])
+        self.session()?.offer_one(payload)
+    }
+
+    /// Sends many short messages in less time than single offers take. Returns how many were sent,
+    /// from the first one on: at least one, unless `payloads` is empty. Offer the others again. The
+    /// service receives the messages one by one, as usual.
+    ///
+    /// A batch ends before a message that is too long. The call that begins with this message
+    /// fails.
+    ///
+    /// # Errors
+    /// No message was sent: see [`OfferError`].
+    ///
+    /// # Panics
+    /// When a payload changes its length during the call.
+    #[inline]
+    pub fn offer_batch<M: AsRef<[u8]>>(&mut self, payloads: &[M]) -> Result<usize, OfferError> {
+        self.session()?.offer_batch(payloads)
     }
 
     /// Like [`ClusterClient::offer`], for a message in at most [`ClusterClient::PARTS_MAX`] parts.

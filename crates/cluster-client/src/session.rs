@@ -39,6 +39,9 @@ const CLOSE_ATTEMPTS: usize = 3;
 /// lets an offer collect header and parts without an allocation.
 pub(crate) const PARTS_MAX: usize = 7;
 
+/// An encoded [`SessionMessageHeader`].
+type Header = [u8; SESSION_HEADER_LENGTH];
+
 /// The cluster's answer that opened the session.
 pub(crate) struct SessionOpened {
     pub(crate) session_id: i64,
@@ -58,7 +61,7 @@ pub(crate) struct Session {
     leader_member_id: i32,
     /// Encoded header with the session id and the leadership term. It precedes the payload of each
     /// message.
-    header: [u8; SESSION_HEADER_LENGTH],
+    header: Header,
     ingress: Ingress,
     egress: Subscription,
     /// The egress image of the current leader. If it ends, the session waits for a new leader. The
@@ -251,14 +254,47 @@ impl Session {
         let Some(slots) = all.get_mut(1..=parts.len()) else {
             return Err(OfferError::TooManyParts(parts.len()));
         };
-        let length = parts.iter().map(|part| part.len()).sum::<usize>();
-        if length > self.longest_message {
-            let max = self.longest_message + SESSION_HEADER_LENGTH;
-            return Err(OfferError::MessageTooLong { length: length + SESSION_HEADER_LENGTH, max });
-        }
+        self.check_length(parts.iter().map(|part| part.len()).sum())?;
         slots.copy_from_slice(parts);
-        all[0] = &self.header;
-        let all = &all[..=parts.len()];
+        let header = self.header;
+        all[0] = &header;
+        self.publish(|publication, _| publication.offer_vectored(&all[..=parts.len()]).map(drop))
+    }
+
+    /// Like [`Session::offer`] with one part, but faster.
+    pub(crate) fn offer_one(&mut self, payload: &[u8]) -> Result<(), OfferError> {
+        self.check_length(payload.len())?;
+        self.publish(|publication, header| publication.offer_vectored(&[header, payload]).map(drop))
+    }
+
+    /// Offers each payload as a message. Returns how many were published, from the first one on.
+    pub(crate) fn offer_batch<M: AsRef<[u8]>>(
+        &mut self,
+        payloads: &[M],
+    ) -> Result<usize, OfferError> {
+        let Some(first) = payloads.first() else { return Ok(0) };
+        self.check_length(first.as_ref().len())?;
+        let is_too_long = |payload: &M| payload.as_ref().len() > self.longest_message;
+        let accepted = &payloads[..payloads.iter().position(is_too_long).unwrap_or(payloads.len())];
+        self.publish(|publication, header| publication.offer_prefixed_batch(header, accepted))
+    }
+
+    /// Fails if the cluster does not accept a payload of `length` bytes.
+    #[inline]
+    const fn check_length(&self, length: usize) -> Result<(), OfferError> {
+        if length <= self.longest_message {
+            return Ok(());
+        }
+        let max = self.longest_message + SESSION_HEADER_LENGTH;
+        Err(OfferError::MessageTooLong { length: length + SESSION_HEADER_LENGTH, max })
+    }
+
+    /// Calls `offer` with the ingress publication and the session's header.
+    #[inline(always)]
+    fn publish<T>(
+        &mut self,
+        mut offer: impl FnMut(&mut ExclusivePublication, &Header) -> Result<T, client::OfferError>,
+    ) -> Result<T, OfferError> {
         let publication = match &mut self.state {
             State::Connected(publication) => publication,
             State::Ended(_) => return Err(OfferError::Closed),
@@ -266,14 +302,14 @@ impl Session {
                 return Err(OfferError::AwaitingLeader);
             }
         };
-        let offered = match publication.offer_vectored(all) {
-            // The publication has moved to its next term buffer, and now accepts the message.
-            Err(client::OfferError::AdminAction) => publication.offer_vectored(all),
-            offered => offered,
-        };
-        match offered {
-            Ok(_) => Ok(()),
-            Err(error) => Err(self.on_refusal(&error)),
+        let mut has_retried = false;
+        loop {
+            match offer(publication, &self.header) {
+                Ok(result) => return Ok(result),
+                // The publication has moved to its next term buffer, and now accepts the message.
+                Err(client::OfferError::AdminAction) if !has_retried => has_retried = true,
+                Err(error) => return Err(self.on_refusal(&error)),
+            }
         }
     }
 
@@ -440,7 +476,7 @@ impl Session {
     }
 }
 
-fn session_header(id: i64, leadership_term_id: i64) -> [u8; SESSION_HEADER_LENGTH] {
+fn session_header(id: i64, leadership_term_id: i64) -> Header {
     let header = SessionMessageHeader { leadership_term_id, cluster_session_id: id, timestamp: 0 };
     header.to_bytes()
 }

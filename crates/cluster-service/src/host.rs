@@ -196,6 +196,7 @@ impl Host {
     /// An event is invalid or contradicts earlier ones, or the log is of another major version of
     /// the application. The container must not continue, because the service's state would differ
     /// from that of other members.
+    #[inline(always)]
     pub(crate) fn on_log(
         &mut self,
         message: &[u8],
@@ -213,6 +214,7 @@ impl Host {
     /// Handles every message that [`SessionMessageHeader::split`] does not decode. That function is
     /// a fast decoder for session messages, the most frequent ones. Session messages whose header
     /// has an unusual length are also handled here.
+    #[inline(never)]
     fn on_other_message(
         &mut self,
         message: &[u8],
@@ -253,6 +255,7 @@ impl Host {
     /// Handles a message of a client, or of a service if the session id is negative. All members
     /// ignore a client's message if its session is not open, because the client cannot get an
     /// answer.
+    #[inline(always)]
     fn on_session_message(&mut self, header: &SessionMessageHeader, payload: &[u8]) {
         self.event.time = header.timestamp;
         let id = ClusterSessionId(header.cluster_session_id);

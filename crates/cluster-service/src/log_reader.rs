@@ -271,6 +271,7 @@ enum Flow {
     Snapshot,
 }
 
+#[inline(always)]
 fn handle_event(
     host: &mut Host,
     link: &mut ModuleLink,

@@ -144,6 +144,7 @@ impl Sessions {
 
     /// The publication to a client, and the encoded header for a message to this client. `None` if
     /// this member does not lead, and so sends nothing.
+    #[inline(always)]
     fn route(
         &self,
         session: ClusterSessionId,
@@ -193,6 +194,13 @@ impl Sessions {
 impl Egress for Sessions {
     fn send(&mut self, session: ClusterSessionId, parts: &[&[u8]]) -> Result<(), SendError> {
         let Some((publication, header)) = self.route(session)? else { return Ok(()) };
+        // Most messages have one part and are accepted at once. If this attempt fails, `offer`
+        // makes another one and returns the error.
+        if let [payload] = parts
+            && publication.offer_vectored(&[&header, payload]).is_ok()
+        {
+            return Ok(());
+        }
         offer(publication, &header, parts).map_err(send_error)
     }
 
@@ -241,6 +249,7 @@ fn send_error(error: OfferError) -> SendError {
 
 /// Offers header and parts as one message. Repeats the offer once after an
 /// [`OfferError::AdminAction`]: the publication has only moved to its next term buffer.
+#[inline(never)]
 fn offer(publication: &Publication, header: &[u8], parts: &[&[u8]]) -> Result<(), OfferError> {
     let mut all: [&[u8]; UNCOPIED_PARTS_MAX + 1] = [&[]; UNCOPIED_PARTS_MAX + 1];
     all[0] = header;

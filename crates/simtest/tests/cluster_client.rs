@@ -257,6 +257,20 @@ fn a_client_follows_a_redirect_and_sends_its_messages_to_the_leader() {
 }
 
 #[test]
+fn a_batch_arrives_as_single_messages_and_ends_before_one_that_is_too_long() {
+    let mut fixture = Fixture::new(9, [None, Some(Script::Accept)]);
+    let mut client = fixture.connect().unwrap();
+    let too_long = vec![7; client.longest_message().unwrap() + 1];
+    let batch: [&[u8]; 4] = [b"one", b"", b"three", &too_long];
+    assert_eq!(client.offer_batch(&batch), Ok(3));
+    let refused = client.offer_batch(&batch[3..]);
+    assert!(matches!(refused, Err(OfferError::MessageTooLong { .. })), "{refused:?}");
+    assert_eq!(client.offer_batch(&batch[4..]), Ok(0));
+    send(&mut fixture, &mut client, b"last");
+    assert_eq!(fixture.members[0].received, [&b"one"[..], b"", b"three", b"last"]);
+}
+
+#[test]
 fn the_length_limit_of_messages_is_known_once_a_session_is_open() {
     let mut fixture = Fixture::new(9, [None, Some(Script::Accept)]);
     assert_eq!(fixture.start_client().longest_message(), None);
