@@ -196,8 +196,12 @@ impl SetUp {
 /// The idle strategy of all threads, except in members with default options. On few cores, a thread
 /// that waits on its sockets leaves the core to busy threads. Aeron cannot wait on its sockets, and
 /// every idle strategy that sleeps makes it slower.
-const fn idle(is_coracle: bool) -> &'static str {
-    if is_coracle { "eager-wait" } else { "yield" }
+const fn idle(is_coracle: bool, set_up: SetUp) -> &'static str {
+    match set_up {
+        _ if !is_coracle => "yield",
+        SetUp::Throughput(_) => "eager-wait",
+        SetUp::Defaults | SetUp::RoundTrip | SetUp::AnyLength | SetUp::FixedRate => "wait",
+    }
 }
 
 /// Options of all tuned drivers, by property names that both sides accept.
@@ -258,7 +262,7 @@ fn member_options(runner: &Runner<'_>, set_up: SetUp, member: u32) -> OptionList
         SetUp::RoundTrip | SetUp::AnyLength | SetUp::FixedRate | SetUp::Throughput(_) => {
             options.extend(tuned_driver());
             options.extend([
-                ("idle", idle(runner.is_coracle()).to_string()),
+                ("idle", idle(runner.is_coracle(), set_up).to_string()),
                 ("aeron.archive.file.sync.level", shape.sync_level.to_string()),
                 ("aeron.archive.catalog.file.sync.level", shape.sync_level.to_string()),
                 ("aeron.cluster.log.channel", set_up.log_channel(shape.members)),
@@ -286,7 +290,7 @@ fn client_options(runner: &Runner<'_>, set_up: SetUp, length: u32) -> OptionList
     let ingress = members.map(|member| format!("{member}={}", endpoint(member, 0)));
     let mut options = vec![
         ("dir", runner.memory_directory().join("aeron-client").display().to_string()),
-        ("idle", idle(runner.is_coracle()).to_string()),
+        ("idle", idle(runner.is_coracle(), set_up).to_string()),
         ("length", length.to_string()),
         ("ingress", ingress.collect::<Vec<_>>().join(",")),
         ("ingress-channel", set_up.ingress_channel()),
