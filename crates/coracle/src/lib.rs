@@ -9,6 +9,8 @@
 //! service, while the node runs in another process. Both read their options as
 //! [`NodeConfiguration`] does: from a configuration file, property files and the environment.
 //!
+//! [`monitor`] provides metrics, health checks and events of a running driver, archive or member.
+//!
 //! To run the agents on your own threads, use the lower-level crates, which are re-exported here.
 //! [`os::ports`] gives them access to the operating system.
 //!
@@ -42,6 +44,7 @@ pub mod cluster_control;
 mod cluster_session;
 pub mod directory;
 mod driver_threads;
+pub mod monitor;
 mod node_configuration;
 pub mod node_options;
 mod node_threads;

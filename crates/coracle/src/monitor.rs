@@ -1,0 +1,77 @@
+//! Monitors a driver, an archive or a cluster member, of Coracle or Aeron. See docs/monitoring.md.
+//!
+//! An [`Observer`] reads the counters and files of a [`Place`], and returns a [`Status`]. A
+//! [`Monitor`] does this on threads of its own: it logs events such as elections, and serves
+//! metrics, health checks and a status page over HTTP.
+//!
+//! Nothing here writes to shared memory or sends a request to an agent. So a monitor works from any
+//! process that may read the files, and cannot delay messages.
+
+mod counters;
+mod event_writer;
+mod events;
+mod http;
+mod marks;
+mod member;
+mod metrics;
+mod observer;
+mod options;
+mod peers;
+mod place;
+mod routes;
+mod status;
+mod streams;
+
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+
+use event_writer::{EventWriter, RecentEvents};
+use http::Server;
+use routes::Routes;
+
+pub use marks::{cluster_mark_files, errors_in_mark_file, linked_directory};
+pub use observer::Observer;
+pub use options::{EventFormat, ListenAddress, MonitorOptions};
+pub use place::Place;
+pub use status::{
+    ArchiveStatus, ConsensusStatus, DriverStatus, Follower, MemberStatus, Phase, ServiceStatus,
+    Status,
+};
+pub use streams::{Stream, StreamKind, Subscriber, streams};
+
+/// Logs the events of a place, and answers HTTP requests about it, until it is dropped.
+#[must_use = "the monitor ends when this value is dropped"]
+pub struct Monitor {
+    server: Option<Server>,
+    _events: Option<EventWriter>,
+}
+
+impl Monitor {
+    /// Starts to monitor the place of `observer`. That place need not exist yet.
+    ///
+    /// # Errors
+    /// The address cannot be bound, the file for events cannot be opened, or the system provides no
+    /// thread.
+    pub fn start(observer: &Observer, options: &MonitorOptions) -> io::Result<Self> {
+        let listener = options.listen.as_ref().map(listen).transpose()?;
+        let recent = RecentEvents::default();
+        let needs_events = listener.is_some() || options.event_format != EventFormat::None;
+        let start_events = || EventWriter::start(observer.clone(), options, recent.clone());
+        let events = needs_events.then(start_events).transpose()?;
+        let start_server =
+            |listener| Server::start(listener, Routes::new(observer.clone(), recent));
+        Ok(Self { server: listener.map(start_server).transpose()?, _events: events })
+    }
+
+    /// The address of the HTTP server, if there is one. Has the real port if port 0 was requested.
+    #[must_use]
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.server.as_ref().map(Server::address)
+    }
+}
+
+fn listen(address: &ListenAddress) -> io::Result<TcpListener> {
+    TcpListener::bind(address.to_string()).map_err(|error| {
+        io::Error::new(error.kind(), format!("the monitor cannot listen on {address}: {error}"))
+    })
+}

@@ -1,0 +1,198 @@
+//! [`EventWriter`]: the thread that watches a place, and writes a line for each event.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use runtime::{Nanos, Now};
+use serde_json::Value;
+
+use super::events::{Event, EventDetector, Level};
+use super::marks::with_path;
+use super::observer::Observer;
+use super::options::{EventFormat, MonitorOptions};
+use super::status::{Phase, Status};
+
+/// How often the thread checks a few counters for a change.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The same during an election, whose phases can be short.
+const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// How often the thread reads the whole status if these counters do not change.
+const STATUS_INTERVAL: Nanos = Nanos::from_secs(1);
+/// The same while a part is starting, or a follower does not know its leader yet.
+const SHORT_STATUS_INTERVAL: Nanos = Nanos::from_millis(100);
+/// How long the process waits for the thread when it ends. The thread may be blocked, for example
+/// if the reader of a pipe has stopped.
+const END_TIMEOUT: Duration = Duration::from_secs(1);
+/// An error that occurs again and again is written only once in this time, in milliseconds.
+const ERROR_REPEAT_MS: i64 = 60_000;
+/// At most this many errors are written in [`ERROR_REPEAT_MS`]. The error logs have all of them.
+const ERROR_COUNT_MAX: usize = 20;
+/// The text of an error is cut after this many characters.
+const ERROR_LENGTH_MAX: usize = 500;
+const RECENT_COUNT_MAX: usize = 100;
+
+/// The last events, which the HTTP server shows. All clones share them.
+#[derive(Clone, Default)]
+pub(super) struct RecentEvents(Arc<Mutex<VecDeque<Event>>>);
+
+impl RecentEvents {
+    fn add(&self, event: Event) {
+        let mut events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if events.len() == RECENT_COUNT_MAX {
+            events.pop_front();
+        }
+        events.push_back(event);
+    }
+
+    /// The events, the oldest first.
+    pub(super) fn to_json(&self) -> Vec<Value> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().map(Event::to_json).collect()
+    }
+}
+
+/// Keeps the thread running until it is dropped.
+pub(super) struct EventWriter {
+    stop: Sender<()>,
+    /// Nothing is sent: the thread closes this channel when it ends.
+    end: Receiver<()>,
+}
+
+impl EventWriter {
+    pub(super) fn start(
+        observer: Observer,
+        options: &MonitorOptions,
+        recent: RecentEvents,
+    ) -> io::Result<Self> {
+        let target: Box<dyn Write + Send> = match &options.event_file {
+            None => Box::new(io::stderr()),
+            Some(path) => {
+                let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path);
+                Box::new(file.map_err(with_path(path))?)
+            }
+        };
+        let watcher = Watcher {
+            observer,
+            detector: EventDetector::default(),
+            errors: NewErrors::since(os::clock::now()),
+            format: options.event_format,
+            target,
+            recent,
+        };
+        let ((stop, stop_request), (end_sender, end)) = (mpsc::channel(), mpsc::channel());
+        thread::Builder::new().name("monitor-events".to_string()).spawn(move || {
+            watcher.run(&stop_request);
+            drop(end_sender);
+        })?;
+        Ok(Self { stop, end })
+    }
+}
+
+impl Drop for EventWriter {
+    fn drop(&mut self) {
+        let _ = self.stop.send(());
+        let _ = self.end.recv_timeout(END_TIMEOUT);
+    }
+}
+
+/// The state of the thread.
+struct Watcher {
+    observer: Observer,
+    detector: EventDetector,
+    errors: NewErrors,
+    format: EventFormat,
+    target: Box<dyn Write + Send>,
+    recent: RecentEvents,
+}
+
+impl Watcher {
+    fn run(mut self, stop_request: &Receiver<()>) {
+        let (mut last_values, mut status_deadline) = (Vec::new(), Nanos(i64::MIN));
+        let mut interval = Duration::ZERO;
+        while stop_request.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+            let (now, values) = (os::clock::now(), self.observer.member_state_values());
+            if values == last_values && now.mono < status_deadline {
+                continue;
+            }
+            let status = self.write_events(now);
+            let consensus = status.consensus();
+            let is_in_election = consensus.is_some_and(|it| it.phase != Phase::InService);
+            let is_settled = status.is_healthy
+                && consensus.is_none_or(|it| it.is_leader || it.leader_member_id.is_some());
+            last_values = values;
+            status_deadline =
+                now.mono + if is_settled { STATUS_INTERVAL } else { SHORT_STATUS_INTERVAL };
+            interval = if is_in_election { ELECTION_CHECK_INTERVAL } else { CHECK_INTERVAL };
+        }
+        self.write_events(os::clock::now());
+    }
+
+    /// Reads the status, and writes the events since the last call.
+    fn write_events(&mut self, now: Now) -> Status {
+        let status = self.observer.status(now);
+        let mut events = self.detector.on_status(&status);
+        events.extend(self.errors.find(&status, &self.observer));
+        for event in events {
+            let line = match self.format {
+                EventFormat::Text => event.to_text() + "\n",
+                EventFormat::Json => event.to_json().to_string() + "\n",
+                EventFormat::None => String::new(),
+            };
+            self.recent.add(event);
+            // One call, so that the line does not mix with the output of other threads. If it
+            // cannot be written, for example to a full disk, it is lost.
+            let _ = self.target.write_all(line.as_bytes());
+        }
+        status
+    }
+}
+
+/// Turns new entries in the error logs of the parts into events.
+struct NewErrors {
+    /// Errors that last occurred before this time, in milliseconds since 1970, are not new.
+    start_ms: i64,
+    /// The sum of all error counters when the logs were last read, and the time of that reading.
+    last_reading: (i64, i64),
+    /// How often each error had occurred at the last reading, by its part and its text. The error
+    /// logs have a fixed length, which limits this map.
+    counts: BTreeMap<(String, String), i32>,
+    /// The texts that were written in the last [`ERROR_REPEAT_MS`], with their times.
+    written: BTreeMap<String, i64>,
+}
+
+impl NewErrors {
+    fn since(now: Now) -> Self {
+        let (counts, written) = (BTreeMap::new(), BTreeMap::new());
+        Self { start_ms: now.epoch_millis(), last_reading: (0, 0), counts, written }
+    }
+
+    fn find(&mut self, status: &Status, observer: &Observer) -> Vec<Event> {
+        let (total, now_ms) = (status.error_count(), status.time_ms);
+        // Reads the logs only after a change, and at most twice a second.
+        if total == self.last_reading.0 || now_ms.abs_diff(self.last_reading.1) < 500 {
+            return Vec::new();
+        }
+        self.last_reading = (total, now_ms);
+        self.written.retain(|_, time_ms| (0..ERROR_REPEAT_MS).contains(&(now_ms - *time_ms)));
+        let (previous_counts, mut events) = (std::mem::take(&mut self.counts), Vec::new());
+        for (part, error) in observer.place().errors().unwrap_or_default() {
+            // An error of Aeron continues with a stack trace.
+            let line = error.text.lines().next().unwrap_or_default();
+            let text: String = format!("{part}: {line}").chars().take(ERROR_LENGTH_MAX).collect();
+            let key = (part, error.text);
+            let is_new = error.last_seen_ms >= self.start_ms
+                && previous_counts.get(&key) != Some(&error.count);
+            self.counts.insert(key, error.count);
+            if is_new && self.written.len() < ERROR_COUNT_MAX && !self.written.contains_key(&text) {
+                self.written.insert(text.clone(), now_ms);
+                events.push(Event::new(status, Level::Warning, "ERROR", text));
+            }
+        }
+        events
+    }
+}

@@ -1,0 +1,327 @@
+//! [`EventDetector`]: compares one [`Status`] with the next, and describes what has happened.
+
+use std::collections::BTreeSet;
+
+use consensus::ModuleState;
+use runtime::event_log::printable;
+use runtime::utc::utc;
+use serde_json::{Value, json};
+
+use super::status::{ConsensusStatus, Phase, Status};
+use crate::cluster_control::state_name;
+
+/// A member that knows no leader for this long, in milliseconds, reports that there is no quorum.
+const NO_QUORUM_MS: i64 = 3_000;
+/// The leader reports a follower that is silent for this long, in milliseconds.
+const SILENCE_MS: i64 = 3_000;
+
+/// Something that an operator wants to find in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Event {
+    /// When the monitor noticed the event, in milliseconds since 1970.
+    pub(super) time_ms: i64,
+    pub(super) level: Level,
+    /// One of the names in docs/monitoring.md, "Events".
+    pub(super) name: &'static str,
+    pub(super) text: String,
+    /// A JSON object with the ids, the leadership term and the commit position of the member.
+    context: Value,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Level {
+    Info,
+    Warning,
+}
+
+impl Event {
+    pub(super) fn new(status: &Status, level: Level, name: &'static str, text: String) -> Self {
+        let (member, consensus) = (status.member.as_ref(), status.consensus());
+        let context = json!({
+            "cluster_id": member.map(|it| it.cluster_id),
+            "member_id": member.and_then(|it| it.member_id),
+            "leader_member_id": consensus.and_then(|it| it.leader_member_id),
+            "leadership_term_id": consensus.map(|it| it.leadership_term_id),
+            "commit_position": consensus.map(|it| it.commit_position),
+        });
+        Self { time_ms: status.time_ms, level, name, text, context }
+    }
+
+    /// The event in the format of the agents' event log, without a line break.
+    pub(super) fn to_text(&self) -> String {
+        format!("{} monitor {}: {}", utc(self.time_ms), self.name, printable(&self.text))
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let mut json = self.context.clone();
+        json["time"] = utc(self.time_ms).into();
+        json["level"] = if self.level == Level::Info { "info" } else { "warning" }.into();
+        json["event"] = self.name.into();
+        json["message"] = self.text.as_str().into();
+        json
+    }
+}
+
+/// The level, name and text of an event.
+type Change = (Level, &'static str, String);
+
+#[derive(Default)]
+pub(super) struct EventDetector {
+    was_healthy: bool,
+    /// The process id and start time of the member, by which a quick restart is noticed.
+    process: (Option<i64>, Option<i64>),
+    /// `None` while no member runs.
+    member: Option<MemberHistory>,
+}
+
+/// What the detector remembers about one run of a member.
+#[derive(Default)]
+struct MemberHistory {
+    /// `None` before the first status.
+    previous: Option<ConsensusStatus>,
+    election_start_ms: i64,
+    /// When the member entered its present phase.
+    phase_start_ms: i64,
+    has_reported_no_quorum: bool,
+    /// The leadership term and the leader that were reported last.
+    reported_leader: Option<(i64, i32)>,
+    silent_followers: BTreeSet<i32>,
+}
+
+impl EventDetector {
+    /// The events since the previous call.
+    pub(super) fn on_status(&mut self, status: &Status) -> Vec<Event> {
+        let mut changes = Vec::new();
+        let process = status.member.as_ref().map(|it| (it.process_id, it.start_time_ms));
+        let process = process.unwrap_or_default();
+        let is_restarted = std::mem::replace(&mut self.process, process) != process;
+        if status.is_healthy && (!self.was_healthy || is_restarted) {
+            changes.push((Level::Info, "RUNNING", describe_running(status)));
+        } else if self.was_healthy && !status.is_healthy {
+            changes.push((Level::Warning, "STOPPED", status.problem.clone().unwrap_or_default()));
+        }
+        self.was_healthy = status.is_healthy;
+        if is_restarted || status.consensus().is_none() {
+            self.member = None;
+        }
+        if let Some(present) = status.consensus() {
+            self.member.get_or_insert_default().advance(present, status.time_ms, &mut changes);
+        }
+        changes
+            .into_iter()
+            .map(|(level, name, text)| Event::new(status, level, name, text))
+            .collect()
+    }
+}
+
+fn describe_running(status: &Status) -> String {
+    match (&status.member, &status.archive) {
+        (Some(member), _) => {
+            let name =
+                member.member_id.map_or_else(|| "a member".into(), |id| format!("member {id}"));
+            format!("{name} of cluster {} runs", member.cluster_id)
+        }
+        (None, Some(_)) => "the driver and the archive run".to_string(),
+        (None, None) => "the driver runs".to_string(),
+    }
+}
+
+impl MemberHistory {
+    fn advance(&mut self, present: &ConsensusStatus, now_ms: i64, changes: &mut Vec<Change>) {
+        let previous = self.previous.replace(present.clone());
+        self.find_election_changes(previous.as_ref(), present, now_ms, changes);
+        self.find_leader_changes(present, changes);
+        if let Some(previous) = &previous {
+            find_request_results(previous, present, changes);
+        }
+    }
+
+    fn find_election_changes(
+        &mut self,
+        previous: Option<&ConsensusStatus>,
+        present: &ConsensusStatus,
+        now_ms: i64,
+        changes: &mut Vec<Change>,
+    ) {
+        let (old, new) = (previous.map_or(Phase::InService, |it| it.phase), present.phase);
+        let (term, position) = (present.leadership_term_id, present.commit_position);
+        // An election may have begun and ended between two readings. Then only its count shows it.
+        let is_counted = previous.is_some_and(|it| it.election_count != present.election_count);
+        let has_started = old == Phase::InService && (new != Phase::InService || is_counted);
+        if has_started {
+            self.election_start_ms = now_ms;
+            changes.push(match previous {
+                Some(ConsensusStatus { role, leadership_term_id: term, .. }) => {
+                    (Level::Warning, "ELECTION_STARTED", format!("was {role} in term {term}"))
+                }
+                None => (Level::Info, "ELECTION_STARTED", "no leader is known yet".to_string()),
+            });
+        }
+        if old != new {
+            let duration_ms = now_ms - std::mem::replace(&mut self.phase_start_ms, now_ms);
+            if old == Phase::CatchUp {
+                let text = format!("at commit position {position}, after {duration_ms} ms");
+                changes.push((Level::Info, "CATCH_UP_ENDED", text));
+            }
+            if new == Phase::CatchUp {
+                let text = format!("copies the leader's log, at commit position {position}");
+                changes.push((Level::Info, "CATCH_UP_STARTED", text));
+            }
+        }
+        if new == Phase::InService && (has_started || old != Phase::InService) {
+            self.has_reported_no_quorum = false;
+            let (role, duration_ms) = (&present.role, now_ms - self.election_start_ms);
+            let text = format!(
+                "{role} in term {term} at commit position {position}, after {duration_ms} ms"
+            );
+            changes.push((Level::Info, "ELECTION_ENDED", text));
+        }
+        let is_overdue = new == Phase::Voting && now_ms - self.phase_start_ms >= NO_QUORUM_MS;
+        if is_overdue && !std::mem::replace(&mut self.has_reported_no_quorum, true) {
+            let text = format!(
+                "no leader for {} s: check that the other members run and can be reached",
+                NO_QUORUM_MS / 1000
+            );
+            changes.push((Level::Warning, "NO_QUORUM", text));
+        }
+    }
+
+    fn find_leader_changes(&mut self, present: &ConsensusStatus, changes: &mut Vec<Change>) {
+        let term = present.leadership_term_id;
+        if let Some(leader) = present.leader_member_id
+            && self.reported_leader.replace((term, leader)) != Some((term, leader))
+        {
+            changes.push((Level::Info, "NEW_LEADER", format!("member {leader} leads term {term}")));
+        }
+        let silent = present.followers.iter().filter(|it| it.silence_ms >= SILENCE_MS);
+        let silent: BTreeSet<i32> = silent.map(|follower| follower.member_id).collect();
+        for follower in &present.followers {
+            let (id, position) = (follower.member_id, follower.log_position);
+            match (self.silent_followers.contains(&id), silent.contains(&id)) {
+                (false, true) => {
+                    let seconds = follower.silence_ms / 1000;
+                    let text = format!("no message from member {id} for {seconds} s");
+                    changes.push((Level::Warning, "FOLLOWER_SILENT", text));
+                }
+                (true, false) => {
+                    let text = format!("member {id} reports log position {position}");
+                    changes.push((Level::Info, "FOLLOWER_BACK", text));
+                }
+                _ => {}
+            }
+        }
+        self.silent_followers = silent;
+    }
+}
+
+/// Finds snapshots, suspensions and their ends.
+fn find_request_results(
+    previous: &ConsensusStatus,
+    present: &ConsensusStatus,
+    changes: &mut Vec<Change>,
+) {
+    if present.snapshot_count > previous.snapshot_count {
+        let position = present.snapshot_position.map(|it| format!(" at log position {it}"));
+        changes.push((Level::Info, "SNAPSHOT", format!("taken{}", position.unwrap_or_default())));
+    }
+    if let Some(position) = present.failed_snapshot_position
+        && previous.failed_snapshot_position != Some(position)
+    {
+        let text = format!("no quorum has recorded the snapshot at log position {position}");
+        changes.push((Level::Warning, "SNAPSHOT_FAILED", text));
+    }
+    let is_in = |status: &ConsensusStatus, state| status.module_state == state_name(state as i64);
+    let text = format!("at commit position {}", present.commit_position);
+    if is_in(present, ModuleState::Suspended) && !is_in(previous, ModuleState::Suspended) {
+        changes.push((Level::Warning, "SUSPENDED", text));
+    } else if is_in(previous, ModuleState::Suspended) && is_in(present, ModuleState::Active) {
+        changes.push((Level::Info, "RESUMED", text));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::status::{Follower, MemberStatus};
+    use super::*;
+
+    /// A detector that has seen a follower in service.
+    struct Fixture {
+        detector: EventDetector,
+        status: Status,
+    }
+
+    impl Fixture {
+        fn new() -> Self {
+            let consensus = ConsensusStatus {
+                phase: Phase::InService,
+                module_state: "active".to_string(),
+                leader_member_id: Some(1),
+                ..ConsensusStatus::default()
+            };
+            let member = MemberStatus { consensus: Some(consensus), ..MemberStatus::default() };
+            let status = Status { is_healthy: true, member: Some(member), ..Status::default() };
+            let mut fixture = Self { detector: EventDetector::default(), status };
+            assert_eq!(fixture.after(0, |_| {}), "RUNNING NEW_LEADER");
+            fixture
+        }
+
+        /// The names of the events after this time and this change.
+        fn after(&mut self, elapsed_ms: i64, change: impl FnOnce(&mut ConsensusStatus)) -> String {
+            self.status.time_ms += elapsed_ms;
+            change(self.status.member.as_mut().unwrap().consensus.as_mut().unwrap());
+            let events = self.detector.on_status(&self.status);
+            events.iter().map(|event| event.name).collect::<Vec<_>>().join(" ")
+        }
+    }
+
+    #[test]
+    fn each_step_of_a_long_election_is_reported_once() {
+        let mut fixture = Fixture::new();
+        let voting =
+            |it: &mut ConsensusStatus| (it.phase, it.leader_member_id) = (Phase::Voting, None);
+        assert_eq!(fixture.after(9_000, voting), "ELECTION_STARTED");
+        assert_eq!(fixture.after(2_999, |it| it.election_count += 1), "");
+        assert_eq!(fixture.after(1, |_| {}), "NO_QUORUM");
+        assert_eq!(fixture.after(9_000, |_| {}), "");
+        assert_eq!(fixture.after(1, |it| it.phase = Phase::CatchUp), "CATCH_UP_STARTED");
+        assert_eq!(
+            fixture.after(1, |it| it.phase = Phase::InService),
+            "CATCH_UP_ENDED ELECTION_ENDED"
+        );
+        assert_eq!(fixture.after(1, |it| it.leader_member_id = Some(2)), "NEW_LEADER");
+        assert_eq!(fixture.after(1, |_| {}), "");
+    }
+
+    #[test]
+    fn an_election_between_two_readings_is_not_missed() {
+        let election =
+            |it: &mut ConsensusStatus| (it.election_count, it.leadership_term_id) = (1, 1);
+        assert_eq!(
+            Fixture::new().after(100, election),
+            "ELECTION_STARTED ELECTION_ENDED NEW_LEADER"
+        );
+    }
+
+    #[test]
+    fn snapshots_suspensions_and_silent_followers_are_reported_once() {
+        let mut fixture = Fixture::new();
+        assert_eq!(fixture.after(1, |it| it.snapshot_count += 1), "SNAPSHOT");
+        assert_eq!(
+            fixture.after(1, |it| it.failed_snapshot_position = Some(64)),
+            "SNAPSHOT_FAILED"
+        );
+        assert_eq!(fixture.after(1, |it| it.module_state = "suspended".into()), "SUSPENDED");
+        assert_eq!(fixture.after(1, |it| it.module_state = "active".into()), "RESUMED");
+        let silent = Follower { silence_ms: SILENCE_MS, ..Follower::default() };
+        assert_eq!(fixture.after(1, |it| it.followers = vec![silent]), "FOLLOWER_SILENT");
+        assert_eq!(fixture.after(1, |_| {}), "");
+        assert_eq!(fixture.after(1, |it| it.followers[0].silence_ms = 0), "FOLLOWER_BACK");
+    }
+
+    #[test]
+    fn an_event_is_one_line_whatever_its_text() {
+        let event = Event::new(&Status::default(), Level::Warning, "ERROR", "a\n\"b\"".to_string());
+        assert_eq!(event.to_text(), "1970-01-01T00:00:00.000Z monitor ERROR: a\\n\"b\"");
+        assert!(event.to_json().to_string().contains(r#""message":"a\n\"b\"""#));
+    }
+}

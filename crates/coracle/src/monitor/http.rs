@@ -1,0 +1,290 @@
+//! A small HTTP/1.1 server for `GET` and `HEAD`, with one request for each connection.
+//!
+//! One thread serves all connections without blocking, so a slow client delays no other. The number
+//! of connections, the length of a request and the lifetime of a connection are limited, and so is
+//! the memory of the server.
+
+use std::collections::VecDeque;
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use mio::net::{TcpListener, TcpStream};
+use mio::{Events, Interest, Poll, Token, Waker};
+use runtime::{Nanos, Now};
+
+/// When another client connects, the oldest connection is closed.
+const CONNECTION_COUNT_MAX: usize = 64;
+/// Length limit in bytes for the request line and the headers together.
+const REQUEST_LENGTH_MAX: usize = 16 << 10;
+const HEADER_COUNT_MAX: usize = 100;
+/// A connection is closed after this time, even if the response is not complete.
+const CONNECTION_LIFETIME: Nanos = Nanos::from_secs(10);
+/// Longest time between two calls of [`Handler::on_time`].
+const POLL_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The token of the event that ends the server.
+const STOP: Token = Token(0);
+/// The token of all sockets. After each event, the server tries all of them.
+const SOCKET: Token = Token(1);
+
+/// Provides the content of a server.
+pub(super) trait Handler: Send + 'static {
+    /// Answers a request. `path` does not include the query.
+    fn respond(&mut self, path: &str, now: Now) -> Response;
+
+    /// Called several times a second, also without requests.
+    fn on_time(&mut self, _now: Now) {}
+}
+
+pub(super) struct Response {
+    /// The status code and its reason phrase, such as `200 OK`.
+    pub(super) status: &'static str,
+    pub(super) content_type: &'static str,
+    pub(super) body: String,
+}
+
+impl Response {
+    /// A response with one line of plain text.
+    pub(super) fn text(status: &'static str, line: &str) -> Self {
+        Self { status, content_type: "text/plain; charset=utf-8", body: format!("{line}\n") }
+    }
+
+    fn encode(&self, has_body: bool) -> Vec<u8> {
+        let Self { status, content_type, body } = self;
+        // The policy lets the status page run its own script, and load nothing from elsewhere.
+        let head = format!(
+            "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n\
+             Allow: GET, HEAD\r\nCache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n\
+             Content-Security-Policy: default-src 'none'; connect-src 'self'; img-src data:; \
+             script-src 'unsafe-inline'; style-src 'unsafe-inline'\r\nConnection: close\r\n\r\n",
+            body.len()
+        );
+        [head.as_str(), if has_body { body } else { "" }].concat().into_bytes()
+    }
+}
+
+/// A running server. It ends when it is dropped.
+pub(super) struct Server {
+    address: SocketAddr,
+    stop: Waker,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Server {
+    pub(super) fn start(
+        listener: std::net::TcpListener,
+        handler: impl Handler,
+    ) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        let address = listener.local_addr()?;
+        let mut listener = TcpListener::from_std(listener);
+        let poll = Poll::new()?;
+        poll.registry().register(&mut listener, SOCKET, Interest::READABLE)?;
+        let stop = Waker::new(poll.registry(), STOP)?;
+        let builder = thread::Builder::new().name("monitor-http".to_string());
+        let thread = builder.spawn(move || serve(poll, &listener, handler))?;
+        Ok(Self { address, stop, thread: Some(thread) })
+    }
+
+    pub(super) const fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // Waits for the thread, so that the port is free afterwards.
+        if let (Ok(()), Some(thread)) = (self.stop.wake(), self.thread.take()) {
+            let _ = thread.join();
+        }
+    }
+}
+
+fn serve(mut poll: Poll, listener: &TcpListener, mut handler: impl Handler) {
+    let mut events = Events::with_capacity(2 * CONNECTION_COUNT_MAX);
+    let mut connections: VecDeque<Connection> = VecDeque::new();
+    loop {
+        let now = os::clock::now();
+        handler.on_time(now);
+        // Accepts only one connection in each round. So a flood of new connections cannot displace
+        // a connection before it had many chances to be served.
+        let accepted = listener.accept().ok();
+        let timeout = if accepted.is_some() { Duration::ZERO } else { POLL_TIMEOUT };
+        if let Some((mut socket, _)) = accepted {
+            let interest = Interest::READABLE | Interest::WRITABLE;
+            if poll.registry().register(&mut socket, SOCKET, interest).is_ok() {
+                if connections.len() == CONNECTION_COUNT_MAX {
+                    connections.pop_front();
+                }
+                let deadline = now.mono + CONNECTION_LIFETIME;
+                connections.push_back(Connection {
+                    socket,
+                    deadline,
+                    state: State::Reading(vec![]),
+                });
+            }
+        }
+        connections.retain_mut(|connection| {
+            let result = connection.advance(&mut handler, now);
+            let is_waiting = result.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+            is_waiting && now.mono < connection.deadline
+        });
+        // This call fails only if a signal interrupts it.
+        if poll.poll(&mut events, Some(timeout)).is_ok()
+            && events.iter().any(|it| it.token() == STOP)
+        {
+            return;
+        }
+    }
+}
+
+struct Connection {
+    socket: TcpStream,
+    deadline: Nanos,
+    state: State,
+}
+
+enum State {
+    /// Has the bytes of the request that have arrived so far.
+    Reading(Vec<u8>),
+    Writing {
+        response: Vec<u8>,
+        written: usize,
+    },
+    /// Discards what else the client sends, until the client closes the connection. Closing a
+    /// socket with unread bytes would reset the connection, and the client could lose the response.
+    Draining {
+        discarded: usize,
+    },
+}
+
+impl Connection {
+    /// Reads and writes until the exchange is complete, or fails with `WouldBlock`.
+    fn advance(&mut self, handler: &mut impl Handler, now: Now) -> io::Result<()> {
+        let mut chunk = [0; 4096];
+        loop {
+            match &mut self.state {
+                State::Reading(request) => {
+                    let length = self.socket.read(&mut chunk)?;
+                    if length == 0 {
+                        return Ok(());
+                    }
+                    request.extend_from_slice(&chunk[..length]);
+                    if let Some(response) = response_to(request, handler, now) {
+                        self.state = State::Writing { response, written: 0 };
+                    }
+                }
+                State::Writing { response, written } if *written < response.len() => {
+                    *written += self.socket.write(&response[*written..])?;
+                }
+                State::Writing { .. } => {
+                    self.socket.shutdown(Shutdown::Write)?;
+                    self.state = State::Draining { discarded: 0 };
+                }
+                State::Draining { discarded } => {
+                    let length = self.socket.read(&mut chunk)?;
+                    *discarded += length;
+                    if length == 0 || *discarded > REQUEST_LENGTH_MAX {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The encoded response; `None` if the request is not complete yet.
+fn response_to(bytes: &[u8], handler: &mut impl Handler, now: Now) -> Option<Vec<u8>> {
+    let mut headers = [httparse::EMPTY_HEADER; HEADER_COUNT_MAX];
+    let mut request = httparse::Request::new(&mut headers);
+    let response = match request.parse(bytes) {
+        Ok(httparse::Status::Partial) if bytes.len() < REQUEST_LENGTH_MAX => return None,
+        Ok(httparse::Status::Partial) | Err(httparse::Error::TooManyHeaders) => {
+            Response::text("431 Request Header Fields Too Large", "the request is too long")
+        }
+        Err(error) => Response::text("400 Bad Request", &format!("not an HTTP request: {error}")),
+        Ok(_) if matches!(request.method, Some("GET" | "HEAD")) => {
+            let target = request.path.unwrap_or_default();
+            handler.respond(target.split_once('?').map_or(target, |(path, _)| path), now)
+        }
+        Ok(_) => Response::text("405 Method Not Allowed", "expected GET or HEAD"),
+    };
+    Some(response.encode(request.method != Some("HEAD")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpStream;
+
+    use super::*;
+
+    /// Answers with the path. The answer to `/long` does not fit into the buffers of a socket.
+    struct Echo;
+
+    impl Handler for Echo {
+        fn respond(&mut self, path: &str, _: Now) -> Response {
+            Response::text("200 OK", &path.repeat(if path == "/long" { 4 << 20 } else { 1 }))
+        }
+    }
+
+    fn server() -> Server {
+        Server::start(std::net::TcpListener::bind("127.0.0.1:0").unwrap(), Echo).unwrap()
+    }
+
+    fn send(server: &Server, request: &[u8]) -> TcpStream {
+        let mut socket = TcpStream::connect(server.address()).unwrap();
+        // Shorter than the lifetime of a connection, so that a test fails if it has to wait for it.
+        socket.set_read_timeout(Some(Duration::from_secs(8))).unwrap();
+        socket.write_all(request).unwrap();
+        socket
+    }
+
+    fn response(socket: TcpStream) -> String {
+        io::read_to_string(socket).unwrap()
+    }
+
+    #[test]
+    fn a_request_may_arrive_in_pieces_and_head_gets_no_body() {
+        let server = server();
+        let mut socket = send(&server, b"GET /a?b=c HT");
+        let head = response(send(&server, b"HEAD /a HTTP/1.0\r\n\r\n"));
+        assert!(head.contains("Content-Length: 3\r\n") && head.ends_with("\r\n\r\n"), "{head}");
+        socket.write_all(b"TP/1.1\r\nHost: x\r\n\r\n").unwrap();
+        assert_eq!(response(socket), head + "/a\n");
+    }
+
+    #[test]
+    fn invalid_requests_get_an_error_response() {
+        let server = server();
+        let too_long = format!("GET /{}", "a".repeat(REQUEST_LENGTH_MAX));
+        let many_headers = format!("GET / HTTP/1.1\r\n{}\r\n", "A: b\r\n".repeat(200));
+        let cases = [
+            ("\x16\x03\x01\0", "400"),
+            ("POST / HTTP/1.1\r\nContent-Length: 2\r\n\r\nab", "405"),
+            (&too_long, "431"),
+            (&many_headers, "431"),
+        ];
+        for (request, code) in cases {
+            let response = response(send(&server, request.as_bytes()));
+            assert!(response.starts_with(&format!("HTTP/1.1 {code} ")), "{response}");
+        }
+    }
+
+    #[test]
+    fn a_client_that_does_not_read_delays_no_other_and_loses_nothing() {
+        let server = server();
+        let slow = send(&server, b"GET /long HTTP/1.1\r\n\r\n");
+        assert!(response(send(&server, b"GET /a HTTP/1.1\r\n\r\n")).ends_with("/a\n"));
+        assert!(response(slow).ends_with(&("/long".repeat(4 << 20) + "\n")));
+    }
+
+    #[test]
+    fn the_oldest_silent_client_makes_room_for_a_new_one() {
+        let server = server();
+        let mut silent: Vec<_> = (0..CONNECTION_COUNT_MAX).map(|_| send(&server, b"")).collect();
+        assert!(response(send(&server, b"GET /a HTTP/1.1\r\n\r\n")).ends_with("/a\n"));
+        assert_eq!(response(silent.remove(0)), "");
+    }
+}

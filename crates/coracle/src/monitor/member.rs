@@ -1,0 +1,176 @@
+//! Computes the state of a running member from its counters and its `recording.log`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use cluster::counters::{Gauge, SESSION_TYPE};
+use consensus::ElectionState;
+use memory::counters::CounterRecord;
+use runtime::Now;
+use wire::bytes::Reader;
+use wire::cluster::Role;
+use wire::cluster::recording_log::{Entry, EntryKind};
+use wire::counters::CounterTypeId;
+
+use super::counters::{Counters, key_i32};
+use super::peers::Peers;
+use super::status::{ConsensusStatus, Phase, ServiceStatus};
+use crate::cluster_control::{election_name, role_name, state_name};
+
+/// Type of the counter with the errors of a service. Each service has one.
+const SERVICE_ERRORS_TYPE: CounterTypeId = CounterTypeId(215);
+/// Type of the counter with the position of an active recording.
+const RECORDING_POSITION_TYPE: CounterTypeId = CounterTypeId(100);
+/// Part of the channel from which a service reads the log.
+const SERVICE_LOG_ALIAS: &str = "alias=log-sc-";
+/// Only this many bytes of `recording.log` are read: enough for 260,000 entries.
+const RECORDING_LOG_LENGTH_MAX: u64 = 16 << 20;
+
+/// The counters of the consensus module of one cluster, and of its services.
+pub(super) struct MemberCounters<'a> {
+    counters: &'a Counters,
+    /// The module's counter for its role. Its key begins with the cluster id.
+    role: &'a CounterRecord,
+}
+
+impl<'a> MemberCounters<'a> {
+    /// Finds the module of this cluster, or without an id the module that has started last.
+    pub(super) fn find(counters: &'a Counters, cluster_id: Option<i32>) -> Option<Self> {
+        let key = cluster_id.map(i32::to_le_bytes);
+        let key = key.as_ref().map_or(&[][..], |key| key);
+        Some(Self { counters, role: counters.newest(Gauge::NodeRole.type_id(), key)? })
+    }
+
+    pub(super) fn cluster_id(&self) -> i32 {
+        key_i32(self.role, 0)
+    }
+
+    /// Id of the module's driver client.
+    pub(super) const fn client_id(&self) -> i64 {
+        self.role.owner_id
+    }
+
+    fn value(&self, gauge: Gauge) -> Option<i64> {
+        self.counters.value(gauge.type_id(), &self.cluster_id().to_le_bytes())
+    }
+
+    /// The state of the member with the id `member_id`. Does not set `snapshot_position`.
+    pub(super) fn status(
+        &self,
+        member_id: Option<i32>,
+        peers: &Peers,
+        now: Now,
+    ) -> ConsensusStatus {
+        let value = |gauge| self.value(gauge).unwrap_or(0);
+        let role = Role::from_code(i32::try_from(self.role.value).unwrap_or(-1));
+        let phase = phase_of(value(Gauge::ElectionState));
+        let is_leader = role == Role::Leader && phase == Phase::InService;
+        let leadership_term_id = self.value(Gauge::LeadershipTermId).unwrap_or(-1);
+        let (commit_position, recorded_position) =
+            (value(Gauge::CommitPosition), self.recorded_position());
+        let log_end = recorded_position.unwrap_or(commit_position);
+        let sessions = self.counters.of_type(SESSION_TYPE);
+        ConsensusStatus {
+            role: role_name(role),
+            is_leader,
+            leader_member_id: match phase {
+                _ if is_leader => member_id,
+                Phase::InService => peers.leader(leadership_term_id),
+                _ => None,
+            },
+            phase,
+            module_state: state_name(value(Gauge::ModuleState)),
+            election_state: election_name(value(Gauge::ElectionState)),
+            leadership_term_id,
+            commit_position,
+            recorded_position,
+            snapshot_position: None,
+            failed_snapshot_position: Some(value(Gauge::SnapshotResult).saturating_neg())
+                .filter(|&position| position > 0),
+            session_count: sessions.filter(|it| it.owner_id == self.client_id()).count(),
+            election_count: value(Gauge::ElectionCount),
+            snapshot_count: value(Gauge::SnapshotCount),
+            timed_out_client_count: value(Gauge::TimedOutClients),
+            error_count: value(Gauge::Errors),
+            services: self.services(commit_position),
+            followers: if is_leader { peers.followers(log_end, now) } else { Vec::new() },
+        }
+    }
+
+    /// The error counter of each service, with the id of the service.
+    fn service_errors(&self) -> impl Iterator<Item = (i32, &'a CounterRecord)> {
+        // The key is the cluster id, followed by the service id.
+        let (counters, cluster_id) = (self.counters, self.cluster_id());
+        let records =
+            counters.of_type(SERVICE_ERRORS_TYPE).filter(|it| key_i32(it, 0) == cluster_id);
+        let ids: BTreeSet<i32> = records.map(|record| key_i32(record, 4)).collect();
+        ids.into_iter().filter_map(move |id| {
+            let key = [cluster_id, id].map(i32::to_le_bytes).concat();
+            Some((id, counters.newest(SERVICE_ERRORS_TYPE, &key)?))
+        })
+    }
+
+    /// The counter with the position of a service in the log. `errors` is its error counter.
+    fn log_position(&self, service_id: i32, errors: &CounterRecord) -> Option<&'a CounterRecord> {
+        let alias = format!("{SERVICE_LOG_ALIAS}{service_id}");
+        let positions = self.counters.of_type(CounterTypeId::SUBSCRIBER_POSITION);
+        positions
+            .filter(|record| record.owner_id == errors.owner_id)
+            .filter(|record| record.label.split(['?', '|', ' ']).any(|part| part == alias))
+            .max_by_key(|record| record.registration_id)
+    }
+
+    fn services(&self, commit_position: i64) -> Vec<ServiceStatus> {
+        let services = self.service_errors().map(|(service_id, errors)| {
+            let position = self.log_position(service_id, errors).map(|record| record.value);
+            let lag_bytes = position.map(|it| commit_position.saturating_sub(it).max(0));
+            ServiceStatus { service_id, position, lag_bytes, error_count: errors.value }
+        });
+        services.collect()
+    }
+
+    /// The position of the recording that has the same session id as the log of the services.
+    fn recorded_position(&self) -> Option<i64> {
+        // Both kinds of keys have the session id at this offset.
+        let session_id = |record| key_i32(record, 8);
+        let log = self.service_errors().find_map(|(id, errors)| self.log_position(id, errors))?;
+        let mut recordings = self.counters.of_type(RECORDING_POSITION_TYPE);
+        recordings.find(|&record| session_id(record) == session_id(log)).map(|record| record.value)
+    }
+}
+
+fn phase_of(election_state: i64) -> Phase {
+    use ElectionState::*;
+
+    let is_one_of = |states: &[ElectionState]| states.iter().any(|&it| it as i64 == election_state);
+    if is_one_of(&[Closed]) {
+        Phase::InService
+    } else if is_one_of(&[Init, Canvass, Nominate, CandidateBallot, FollowerBallot]) {
+        Phase::Voting
+    } else if is_one_of(&[LeaderReplay, FollowerReplay]) {
+        Phase::Replay
+    } else if is_one_of(&[
+        FollowerLogReplication,
+        FollowerCatchupInit,
+        FollowerCatchupAwait,
+        FollowerCatchup,
+    ]) {
+        Phase::CatchUp
+    } else {
+        Phase::Joining
+    }
+}
+
+/// The log position of the newest valid snapshot in the `recording.log` of a cluster directory.
+pub(super) fn snapshot_position(directory: &Path) -> Option<i64> {
+    let path = directory.join(cluster::recording_log::FILE_NAME);
+    let bytes = os::read_only::read(&path, RECORDING_LOG_LENGTH_MAX).ok()?;
+    let mut reader = Reader::new(&bytes);
+    // Reading fails at the end of the file. A removed entry is read as `None`.
+    let entries = std::iter::from_fn(|| Entry::read(&mut reader).ok()).flatten();
+    // The consensus module, with the service id -1, completes a snapshot after all services.
+    let snapshots = entries.filter(|entry| {
+        entry.is_valid && entry.service_id == -1 && matches!(entry.kind, EntryKind::Snapshot)
+    });
+    snapshots.map(|entry| entry.log_position).max()
+}

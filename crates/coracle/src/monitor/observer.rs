@@ -1,0 +1,268 @@
+//! [`Observer`]: reads the [`Status`] of a place, again and again.
+
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cluster::counters::Gauge;
+use consensus::ModuleState;
+use os::files::OsFiles;
+use runtime::Now;
+use runtime::files::Files as _;
+use wire::counters::{CounterTypeId, SystemCounter};
+
+use super::counters::{Counters, key_i64};
+use super::marks::{LIVENESS_MS, Mark, Owner};
+use super::member::{MemberCounters, snapshot_position};
+use super::peers::Peers;
+use super::place::Place;
+use super::status::{ArchiveStatus, DriverStatus, MemberStatus, Phase, Status};
+use crate::cluster_control::state_name;
+use crate::directory::DriverDirectory;
+
+// Types of an archive's counters. Their keys begin with the archive id.
+const ARCHIVE_ERRORS: CounterTypeId = CounterTypeId(101);
+const ARCHIVE_CONTROL_SESSIONS: CounterTypeId = CounterTypeId(102);
+const ARCHIVE_WRITTEN_BYTES: CounterTypeId = CounterTypeId(106);
+const ARCHIVE_WRITE_TIME: CounterTypeId = CounterTypeId(107);
+const ARCHIVE_RECORDINGS: CounterTypeId = CounterTypeId(111);
+const ARCHIVE_REPLAYS: CounterTypeId = CounterTypeId(112);
+const ARCHIVE_CORRUPT_RECORDING: CounterTypeId = CounterTypeId(1140);
+
+/// Reads the state of a place. Keeps working when the parts of the place stop and start again.
+#[derive(Clone)]
+pub struct Observer {
+    /// The path from which the place is found; `None` if the place is fixed.
+    path: Option<PathBuf>,
+    place: Place,
+    /// The driver's `cnc.dat` and its inode number. The file stays mapped between readings, because
+    /// removing a mapping interrupts the other threads of the process.
+    driver: Option<(Arc<DriverDirectory>, u64)>,
+    peers: Peers,
+}
+
+/// A [`Status`], and the counters from which it was computed.
+#[derive(Default)]
+pub(super) struct Sample {
+    pub(super) status: Status,
+    /// Empty if the driver does not run.
+    pub(super) counters: Counters,
+}
+
+impl Observer {
+    /// Observes the directories of `place`.
+    #[must_use]
+    pub fn new(place: Place) -> Self {
+        Self { path: None, place, driver: None, peers: Peers::default() }
+    }
+
+    /// Observes the place that [`Place::find`] finds at `path`. The path need not exist yet, and
+    /// the driver may use another directory after a restart. See [`Place::cluster_id`].
+    #[must_use]
+    pub fn at_path(path: &Path, cluster_id: Option<i32>) -> Self {
+        let place = Place { cluster_id, ..Place::default() };
+        Self { path: Some(path.to_path_buf()), ..Self::new(place) }
+    }
+
+    /// The directories that the last call of [`Observer::status`] has read.
+    #[must_use]
+    pub const fn place(&self) -> &Place {
+        &self.place
+    }
+
+    /// Reads the present state. If files cannot be read, the status is not healthy, and says why.
+    pub fn status(&mut self, now: Now) -> Status {
+        self.sample(now).status
+    }
+
+    pub(super) fn sample(&mut self, now: Now) -> Sample {
+        // Why the place is not healthy. The first entry is reported.
+        let mut problems = Vec::new();
+        problems.extend(self.update_place().err().map(|error| error.to_string()));
+        let (driver, counters) = self.read_driver(now, &mut problems);
+        let archive = self.read_archive(&counters, now, &mut problems);
+        let member = self.read_member(&counters, now, &mut problems);
+        let is_healthy = problems.is_empty();
+        let problem = problems.into_iter().next().or_else(|| why_not_ready(member.as_ref()?));
+        let (time_ms, is_ready) = (now.epoch_millis(), problem.is_none());
+        let status = Status { time_ms, is_healthy, is_ready, problem, driver, archive, member };
+        Sample { status, counters }
+    }
+
+    /// The values of the counters that change at elections, snapshots and suspensions. This is much
+    /// cheaper than [`Observer::status`], and makes no system call.
+    pub(super) fn member_state_values(&self) -> Vec<i64> {
+        let Some((driver, _)) = &self.driver else { return Vec::new() };
+        let gauges =
+            [Gauge::ModuleState, Gauge::ElectionState, Gauge::ElectionCount, Gauge::SnapshotCount];
+        let (counters, types) = (driver.counters(), gauges.map(Gauge::type_id));
+        let ids =
+            counters.ids().filter(|&id| counters.type_id(id).is_some_and(|it| types.contains(&it)));
+        ids.filter_map(|id| Some(counters.reader(id).ok()?.get())).collect()
+    }
+
+    fn update_place(&mut self) -> io::Result<()> {
+        match &self.path {
+            None => {}
+            // Until a cluster directory is found, the path may be a node that is still starting.
+            Some(path) if self.place.cluster_directory.is_none() => {
+                self.place = Place { cluster_id: self.place.cluster_id, ..Place::find(path)? };
+            }
+            Some(_) => self.place.update_aeron_directory()?,
+        }
+        Ok(())
+    }
+
+    /// Opens the driver's `cnc.dat`, unless the file that is open is still the current one.
+    fn open_driver(&mut self) -> io::Result<Arc<DriverDirectory>> {
+        let directory = &self.place.aeron_directory;
+        let inode = directory.join(wire::cnc::FILE_NAME).metadata().map_or(0, |file| file.ino());
+        let driver = match self.driver.take() {
+            Some((driver, open_inode)) if open_inode == inode => driver,
+            _ => {
+                self.peers = Peers::default();
+                Arc::new(DriverDirectory::open(directory).map_err(io::Error::other)?)
+            }
+        };
+        self.driver = Some((Arc::clone(&driver), inode));
+        Ok(driver)
+    }
+
+    fn read_driver(&mut self, now: Now, problems: &mut Vec<String>) -> (DriverStatus, Counters) {
+        let driver = self.open_driver();
+        let directory = &self.place.aeron_directory;
+        let stopped =
+            DriverStatus { directory: directory.display().to_string(), ..DriverStatus::default() };
+        // A driver of Coracle holds this lock as long as its process lives.
+        let is_unlocked = || os::read_only::is_unlocked(&directory.join(driver::LOCK_FILE_NAME));
+        let problem = match driver.as_ref().map(|it| (it, it.heartbeat_age_ms(now))) {
+            Err(error) => format!("the driver is not running, or cannot be read: {error}"),
+            Ok((_, age)) if age.is_none() || is_unlocked() => "the driver is not running".into(),
+            Ok((_, Some(age @ LIVENESS_MS..))) => {
+                format!("the driver has written no heartbeat for {} s", age / 1000)
+            }
+            Ok((driver, _)) => {
+                let counters = Counters(driver.counters().records().collect());
+                let value = |counter| counters.system(counter).unwrap_or(0);
+                let status = DriverStatus {
+                    is_running: true,
+                    process_id: Some(driver.header().pid),
+                    start_time_ms: Some(driver.header().start_timestamp_ms),
+                    free_bytes: OsFiles.usable_space(directory).ok(),
+                    client_count: counters.of_type(CounterTypeId::CLIENT_HEARTBEAT).count(),
+                    sent_bytes: value(SystemCounter::BytesSent),
+                    received_bytes: value(SystemCounter::BytesReceived),
+                    sent_nak_count: value(SystemCounter::NaksSent),
+                    retransmit_count: value(SystemCounter::RetransmitsSent),
+                    error_count: value(SystemCounter::Errors),
+                    ..stopped
+                };
+                return (status, counters);
+            }
+        };
+        problems.push(problem);
+        (stopped, Counters::default())
+    }
+
+    fn read_archive(
+        &self,
+        counters: &Counters,
+        now: Now,
+        problems: &mut Vec<String>,
+    ) -> Option<ArchiveStatus> {
+        let directory = self.place.archive_directory.as_deref();
+        let mark = directory.map(Mark::of_archive).transpose();
+        let mark = mark.inspect_err(|error| problems.push(error.to_string())).ok().flatten();
+        let archive_id = match (&mark, directory) {
+            (Some(Mark { owner: Owner::Archive { archive_id }, .. }), _) => Some(*archive_id),
+            (_, Some(_)) => None,
+            (_, None) => Some(key_i64(counters.newest(ARCHIVE_CONTROL_SESSIONS, &[])?, 0)),
+        };
+        let key = archive_id.unwrap_or(-1).to_le_bytes();
+        let is_running = counters.newest(ARCHIVE_CONTROL_SESSIONS, &key).is_some()
+            && mark.as_ref().is_none_or(|mark| mark.is_alive(now));
+        if !is_running {
+            problems.push("the archive is not running".to_string());
+        }
+        let value = |type_id| counters.value(type_id, &key).filter(|_| is_running).unwrap_or(0);
+        let corrupt = counters.of_type(ARCHIVE_CORRUPT_RECORDING);
+        Some(ArchiveStatus {
+            is_running,
+            directory: directory.map(|path| path.display().to_string()),
+            archive_id,
+            process_id: mark.as_ref().map(|mark| mark.process_id),
+            free_bytes: directory.and_then(|path| OsFiles.usable_space(path).ok()),
+            recording_count: value(ARCHIVE_RECORDINGS),
+            replay_count: value(ARCHIVE_REPLAYS),
+            corrupt_recording_count: corrupt.filter(|it| it.key.starts_with(&key)).count(),
+            written_bytes: value(ARCHIVE_WRITTEN_BYTES),
+            write_time_ns: value(ARCHIVE_WRITE_TIME),
+            error_count: value(ARCHIVE_ERRORS),
+        })
+    }
+
+    fn read_member(
+        &mut self,
+        counters: &Counters,
+        now: Now,
+        problems: &mut Vec<String>,
+    ) -> Option<MemberStatus> {
+        let directory = self.place.cluster_directory.as_deref();
+        let mark = directory.map(Mark::of_cluster).transpose();
+        let mark = mark.inspect_err(|error| problems.push(error.to_string())).ok().flatten();
+        let is_alive = mark.as_ref().map_or_else(|| directory.is_none(), |mark| mark.is_alive(now));
+        let (cluster_id, member_id) = match mark.as_ref().map(|mark| &mark.owner) {
+            Some(Owner::Member { cluster_id, member_id, .. }) => {
+                (self.place.cluster_id.or(Some(*cluster_id)), Some(*member_id))
+            }
+            Some(_) => {
+                problems.extend((!is_alive).then(|| "the backup is not running".to_string()));
+                return None;
+            }
+            None => (self.place.cluster_id, None),
+        };
+        let module = MemberCounters::find(counters, cluster_id).filter(|_| is_alive);
+        let cluster_id = module.as_ref().map(MemberCounters::cluster_id).or(cluster_id);
+        if cluster_id.is_none() && directory.is_none() {
+            return None;
+        }
+        let consensus = module.map(|module| {
+            self.peers.update(&self.place.aeron_directory, counters, module.client_id(), now);
+            let mut consensus = module.status(member_id, &self.peers, now);
+            consensus.snapshot_position = directory.and_then(snapshot_position);
+            consensus
+        });
+        if consensus.is_none() {
+            problems.push("the consensus module is not running".to_string());
+        }
+        Some(MemberStatus {
+            is_running: consensus.is_some(),
+            directory: directory.map(|path| path.display().to_string()),
+            cluster_id: cluster_id.unwrap_or(0),
+            member_id,
+            process_id: mark.as_ref().map(|mark| mark.process_id),
+            start_time_ms: mark.as_ref().map(|mark| mark.start_ms),
+            consensus,
+        })
+    }
+}
+
+/// Why a running member is not ready; `None` if it is.
+fn why_not_ready(member: &MemberStatus) -> Option<String> {
+    let consensus = member.consensus.as_ref()?;
+    let is_in = |state: ModuleState| consensus.module_state == state_name(state as i64);
+    let text = match consensus.phase {
+        _ if is_in(ModuleState::Init) => "the member starts, or waits for its services",
+        Phase::Voting => "the member knows no leader",
+        Phase::Replay => "the member replays its log",
+        Phase::CatchUp => "the member catches up with the leader",
+        Phase::Joining => "the member joins a new leadership term",
+        Phase::InService if is_in(ModuleState::Active) || is_in(ModuleState::Snapshot) => {
+            return None;
+        }
+        Phase::InService if is_in(ModuleState::Suspended) => "the cluster is suspended",
+        Phase::InService => "the member shuts down",
+    };
+    Some(text.to_string())
+}

@@ -1,0 +1,221 @@
+//! [`Peers`]: finds out which member leads, and which positions the other members have reported.
+//!
+//! No counter has these values. But the leader regularly sends `CommitPosition` to its followers,
+//! and each follower sends `AppendPosition` to the leader. These messages stay in the log buffers
+//! of the receiving driver, so this module reads the newest one from the file of each image.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use runtime::{Nanos, Now};
+use wire::cluster::peer::Peer as PeerMessage;
+use wire::counters::CounterTypeId;
+use wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType};
+use wire::log::{METADATA_LENGTH, TERM_COUNT, TERM_LENGTH_OFFSET};
+use wire::position::is_term_length;
+
+use super::counters::Counters;
+use super::status::Follower;
+
+/// How many bytes at the end of an image are searched. A position message takes 64.
+const TAIL_LENGTH: u64 = 1024;
+/// Further members are ignored. The limit is needed because their ids come from the network.
+const PEER_COUNT_MAX: usize = 64;
+
+/// What the other members have sent to one consensus module.
+#[derive(Clone, Default)]
+pub(super) struct Peers {
+    /// Id of the module's driver client.
+    client_id: i64,
+    /// For each image by its correlation id, the position at which its newest message was read.
+    read_positions: BTreeMap<i64, i64>,
+    /// The newest report of each member by its id, and when it was read.
+    reports: BTreeMap<i32, (Report, Nanos)>,
+}
+
+/// A message in which a member reports a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Report {
+    member_id: i32,
+    is_from_leader: bool,
+    leadership_term_id: i64,
+    log_position: i64,
+}
+
+impl Peers {
+    /// Reads the messages that have arrived since the last call. `client_id` is that of the
+    /// consensus module's driver client.
+    pub(super) fn update(&mut self, driver: &Path, counters: &Counters, client_id: i64, now: Now) {
+        if client_id != self.client_id {
+            // The module was restarted, perhaps with other members.
+            *self = Self { client_id, ..Self::default() };
+        }
+        let positions = consensus_images(counters, client_id);
+        for (&image, &position) in &positions {
+            if self.read_positions.get(&image) == Some(&position) {
+                continue;
+            }
+            let path = driver.join("images").join(format!("{image}.logbuffer"));
+            let tail = read_tail(&path, position);
+            let Some(report) = tail.and_then(|(offset, bytes)| newest_report(offset, &bytes))
+            else {
+                continue;
+            };
+            if self.reports.len() < PEER_COUNT_MAX || self.reports.contains_key(&report.member_id) {
+                self.reports.insert(report.member_id, (report, now.mono));
+            }
+        }
+        self.read_positions = positions;
+    }
+
+    /// The id of the member that has sent a heartbeat as the leader of this leadership term.
+    pub(super) fn leader(&self, leadership_term_id: i64) -> Option<i32> {
+        let mut reports = self.reports.values().map(|(report, _)| report);
+        let report =
+            reports.find(|it| it.is_from_leader && it.leadership_term_id == leadership_term_id);
+        report.map(|report| report.member_id)
+    }
+
+    /// All members that have sent a report. `log_end` is the end of the leader's log.
+    pub(super) fn followers(&self, log_end: i64, now: Now) -> Vec<Follower> {
+        let followers = self.reports.values().map(|(report, read_at)| Follower {
+            member_id: report.member_id,
+            log_position: report.log_position,
+            lag_bytes: log_end.saturating_sub(report.log_position).max(0),
+            silence_ms: (now.mono.0 - read_at.0) / 1_000_000,
+        });
+        followers.collect()
+    }
+}
+
+/// The images of the consensus stream, as their correlation ids and the module's positions in them.
+///
+/// The id of this stream is configurable. It is the only stream that the module both sends and
+/// receives over UDP.
+fn consensus_images(counters: &Counters, client_id: i64) -> BTreeMap<i64, i64> {
+    let keys = |type_id| counters.of_streams(type_id).map(|(key, _)| key);
+    let sent: BTreeSet<i32> =
+        keys(CounterTypeId::SENDER_POSITION).map(|it| it.stream_id.0).collect();
+    let images: BTreeSet<i64> = keys(CounterTypeId::RECEIVER_POSITION)
+        .filter(|key| sent.contains(&key.stream_id.0))
+        .map(|key| key.registration_id)
+        .collect();
+    // The reference of a subscriber's position is the correlation id of the image.
+    counters
+        .of_type(CounterTypeId::SUBSCRIBER_POSITION)
+        .filter(|record| record.owner_id == client_id && images.contains(&record.reference_id))
+        .map(|record| (record.reference_id, record.value))
+        .collect()
+}
+
+/// Reads up to [`TAIL_LENGTH`] bytes before `position` from the file of a log buffer, within one
+/// term. Also returns the offset of these bytes in their term.
+fn read_tail(path: &Path, position: i64) -> Option<(u64, Vec<u8>)> {
+    let file = File::open(path).ok()?;
+    let metadata_offset = file.metadata().ok()?.len().checked_sub(METADATA_LENGTH as u64)?;
+    let mut field = [0; 4];
+    file.read_exact_at(&mut field, metadata_offset + TERM_LENGTH_OFFSET as u64).ok()?;
+    let term_length = Some(i32::from_le_bytes(field)).filter(|&length| is_term_length(length))?;
+    let term_length = u64::try_from(term_length).ok()?;
+    let last_byte = u64::try_from(position).ok()?.checked_sub(1)?;
+    let term_start = last_byte / term_length % TERM_COUNT as u64 * term_length;
+    let end = last_byte % term_length + 1;
+    let offset = end.saturating_sub(TAIL_LENGTH);
+    let mut bytes = vec![0; usize::try_from(end - offset).ok()?];
+    file.read_exact_at(&mut bytes, term_start + offset).ok()?;
+    Some((offset, bytes))
+}
+
+/// The last report in these bytes of a term, which begin at `term_offset`.
+fn newest_report(term_offset: u64, bytes: &[u8]) -> Option<Report> {
+    // Frames have no link to their predecessor. But they are aligned to the length of a header,
+    // and each header contains its own offset.
+    (0..bytes.len()).step_by(DATA_HEADER_LENGTH).rev().find_map(|start| {
+        let frame = &bytes[start..];
+        let header = DataHeader::read(frame)?;
+        let is_at_its_offset = u64::try_from(header.term_offset) == Ok(term_offset + start as u64);
+        if header.frame_type != FrameType::DATA || !is_at_its_offset {
+            return None;
+        }
+        report_in(frame.get(DATA_HEADER_LENGTH..usize::try_from(header.frame_length).ok()?)?)
+    })
+}
+
+fn report_in(message: &[u8]) -> Option<Report> {
+    let (member_id, is_from_leader, leadership_term_id, log_position) =
+        match PeerMessage::decode(message).ok()?? {
+            PeerMessage::CommitPosition(it) => {
+                (it.leader_member_id, true, it.leadership_term_id, it.log_position)
+            }
+            PeerMessage::AppendPosition(it) => {
+                (it.follower_member_id, false, it.leadership_term_id, it.log_position)
+            }
+            PeerMessage::CanvassPosition(it) => {
+                (it.follower_member_id, false, it.leadership_term_id, it.log_position)
+            }
+            _ => return None,
+        };
+    Some(Report { member_id, is_from_leader, leadership_term_id, log_position })
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::cluster::peer::CommitPosition;
+    use wire::message::Message as _;
+
+    use super::*;
+
+    const TERM_LENGTH: usize = 65_536;
+
+    /// A log buffer that has a heartbeat of leader 2 at each of these positions. The commit
+    /// position in each heartbeat is the position of its frame.
+    fn log_buffer(positions: &[usize]) -> Vec<u8> {
+        let mut bytes = vec![0; TERM_COUNT * TERM_LENGTH + METADATA_LENGTH];
+        let field = TERM_COUNT * TERM_LENGTH + TERM_LENGTH_OFFSET;
+        bytes[field..field + 4].copy_from_slice(&(TERM_LENGTH as i32).to_le_bytes());
+        for &position in positions {
+            let frame = &mut bytes[position % (TERM_COUNT * TERM_LENGTH)..];
+            let log_position = position as i64;
+            let message =
+                CommitPosition { leadership_term_id: 7, log_position, leader_member_id: 2 };
+            let length = message.encode(&mut frame[DATA_HEADER_LENGTH..]).unwrap();
+            let mut header = DataHeader::from_bytes(&[0; DATA_HEADER_LENGTH]);
+            header.frame_length = (DATA_HEADER_LENGTH + length) as i32;
+            header.frame_type = FrameType::DATA;
+            header.term_offset = (position % TERM_LENGTH) as i32;
+            frame[..DATA_HEADER_LENGTH].copy_from_slice(&header.to_bytes());
+        }
+        bytes
+    }
+
+    fn reported_position(name: &str, bytes: &[u8], position: i64) -> Option<i64> {
+        let path = std::env::temp_dir().join(format!("coracle-{name}-{}", std::process::id()));
+        std::fs::write(&path, bytes).unwrap();
+        let tail = read_tail(&path, position);
+        std::fs::remove_file(&path).unwrap();
+        let (offset, bytes) = tail?;
+        newest_report(offset, &bytes).map(|report| report.log_position)
+    }
+
+    #[test]
+    fn the_newest_message_is_found_anywhere_in_a_term() {
+        for start in [0, 4096, TERM_LENGTH - 128, 5 * TERM_LENGTH - 64] {
+            let bytes = log_buffer(&[start, start + 64]);
+            let newest = reported_position("peers-newest", &bytes, start as i64 + 128);
+            assert_eq!(newest, Some(start as i64 + 64));
+        }
+    }
+
+    #[test]
+    fn invalid_files_and_positions_give_no_report() {
+        let bytes = log_buffer(&[0]);
+        for position in [i64::MIN, -1, 0, 33, 4096, i64::MAX] {
+            assert_eq!(reported_position("peers-invalid", &bytes, position), None);
+        }
+        for length in [0, 100, METADATA_LENGTH, bytes.len() - 4] {
+            assert_eq!(reported_position("peers-invalid", &bytes[..length], 64), None);
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! [`Routes`]: the content of the monitor's HTTP server.
+
+use std::collections::VecDeque;
+
+use runtime::{Nanos, Now};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::event_writer::RecentEvents;
+use super::http::{Handler, Response};
+use super::metrics;
+use super::observer::{Observer, Sample};
+use super::status::Status;
+
+const STATUS_PAGE: &str = include_str!("status_page.html");
+/// A sample is used for all requests within this time, which limits the work for many requests.
+const SAMPLE_LIFETIME: Nanos = Nanos::from_millis(50);
+/// Time between two points of the plots.
+const POINT_INTERVAL: Nanos = Nanos::from_secs(1);
+const POINT_COUNT_MAX: usize = 300;
+
+pub(super) struct Routes {
+    observer: Observer,
+    events: RecentEvents,
+    sample: Sample,
+    sample_deadline: Nanos,
+    /// The points of the plots, the oldest first.
+    history: VecDeque<Point>,
+    point_deadline: Nanos,
+}
+
+/// The values of one moment that the status page plots. A value is `None` if its part does not run.
+#[derive(Serialize)]
+struct Point {
+    time_ms: i64,
+    commit_position: Option<i64>,
+    /// How far the slowest service is behind the commit position.
+    service_lag_bytes: Option<i64>,
+    /// How far the slowest follower is behind the leader.
+    follower_lag_bytes: Option<i64>,
+    sent_bytes: Option<i64>,
+    received_bytes: Option<i64>,
+    sent_nak_count: Option<i64>,
+    retransmit_count: Option<i64>,
+    written_bytes: Option<i64>,
+    write_time_ns: Option<i64>,
+}
+
+impl Routes {
+    pub(super) fn new(observer: Observer, events: RecentEvents) -> Self {
+        Self {
+            observer,
+            events,
+            sample: Sample::default(),
+            sample_deadline: Nanos(i64::MIN),
+            history: VecDeque::new(),
+            point_deadline: Nanos(i64::MIN),
+        }
+    }
+
+    fn refresh(&mut self, now: Now) {
+        if now.mono >= self.sample_deadline {
+            self.sample = self.observer.sample(now);
+            self.sample_deadline = now.mono + SAMPLE_LIFETIME;
+        }
+    }
+}
+
+impl Handler for Routes {
+    fn respond(&mut self, path: &str, now: Now) -> Response {
+        self.refresh(now);
+        let status = &self.sample.status;
+        let ok = |content_type, body| Response { status: "200 OK", content_type, body };
+        let json = |value: Value| ok("application/json", format!("{value}\n"));
+        match path {
+            "/" => ok("text/html; charset=utf-8", STATUS_PAGE.to_string()),
+            "/health" => check(status.is_healthy, status),
+            "/ready" => check(status.is_ready, status),
+            "/metrics" => {
+                let losses = self.observer.place().losses().unwrap_or_default();
+                ok(metrics::CONTENT_TYPE, metrics::render(&self.sample, &losses))
+            }
+            "/status" => json(json!(status)),
+            "/events" => json(json!({"events": self.events.to_json()})),
+            "/history" => json(json!({"points": self.history})),
+            _ => {
+                let text = "expected /, /metrics, /health, /ready, /status or /events";
+                Response::text("404 Not Found", text)
+            }
+        }
+    }
+
+    fn on_time(&mut self, now: Now) {
+        if now.mono < self.point_deadline {
+            return;
+        }
+        self.point_deadline = now.mono + POINT_INTERVAL;
+        self.refresh(now);
+        if self.history.len() == POINT_COUNT_MAX {
+            self.history.pop_front();
+        }
+        self.history.push_back(Point::of(&self.sample.status));
+    }
+}
+
+fn check(has_passed: bool, status: &Status) -> Response {
+    if has_passed {
+        return Response::text("200 OK", "ok");
+    }
+    Response::text("503 Service Unavailable", status.problem.as_deref().unwrap_or_default())
+}
+
+impl Point {
+    fn of(status: &Status) -> Self {
+        let driver = Some(&status.driver).filter(|driver| driver.is_running);
+        let archive = status.archive.as_ref().filter(|archive| archive.is_running);
+        let consensus = status.consensus();
+        Self {
+            time_ms: status.time_ms,
+            commit_position: consensus.map(|it| it.commit_position),
+            service_lag_bytes: consensus
+                .and_then(|it| it.services.iter().filter_map(|service| service.lag_bytes).max()),
+            follower_lag_bytes: consensus
+                .and_then(|it| it.followers.iter().map(|follower| follower.lag_bytes).max()),
+            sent_bytes: driver.map(|it| it.sent_bytes),
+            received_bytes: driver.map(|it| it.received_bytes),
+            sent_nak_count: driver.map(|it| it.sent_nak_count),
+            retransmit_count: driver.map(|it| it.retransmit_count),
+            written_bytes: archive.map(|it| it.written_bytes),
+            write_time_ns: archive.map(|it| it.write_time_ns),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! [`Status`]: the state of a place at one moment. Its JSON form is an interface for scripts, so
+//! fields can be added, but not renamed.
+//!
+//! Positions are in bytes. Counts begin at 0 when their part starts.
+
+#![allow(missing_docs)] // Fields without a comment are explained in docs/counters.md.
+
+use serde::{Deserialize, Serialize};
+
+/// The state of a driver, and of the archive and the member that use it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Status {
+    /// When the state was read, in milliseconds since 1970.
+    pub time_ms: i64,
+    /// Whether all parts run.
+    pub is_healthy: bool,
+    /// Whether all parts run, and the member, if there is one, leads or follows a leader in a
+    /// cluster that is not suspended.
+    pub is_ready: bool,
+    /// Why the place is not ready.
+    pub problem: Option<String>,
+    pub driver: DriverStatus,
+    pub archive: Option<ArchiveStatus>,
+    pub member: Option<MemberStatus>,
+}
+
+impl Status {
+    /// The state of the consensus module; `None` if no member runs.
+    #[must_use]
+    pub fn consensus(&self) -> Option<&ConsensusStatus> {
+        self.member.as_ref()?.consensus.as_ref()
+    }
+
+    /// How many errors all parts together have recorded.
+    #[must_use]
+    pub fn error_count(&self) -> i64 {
+        let archive = self.archive.iter().map(|archive| archive.error_count);
+        let member = self.consensus().into_iter().flat_map(|consensus| {
+            consensus.services.iter().map(|it| it.error_count).chain([consensus.error_count])
+        });
+        archive.chain(member).fold(self.driver.error_count, i64::saturating_add)
+    }
+}
+
+/// The state of a media driver. Its counts are 0 if it does not run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DriverStatus {
+    pub is_running: bool,
+    pub directory: String,
+    pub process_id: Option<i64>,
+    pub start_time_ms: Option<i64>,
+    /// Free space in the file system of the directory.
+    pub free_bytes: Option<u64>,
+    pub client_count: usize,
+    pub sent_bytes: i64,
+    pub received_bytes: i64,
+    pub sent_nak_count: i64,
+    pub retransmit_count: i64,
+    pub error_count: i64,
+}
+
+/// The state of an archive. Its counts are 0 if it does not run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ArchiveStatus {
+    pub is_running: bool,
+    /// `None` if the archive was found through the counters of its driver.
+    pub directory: Option<String>,
+    pub archive_id: Option<i64>,
+    pub process_id: Option<i64>,
+    /// Free space in the file system of the directory.
+    pub free_bytes: Option<u64>,
+    /// Number of active recordings.
+    pub recording_count: i64,
+    /// Number of active replays.
+    pub replay_count: i64,
+    pub corrupt_recording_count: usize,
+    pub written_bytes: i64,
+    /// Total time of all writes.
+    pub write_time_ns: i64,
+    pub error_count: i64,
+}
+
+/// The state of a member of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberStatus {
+    pub is_running: bool,
+    /// The cluster directory. `None` if the member was found through the counters of its driver.
+    /// Then its member id, process id and start time are not known either.
+    pub directory: Option<String>,
+    pub cluster_id: i32,
+    pub member_id: Option<i32>,
+    pub process_id: Option<i64>,
+    pub start_time_ms: Option<i64>,
+    /// `None` if the member does not run. In JSON, its fields are fields of the member.
+    #[serde(flatten)]
+    pub consensus: Option<ConsensusStatus>,
+}
+
+/// The state of a running consensus module, and of its services.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ConsensusStatus {
+    /// `leader`, `follower` or `candidate`.
+    pub role: String,
+    /// Whether this member leads, and its election has ended.
+    pub is_leader: bool,
+    /// `None` during an election, and until this member has received a heartbeat of the leader.
+    pub leader_member_id: Option<i32>,
+    pub phase: Phase,
+    pub module_state: String,
+    pub election_state: String,
+    pub leadership_term_id: i64,
+    pub commit_position: i64,
+    /// Position up to which the archive has recorded the log; `None` while it does not record it.
+    pub recorded_position: Option<i64>,
+    /// Log position of the newest snapshot; `None` if there is none, or if the cluster directory is
+    /// not known.
+    pub snapshot_position: Option<i64>,
+    /// Log position of the last snapshot that this leader has requested, if no quorum has recorded
+    /// that snapshot. Only members of Coracle report this.
+    pub failed_snapshot_position: Option<i64>,
+    /// Number of open client sessions. Only the leader counts them.
+    pub session_count: usize,
+    pub election_count: i64,
+    pub snapshot_count: i64,
+    pub timed_out_client_count: i64,
+    pub error_count: i64,
+    pub services: Vec<ServiceStatus>,
+    /// On the leader, the other members from which it has received messages. Empty elsewhere.
+    pub followers: Vec<Follower>,
+}
+
+/// What a member is doing. Summarizes the state of its election.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Phase {
+    /// The member knows no leader: it canvasses or votes.
+    #[default]
+    Voting,
+    /// The member executes the log that it has recorded earlier.
+    Replay,
+    /// The member copies the part of the leader's log that it lacks.
+    CatchUp,
+    /// A leader was elected, and the member connects to the log of the new leadership term.
+    Joining,
+    /// The member leads or follows.
+    InService,
+}
+
+/// The state of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ServiceStatus {
+    pub service_id: i32,
+    /// Position up to which the service has executed the log; `None` while it reads no log.
+    pub position: Option<i64>,
+    /// How far `position` is behind the commit position.
+    pub lag_bytes: Option<i64>,
+    pub error_count: i64,
+}
+
+/// Another member, as the leader sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Follower {
+    pub member_id: i32,
+    /// The log position that the member has reported last.
+    pub log_position: i64,
+    /// How far `log_position` is behind the log that the leader has recorded.
+    pub lag_bytes: i64,
+    /// How long the observer has seen no new message of the member. 0 in its first [`Status`].
+    pub silence_ms: i64,
+}

@@ -1,0 +1,95 @@
+# Alert rules for Prometheus. docs/monitoring.md says what to do for each alert.
+# The rules expect the scrape job to be called "coracle", and each cluster to have its own id.
+groups:
+  - name: coracle
+    rules:
+      - alert: CoracleDown
+        expr: up{job="coracle"} == 0 or coracle_healthy == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not run, or cannot be reached"
+      - alert: CoracleNoLeader
+        expr: max by (job, cluster_id) (coracle_member_is_leader) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} has no leader"
+      - alert: CoracleMemberNotInService
+        expr: coracle_member_has_leader == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.member_id }} neither leads nor follows"
+      - alert: CoracleSuspended
+        expr: max by (job, cluster_id) (coracle_member_state == bool 2) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} is suspended"
+      - alert: CoracleFrequentElections
+        expr: increase(coracle_member_elections_total[15m]) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.member_id }} had more than 5 elections in 15 minutes"
+      - alert: CoracleFollowerBehind
+        expr: coracle_follower_lag_bytes > 64e6 or coracle_follower_silence_seconds > 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.follower_id }} does not keep up with the leader"
+      - alert: CoracleServiceBehind
+        expr: coracle_service_lag_bytes > 4e6
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Service {{ $labels.service_id }} of member {{ $labels.member_id }} is behind the log"
+      - alert: CoracleSnapshotOld
+        expr: coracle_member_commit_position_bytes - coracle_member_snapshot_position_bytes > 10e9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.member_id }} would replay more than 10 GB at its next start"
+      - alert: CoracleSnapshotFailed
+        expr: coracle_member_snapshot_failed == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "No quorum has recorded the last snapshot of cluster {{ $labels.cluster_id }}"
+      - alert: CoracleDiskFilling
+        expr: coracle_archive_free_bytes < 1e9 or predict_linear(coracle_archive_free_bytes[1h], 4 * 3600) < 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full, or will be within 4 hours"
+      - alert: CoracleSharedMemoryLow
+        expr: coracle_driver_free_bytes < 64e6
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The driver of {{ $labels.instance }} has little room for new streams"
+      - alert: CoracleCorruptRecording
+        expr: coracle_archive_corrupt_recordings > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive of {{ $labels.instance }} has a corrupt recording"
+      - alert: CoraclePacketLoss
+        expr: rate(coracle_driver_sent_naks_total[5m]) > 10
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} loses datagrams"
+      - alert: CoracleSlowCycles
+        expr: >-
+          increase(coracle_member_slow_cycles_total[10m]) > 3
+          or increase(coracle_driver_slow_cycles_total[10m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "The threads of {{ $labels.instance }} stall"
+      - alert: CoracleErrors
+        expr: >-
+          rate(coracle_member_errors_total[2m]) > 0 or rate(coracle_service_errors_total[2m]) > 0
+          or rate(coracle_archive_errors_total[2m]) > 0 or rate(coracle_driver_errors_total[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps recording errors"
