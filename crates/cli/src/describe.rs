@@ -1,4 +1,5 @@
-//! `coracle describe`: prints the state of a member, from its files and counters.
+//! `coracle describe`: prints the state of a member, an archive or a driver, from its files and
+//! counters.
 
 use std::fmt::{self, Write as _};
 use std::path::Path;
@@ -6,31 +7,86 @@ use std::path::Path;
 use coracle::cluster::counters::Gauge;
 use coracle::cluster::recording_log::FILE_NAME;
 use coracle::cluster_control::{ClusterControl, election_name, role_name, state_name, toggle_name};
-use coracle::memory::buffer::AtomicBuffer;
-use coracle::memory::error_log::{ErrorRecord, read_errors};
+use coracle::memory::error_log::ErrorRecord;
+pub(crate) use coracle::monitor::errors_in_mark_file as errors_in;
+use coracle::monitor::{ConsensusStatus, Observer, Place, Status};
 use coracle::os;
 use coracle::os::files::OsFiles;
 use coracle::os::read_only;
-use coracle::runtime::Now;
 use coracle::runtime::files::Files as _;
 use coracle::runtime::utc::utc;
+use coracle::runtime::{Nanos, Now};
 use coracle::wire::bytes::Reader;
-use coracle::wire::cluster::mark::ERROR_LOG_OFFSET;
 use coracle::wire::cluster::recording_log::{ENTRY_ALIGNMENT, Entry, EntryKind};
 
 use crate::member::{Mark, Member, MemberSelector};
 use crate::{Failure, log_end, output};
 
+/// How often `--wait` checks whether the place is ready.
+const WAIT_INTERVAL: Nanos = Nanos::from_millis(50);
+
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     member: MemberSelector,
+    /// Print one JSON object instead of text.
+    #[arg(long)]
+    json: bool,
+    /// Exit with 1 unless all parts run, and the member leads or follows a leader.
+    #[arg(long)]
+    check: bool,
+    /// Like --check, but first wait up to SECONDS for the check to pass.
+    #[arg(long, value_name = "SECONDS")]
+    wait: Option<u32>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let member = arguments.member.find()?;
-    output::print(format_args!("{}", description(&member, os::clock::now())?))?;
-    Ok(())
+    let MemberSelector { path, cluster_id } = &arguments.member;
+    let mut observer = Observer::at_path(path, *cluster_id);
+    let deadline = os::clock::now().mono + Nanos::from_secs(arguments.wait.unwrap_or(0).into());
+    let mut status = observer.status(os::clock::now());
+    while !status.is_ready && os::clock::now().mono < deadline {
+        os::thread::sleep(WAIT_INTERVAL);
+        status = observer.status(os::clock::now());
+    }
+    let place = Place::find(path)?;
+    let text = if arguments.json {
+        serde_json::to_string(&status)? + "\n"
+    } else if place.cluster_directory.is_none() && place.archive_directory.is_some() {
+        archive_description(&status)
+    } else {
+        description(&arguments.member.find()?, os::clock::now())?
+    };
+    let printed = output::print(format_args!("{text}"));
+    match status.problem {
+        // This result counts even if the reader of the output, such as `head`, has ended.
+        Some(problem) if arguments.check || arguments.wait.is_some() => {
+            Err(format!("not ready: {}", output::printable(&problem)).into())
+        }
+        _ => printed,
+    }
+}
+
+fn archive_description(status: &Status) -> String {
+    let state = |is_running| if is_running { "running" } else { "not running" };
+    let (driver, archive) = (&status.driver, status.archive.clone().unwrap_or_default());
+    let mut text = format!(
+        "archive    {}: {}\ndriver     {}: {}\n",
+        archive.directory.unwrap_or_default(),
+        state(archive.is_running),
+        driver.directory,
+        state(driver.is_running),
+    );
+    if archive.is_running {
+        text += &format!(
+            "active     {} recordings, {} replays\nso far     {} bytes written, {} errors\n",
+            archive.recording_count,
+            archive.replay_count,
+            archive.written_bytes,
+            archive.error_count
+        );
+    }
+    text
 }
 
 pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> {
@@ -45,7 +101,10 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
     match ClusterControl::open(&member.aeron_directory, member.cluster_id) {
         Err(error) => text += &format!(": {error}\n"),
         Ok(control) if !control.is_alive(now) => text += ": not running\n",
-        Ok(control) => text += &counters(&control),
+        Ok(control) => {
+            text += &counters(&control);
+            text.extend(Observer::new(member.place()).status(now).consensus().map(leadership));
+        }
     }
     if let Some(settings) = &member.settings {
         text += "members\n";
@@ -103,18 +162,6 @@ pub(crate) fn visit_errors(
     Ok(())
 }
 
-/// The errors in the mark file of a consensus module, a service or an archive.
-pub(crate) fn errors_in(path: &Path) -> Result<Vec<ErrorRecord>, Failure> {
-    let file = OsFiles.entry(path)?;
-    if file.is_none_or(|file| file.length <= ERROR_LOG_OFFSET as u64) {
-        return Ok(Vec::new());
-    }
-    let mapping = read_only::map(path)?;
-    let mark_file = AtomicBuffer::new(mapping.region().clone());
-    let log = mark_file.slice(ERROR_LOG_OFFSET, mark_file.length() - ERROR_LOG_OFFSET);
-    Ok(read_errors(&log).collect())
-}
-
 fn process_state(mark: &Mark, cluster_id: i32, now: Now) -> String {
     let Mark { member_id, process_id, activity_ms, start_ms, .. } = mark;
     let activity = activity(*activity_ms, now);
@@ -159,6 +206,22 @@ fn counters(control: &ClusterControl) -> String {
         value_of(Gauge::Errors),
         value_of(Gauge::TimedOutClients),
     )
+}
+
+/// Names the leader, and on the leader lists what the followers have reported. Avoids the words
+/// "leader" and "follower", because scripts search the output for them to find the role.
+fn leadership(consensus: &ConsensusStatus) -> String {
+    let mut text = match consensus.leader_member_id {
+        Some(id) if consensus.is_leader => format!("led by     member {id} (this member)\n"),
+        Some(id) => format!("led by     member {id}\n"),
+        None if consensus.is_leader => "led by     this member\n".to_string(),
+        None => "led by     no known member\n".to_string(),
+    };
+    for follower in &consensus.followers {
+        let (id, position) = (follower.member_id, follower.log_position);
+        text += &format!("           member {id} has last reported log position {position}\n");
+    }
+    text
 }
 
 /// Lists all entries of `recording.log`, also invalid ones. Does not create or repair the file.

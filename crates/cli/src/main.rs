@@ -11,17 +11,24 @@ mod cluster_commands;
 mod control;
 mod demo;
 mod describe;
+mod doctor;
 mod driver;
 mod errors;
 mod keep_log;
 mod log_end;
+mod loss;
 mod member;
+mod monitor;
 mod node;
 mod orders;
 mod output;
+mod place;
 mod properties;
 mod recordings;
 mod stat;
+mod streams;
+mod table;
+mod top;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -51,7 +58,7 @@ enum Command {
     Node(Box<node::Arguments>),
     /// Keep a copy of the log and the snapshots of a cluster, until SIGINT or SIGTERM.
     Backup(backup::Arguments),
-    /// Print the state of a cluster member: role, term, positions, snapshots and errors.
+    /// Print the state of a member, an archive or a driver: role, leader, positions and errors.
     Describe(describe::Arguments),
     /// Ask the leader to take a snapshot. Run this on the leader's host.
     Snapshot(control::Arguments),
@@ -71,8 +78,18 @@ enum Command {
     Recordings(recordings::Arguments),
     /// Show the counters of a driver, of Coracle or Aeron.
     Stat(stat::Arguments),
-    /// Show the distinct errors that a driver has recorded.
+    /// Show the distinct errors that a driver, an archive and a member have recorded.
     Errors(errors::Arguments),
+    /// Show the streams in which a driver has found gaps, and their senders.
+    Loss(loss::Arguments),
+    /// Show the publications and images of a driver, with their positions and backlogs.
+    Streams(streams::Arguments),
+    /// Serve metrics, health checks and a status page for a driver, an archive or a member.
+    Monitor(monitor::Arguments),
+    /// Show roles, positions and rates of the members of a cluster, every second.
+    Top(top::Arguments),
+    /// Check whether a node would start on this host, and what would slow it down.
+    Doctor(doctor::Arguments),
     /// Run orders through an order book, without a cluster, and print the result.
     Orders(orders::Arguments),
     /// Measure throughput and round trips, also of Aeron if its jar is given.
@@ -119,6 +136,11 @@ fn main() -> ExitCode {
         Command::Recordings(arguments) => recordings::run(&arguments),
         Command::Stat(arguments) => stat::run(&arguments),
         Command::Errors(arguments) => errors::run(&arguments),
+        Command::Loss(arguments) => loss::run(&arguments),
+        Command::Streams(arguments) => streams::run(&arguments),
+        Command::Monitor(arguments) => monitor::run(&arguments),
+        Command::Top(arguments) => top::run(&arguments),
+        Command::Doctor(arguments) => doctor::run(&arguments),
         Command::Orders(arguments) => orders::run(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
     };

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use coracle::NodeOptions;
 use coracle::cluster::directory::LOCK_FILE_NAME;
 use coracle::cluster::mark_file::LINK_FILE_NAME;
+pub(crate) use coracle::monitor::linked_directory;
+use coracle::monitor::{Place, cluster_mark_files};
 use coracle::node::Settings;
 use coracle::os::files::OsFiles;
 use coracle::os::read_only;
@@ -16,10 +18,6 @@ use coracle::wire::message::Message as _;
 
 use crate::Failure;
 
-/// Length limit in bytes for a link file. If a mark file is not in the cluster directory, a link
-/// file there contains the path of the mark file's directory.
-const LINK_LENGTH_MAX: u64 = 4096;
-
 /// A member or archive whose last heartbeat is older than this, in milliseconds, counts as dead.
 pub(crate) const LIVENESS_MS: i64 = 10_000;
 
@@ -29,10 +27,10 @@ pub(crate) struct MemberSelector {
     /// The node's directory, its cluster directory, its driver's directory or its configuration
     /// file (.toml).
     #[arg(value_name = "PLACE")]
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     /// Id of the cluster; only needed if PLACE is a driver's directory [default: 0].
     #[arg(long, value_name = "ID")]
-    cluster_id: Option<i32>,
+    pub(crate) cluster_id: Option<i32>,
 }
 
 /// A member of a cluster, as its files describe it.
@@ -86,32 +84,19 @@ impl Member {
 
     /// The mark files of the consensus module and of the services.
     pub(crate) fn mark_files(&self) -> Result<Vec<PathBuf>, Failure> {
-        let services = self.mark.as_ref().map(|mark| &mark.services_directory);
-        let services = services.filter(|&path| {
-            path.is_dir() && self.cluster_directory.as_ref().is_some_and(|cluster| cluster != path)
-        });
-        let mut paths = Vec::new();
-        for directory in self.cluster_directory.iter().chain(services) {
-            for file in OsFiles.list(directory)? {
-                let path = directory.join(&file.name);
-                if !file.name.starts_with("cluster-mark") {
-                    continue;
-                }
-                if file.name.ends_with(".dat") {
-                    // If there is a link file, the current mark file is in another directory. The
-                    // one here is left from a start with other options.
-                    let has_link = OsFiles.entry(&path.with_extension("lnk"))?.is_some();
-                    paths.extend((!has_link).then_some(path));
-                } else if file.name.ends_with(".lnk") {
-                    let linked = linked_directory(&path)?.join(&file.name).with_extension("dat");
-                    paths.extend(OsFiles.entry(&linked)?.is_some().then_some(linked));
-                }
-            }
-        }
-        // The directory of the services may be the cluster directory, under another path.
-        paths.sort_unstable_by_key(|path| std::fs::canonicalize(path).ok());
-        paths.dedup_by_key(|path| std::fs::canonicalize(path).ok());
-        Ok(paths)
+        let (Some(cluster), Some(mark)) = (&self.cluster_directory, &self.mark) else {
+            return Ok(Vec::new());
+        };
+        Ok(cluster_mark_files(cluster, &mark.services_directory)?)
+    }
+
+    /// The member's directories, as an observer needs them.
+    pub(crate) fn place(&self) -> Place {
+        let mut place = Place::default();
+        place.aeron_directory.clone_from(&self.aeron_directory);
+        place.cluster_directory.clone_from(&self.cluster_directory);
+        place.cluster_id = Some(self.cluster_id);
+        place
     }
 }
 
@@ -154,6 +139,12 @@ impl MemberSelector {
                 mark: None,
                 settings: None,
             });
+        }
+        // Reports a directory that the user may not read, instead of calling it empty.
+        if let Err(error) = Place::find(path)
+            && error.kind() == std::io::ErrorKind::PermissionDenied
+        {
+            return Err(error.into());
         }
         let files = format!("the {MARK_FILE_NAME} of a node or the {} of a driver", cnc::FILE_NAME);
         let path = path.display();
@@ -199,42 +190,4 @@ fn read_mark(cluster: &Path) -> Result<Mark, Failure> {
         aeron_directory: PathBuf::from(String::from_utf8(header.aeron_directory.to_vec())?),
         services_directory: String::from_utf8(header.services_cluster_dir.to_vec())?.into(),
     })
-}
-
-/// Reads the path in a link file.
-pub(crate) fn linked_directory(link: &Path) -> Result<PathBuf, Failure> {
-    let bytes = read_only::read(link, LINK_LENGTH_MAX + 1)?;
-    if bytes.len() as u64 > LINK_LENGTH_MAX {
-        return Err(format!("{}: more than {LINK_LENGTH_MAX} bytes", link.display()).into());
-    }
-    Ok(PathBuf::from(String::from_utf8(bytes)?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mark_files_in_other_directories_are_found_by_their_links() {
-        let name = format!("coracle-mark-files-{}", std::process::id());
-        let base = std::env::temp_dir().join(name);
-        let (cluster, marks) = (base.join("cluster"), base.join("marks"));
-        std::fs::create_dir_all(&cluster).unwrap();
-        std::fs::create_dir_all(&marks).unwrap();
-        let (link, linked) = ("cluster-mark-service-0.lnk", "cluster-mark-service-0.dat");
-        std::fs::write(cluster.join(link), marks.to_str().unwrap()).unwrap();
-        std::fs::write(marks.join(linked), "").unwrap();
-        std::fs::write(cluster.join(MARK_FILE_NAME), "").unwrap();
-        let member = Member {
-            cluster_id: 0,
-            aeron_directory: PathBuf::new(),
-            cluster_directory: Some(cluster.clone()),
-            archive_directory: None,
-            mark: None,
-            settings: None,
-        };
-        let found = member.mark_files().unwrap();
-        assert_eq!(found, [cluster.join(MARK_FILE_NAME), marks.join(linked)]);
-        std::fs::remove_dir_all(&base).unwrap();
-    }
 }

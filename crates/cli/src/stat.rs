@@ -7,26 +7,57 @@ use coracle::memory::counters::CounterRecord;
 use coracle::os;
 use coracle::runtime::utc::utc;
 use coracle::runtime::{Nanos, Now};
+use serde_json::{Value, json};
 
-use crate::{Directory, Failure, output};
+use crate::place::PlaceSelector;
+use crate::{Failure, output};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    directory: Directory,
+    place: PlaceSelector,
     /// Repeat every SECONDS until interrupted; every second if no number is given.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "1")]
     watch: Option<u32>,
+    /// Print one line with a JSON object instead of a table.
+    #[arg(long)]
+    json: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let directory = DriverDirectory::open(&arguments.directory.path())?;
+    let directory = DriverDirectory::open(&arguments.place.find()?.aeron_directory)?;
     loop {
-        output::print(format_args!("{}", table(&directory, os::clock::now())))?;
+        let now = os::clock::now();
+        if arguments.json {
+            output::print(format_args!("{}\n", counters_json(&directory, now)))?;
+        } else {
+            output::print(format_args!("{}", table(&directory, now)))?;
+        }
         let Some(seconds) = arguments.watch else { return Ok(()) };
         os::thread::sleep(Nanos::from_secs(i64::from(seconds.max(1))));
-        output::print(format_args!("\n"))?;
+        if !arguments.json {
+            output::print(format_args!("\n"))?;
+        }
     }
+}
+
+fn counters_json(directory: &DriverDirectory, now: Now) -> Value {
+    let counters = directory.counters().records().map(|record| {
+        json!({
+            "id": record.id.0,
+            "type_id": record.type_id.0,
+            "label": record.label,
+            "value": record.value,
+            "registration_id": record.registration_id,
+            "owner_id": record.owner_id,
+        })
+    });
+    json!({
+        "time": utc(now.epoch_millis()),
+        "process_id": directory.header().pid,
+        "heartbeat_age_ms": directory.heartbeat_age_ms(now),
+        "counters": counters.collect::<Vec<_>>(),
+    })
 }
 
 /// The counters as a table, below a line about the driver.
@@ -52,6 +83,7 @@ fn table(directory: &DriverDirectory, now: Now) -> String {
 
 fn append_counter(text: &mut String, record: &CounterRecord) {
     let CounterRecord { id, value, label, .. } = record;
+    let label = output::printable(label);
     // Writing to a string cannot fail.
     let _ = writeln!(text, "{:>3}: {:>20} - {label}", id.0, group_digits(*value));
 }
