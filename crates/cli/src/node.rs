@@ -65,6 +65,10 @@ pub(crate) struct Arguments {
     /// File with the secret that clients of cluster and archive must send. All members need it.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
+    /// Serve metrics, health checks and a status page at HOST:PORT, or at a port on the loopback
+    /// interface; the same as -D coracle.monitor.address=ADDRESS.
+    #[arg(long, value_name = "ADDRESS")]
+    monitor: Option<String>,
     #[command(flatten)]
     properties: Properties,
 }
@@ -92,6 +96,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         member.directory.display(),
         node.directory().display()
     ));
+    if let Some(address) = node.monitor_address() {
+        output::report(format_args!("monitor at http://{address}"));
+    }
     // This process runs the services with the lowest ids.
     let first_external = i32::try_from(names.len()).unwrap_or(i32::MAX);
     let directory = member.services_directory.as_ref().unwrap_or(&member.directory);
@@ -111,6 +118,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn configure(arguments: &Arguments) -> Result<NodeConfiguration, Failure> {
     let mut sources = arguments.properties.sources();
+    let monitor = arguments.monitor.as_ref();
+    sources.properties.extend(monitor.map(|address| format!("coracle.monitor.address={address}")));
     let is_toml = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "toml");
     let (mut in_toml, property_files): (Vec<_>, _) = sources.files.drain(..).partition(is_toml);
     sources.files = property_files;

@@ -12,6 +12,7 @@ use cluster_service::ClusteredService;
 use node::{Config, Profile, Threads};
 use runtime::config::OptionRow;
 
+use crate::monitor::{Monitor, MonitorOptions, Observer, Place};
 use crate::node_options::NodeOptions;
 use crate::node_threads::{Node, NodeStartError};
 use crate::own_name::own_name_warning;
@@ -120,7 +121,8 @@ impl NodeConfiguration {
         text + &self.merged.given.configuration_with(&self.merged.derived_values(&self.config))
     }
 
-    /// Starts the node with these services, one for each of [`NodeOptions::service_names`].
+    /// Starts the node with these services, one for each of [`NodeOptions::service_names`]. Also
+    /// starts its [`Monitor`].
     ///
     /// # Errors
     /// See [`NodeStartError`].
@@ -128,7 +130,15 @@ impl NodeConfiguration {
         let Self { mut config, run, .. } = self;
         config.read_secrets(&os::read_only::read)?;
         let authenticator = run.authorise(config.cluster_access.authenticator());
-        Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)
+        let observer = Observer::new(Place::of_node(&config));
+        let options = MonitorOptions {
+            listen: run.monitor_address.clone(),
+            event_format: run.event_format,
+            event_file: config.events.file.clone(),
+        };
+        let mut node = Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)?;
+        node.monitor = Some(Monitor::start(&observer, &options)?);
+        Ok(node)
     }
 }
 

@@ -16,6 +16,7 @@ use runtime::idle::IdleStrategy;
 use runtime::{Agent, Halt, Nanos, Ports};
 
 use crate::driver_threads::{DriverStartError, ThreadLayout, thread_layout};
+use crate::monitor::Monitor;
 use crate::node_configuration::NodeConfiguration;
 use crate::node_configuration::run_options::RunOptions;
 use crate::node_options::{MEMBERS, NodeOptions};
@@ -61,6 +62,7 @@ pub struct Node {
     threads: Vec<(NodePart, AgentThread)>,
     /// Steps the other parts while a service keeps the node's thread busy.
     _relief: ReliefThread,
+    pub(crate) monitor: Option<Monitor>,
 }
 
 impl Node {
@@ -118,7 +120,7 @@ impl Node {
         let (strategy, network) = (idle.strategy(true), &ports.network);
         let relief =
             ReliefThread::spawn(relief, Arc::clone(&clock), strategy, Arc::clone(network))?;
-        let mut node = Self { directory, threads: Vec::new(), _relief: relief };
+        let mut node = Self { directory, threads: Vec::new(), _relief: relief, monitor: None };
         for (part, agent, strategy) in agents {
             let agent = Box::new(ActiveClockAgent::new(agent, Arc::clone(&clock)));
             let thread = AgentThread::spawn(agent, strategy, Arc::clone(network))?;
@@ -131,6 +133,12 @@ impl Node {
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// Address of the node's HTTP server, if the option `coracle.monitor.address` is set.
+    #[must_use]
+    pub fn monitor_address(&self) -> Option<std::net::SocketAddr> {
+        self.monitor.as_ref()?.address()
     }
 
     /// Whether all threads of the node run. If a part has failed, [`Node::close`] returns the

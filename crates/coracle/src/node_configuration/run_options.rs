@@ -1,5 +1,5 @@
-//! [`RunOptions`]: options of Aeron that no part of a node reads. The code that starts the node's
-//! threads applies them.
+//! [`RunOptions`]: options that no part of a node reads. The code that starts the node's threads
+//! applies them.
 
 use cluster::authentication::{Authenticator, Verdict};
 use consensus::ClusterSessionId;
@@ -7,11 +7,13 @@ use runtime::Now;
 use runtime::config::Setting;
 use runtime::idle::IdleStrategy;
 
+use crate::monitor::{EventFormat, ListenAddress};
+
 /// Property name of [`RunOptions::authorisation`].
 pub(crate) const AUTHORISATION: &str = "aeron.cluster.authorisation.service.supplier";
 
 runtime::config! {
-    /// Idle strategies of a node's threads, and the authorisation of its cluster.
+    /// Idle strategies of a node's threads, the authorisation of its cluster, and its monitor.
     pub(crate) struct RunOptions {
         /// Idle strategy of the thread that runs consensus module and services. If unset, the key
         /// `idle` decides.
@@ -22,6 +24,11 @@ runtime::config! {
         /// ALLOW_ALL or DENY_ALL: whether clients may request snapshots, and backups may copy the
         /// cluster. If unset, `coracle.cluster.access` decides.
         authorisation: Option<Authorisation> = None, "aeron.cluster.authorisation.service.supplier";
+        /// Where the node serves metrics, health checks and a status page: HOST:PORT, or a port on
+        /// the loopback interface. If unset, it serves none.
+        monitor_address: Option<ListenAddress> = None, "coracle.monitor.address";
+        /// How the node logs elections, snapshots and errors: text, json or none.
+        event_format: EventFormat = EventFormat::Text, "coracle.monitor.event.format";
     }
 }
 
