@@ -165,6 +165,7 @@ impl Conductor {
             drop(reply.send(Ok(session_id)));
             return;
         }
+        self.registry.before_command(&tracked.message);
         self.stash.push_back(tracked.message);
         self.registry.expect(tracked.id, tracked.expected, now);
     }

@@ -9,8 +9,10 @@ use std::sync::mpsc;
 use runtime::{Nanos, Now};
 use wire::control::{
     AvailableImage, Command, CorrelationId, ErrorCode, Event, PublicationError, PublicationReady,
+    Request,
 };
 use wire::counters::CounterId;
+use wire::log::LogKind;
 use wire::uri::ChannelUri;
 
 use crate::conductor::removal;
@@ -188,6 +190,18 @@ impl Registry {
         Ok(())
     }
 
+    /// Called before a command is sent. Notes destinations with `tether=false`, because publishers
+    /// may overwrite their images while the subscriber reads them.
+    pub(crate) fn before_command(&mut self, message: &EncodedCommand) {
+        let request = Command::decode(message.type_id, &message.body).map(|it| it.request);
+        if let Ok(Request::AddReceiveDestination { registration_id, channel }) = request
+            && tether_parameter(channel) == Some(false)
+            && let Some(record) = self.resources.subscription(registration_id)
+        {
+            record.has_untethered_destination = true;
+        }
+    }
+
     fn take(&mut self, id: CorrelationId) -> Option<ExpectedAnswer> {
         self.pending.remove(&id).map(|request| request.expected)
     }
@@ -309,6 +323,7 @@ impl Registry {
             closed: closed.clone(),
             channel_status_id,
             tether: tether_parameter(&channel),
+            has_untethered_destination: false,
             changes: changes.clone(),
             inbox: sender,
             images: BTreeMap::new(),
@@ -378,8 +393,14 @@ impl Registry {
         let cnc = &self.handle.shared().cnc;
         let Some(position) = cnc.counter_writer(image.position_id) else { return Ok(()) };
         let closed = ClosedFlag::of_image(record.changes.clone());
+        let may_be_overwritten =
+            record.has_untethered_destination && log.description().kind != LogKind::IMAGE;
+        let reading = match Reading::choose(record.tether, log.description()) {
+            Reading::InPlace if may_be_overwritten => Reading::CopiedExceptBlocks,
+            reading => reading,
+        };
         let setup = ImageSetup {
-            reading: Reading::choose(record.tether, log.description()),
+            reading,
             log,
             position,
             correlation_id: image.id,

@@ -164,6 +164,11 @@ impl<'a> Channel<'a> {
         self.uri.value(key)
     }
 
+    /// The value of `endpoint`, as `host:port`.
+    pub(crate) fn endpoint(&self) -> Option<&str> {
+        self.get("endpoint")
+    }
+
     /// Whether the URI has this key.
     pub(crate) fn has(&self, key: &str) -> bool {
         self.get(key).is_some()
@@ -247,21 +252,20 @@ impl<'a> Channel<'a> {
         })
     }
 
-    /// The channel tag and the entity tag, in this order.
+    /// The channel tag and the entity tag, in this order. As in Aeron, further tags are ignored,
+    /// and the channel tag of IPC may be any text, because IPC has no endpoint that it could name.
     fn tags(&self) -> Result<(Option<i64>, Option<i64>), Refusal> {
         let Some(text) = self.get("tags") else { return Ok((None, None)) };
-        let wrong =
-            || Refusal::channel(format!("tags={text}: expected at most two numbers, as in 1,2"));
+        let wrong = || Refusal::channel(format!("tags={text}: expected numbers, as in 1,2"));
         let mut parts = text.split(',').map(|part| match part {
             "" => Ok(None),
             part => part.parse().map(Some).map_err(|_| wrong()),
         });
-        let channel_tag = parts.next().transpose()?.flatten();
-        let entity_tag = parts.next().transpose()?.flatten();
-        if parts.next().is_some() {
-            return Err(wrong());
-        }
-        Ok((channel_tag, entity_tag))
+        let channel_tag = match parts.next().transpose() {
+            Err(_) if self.is_ipc() => None,
+            tag => tag?.flatten(),
+        };
+        Ok((channel_tag, parts.next().transpose()?.flatten()))
     }
 
     pub(crate) fn publication(&self) -> Result<PublicationParameters, Refusal> {
@@ -578,8 +582,9 @@ mod tests {
         assert_eq!(read.session, Some(SessionChoice::Tag(9)));
         let only_entity = common("aeron:ipc?tags=,6").unwrap();
         assert_eq!((only_entity.channel_tag, only_entity.entity_tag), (None, Some(6)));
-        for wrong in ["tags=a", "session-id=b", "tags=1,2,3"] {
-            let refusal = common(&format!("aeron:ipc?{wrong}")).unwrap_err();
+        assert_eq!(common("aeron:ipc?tags=a,6,c"), Ok(only_entity));
+        for wrong in ["udp?tags=a", "ipc?tags=1,b", "ipc?session-id=b"] {
+            let refusal = common(&format!("aeron:{wrong}")).unwrap_err();
             assert_eq!(refusal.code, ErrorCode::INVALID_CHANNEL, "{wrong}");
         }
     }
@@ -600,5 +605,15 @@ mod tests {
         let refusal = read("aeron:udp?endpoint=a:1|cc=fast").unwrap_err();
         assert_eq!(refusal.text, "cc=fast: expected static or cubic");
         assert_eq!(read("aeron:ipc?cc=fast"), Ok(None));
+    }
+
+    #[test]
+    fn a_group_parameter_other_than_true_or_infer_means_no_group() {
+        let group = |text: &str| {
+            let channel = format!("aeron:udp?endpoint=a:1|group={text}");
+            Channel::parse(&channel).unwrap().subscription().unwrap().group.unwrap()
+        };
+        let expected = [GroupChoice::Yes, GroupChoice::Infer, GroupChoice::No];
+        assert_eq!(["true", "infer", "yes"].map(group), expected);
     }
 }

@@ -9,6 +9,7 @@ mod commands;
 pub(crate) mod counter_space;
 mod counters;
 mod destinations;
+mod entity_tags;
 mod event_log;
 mod events;
 mod host_names;

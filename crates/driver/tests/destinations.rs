@@ -292,6 +292,70 @@ fn a_subscription_may_have_local_destinations() {
 }
 
 #[test]
+fn a_local_destination_selects_publications_by_its_own_session_and_tag() {
+    let mut group = Group::new(1);
+    let subscription = group.subscribe(0, "aeron:udp?control-mode=manual");
+    let registration_id = CorrelationId(subscription);
+    for channel in ["aeron:ipc?session-id=1", "aeron:ipc?session-id=2"] {
+        group.clients[0].add_exclusive(&mut group.world, channel);
+    }
+    group.publish(0, "aeron:udp?endpoint=10.0.0.1:20001|tags=5|session-id=3");
+    for channel in ["aeron:ipc?session-id=2|mtu=4096", "aeron-spy:aeron:udp?tags=5"] {
+        group.succeed(0, Request::AddReceiveDestination { registration_id, channel });
+    }
+    let images = group.clients[0].images(subscription);
+    assert_eq!(images.iter().map(|image| image.session).collect::<Vec<_>>(), [2, 3]);
+}
+
+#[test]
+fn a_local_destination_may_be_untethered_and_never_rejoin() {
+    let mut group = Group::new(1);
+    let fast = group.subscribe(0, "aeron:ipc");
+    let slow = group.subscribe(0, "aeron:udp?control-mode=manual");
+    let (registration_id, channel) = (CorrelationId(slow), "aeron:ipc?tether=false|rejoin=false");
+    group.succeed(0, Request::AddReceiveDestination { registration_id, channel });
+    let timeouts = "untethered-window-limit-timeout=1s|untethered-resting-timeout=1s";
+    let publication = group.publish(0, &format!("{IPC}|{timeouts}"));
+    let mut image = group.image(0, fast);
+    for number in 0..100 {
+        while publication.offer(&message(number, 1000)).is_ok() {}
+        image.poll();
+        group.run(Nanos::from_millis(100));
+    }
+    let gone = ClientEvent::NoImage { image: publication.ready.id, subscription: slow };
+    assert!(group.clients[0].seen.contains(&gone));
+    assert_eq!(group.clients[0].images(slow).len(), 1);
+}
+
+#[test]
+fn removing_a_udp_destination_that_a_subscription_does_not_have_succeeds() {
+    let mut group = Group::new(1);
+    let registration_id = CorrelationId(group.subscribe(0, "aeron:udp?control-mode=manual"));
+    let channel = "aeron:udp?endpoint=10.0.0.1:20001";
+    group.succeed(0, Request::RemoveReceiveDestination { registration_id, channel });
+}
+
+#[test]
+fn only_the_endpoint_counts_in_a_destination_of_a_publication() {
+    let mut group = Group::new(2);
+    let address = "aeron:udp?endpoint=10.0.0.2:20001";
+    let subscription = group.subscribe(1, address);
+    let publication = group.publish(0, "aeron:udp?control-mode=manual");
+    let registration_id = CorrelationId(publication.ready.id);
+    let channel = &format!("{address}|interface={{missing}}|control-mode=dynamic");
+    group.succeed(0, Request::AddDestination { registration_id, channel });
+    group.run(Nanos::from_secs(1));
+    assert_eq!(group.clients[1].images(subscription).len(), 1);
+    let channel = &format!("{address}|mtu=4096");
+    group.succeed(0, Request::RemoveDestination { registration_id, channel });
+    assert_eq!(group.clients[0].values(CounterTypeId::MDC_DESTINATIONS), [0]);
+    for channel in [channel, "aeron:udp?endpoint=10.0.0.2:0", "aeron:udp?control=10.0.0.2:1"] {
+        let request = Request::AddDestination { registration_id, channel };
+        assert_eq!(kinds(&group.clients[0].call(&mut group.world, request).1), ["error"]);
+    }
+}
+
+#[test]
 fn tags_name_endpoints_and_sessions() {
     let mut group = Group::new(1);
     // 5 is the tag of the endpoint, 6 that of the session.

@@ -1,5 +1,5 @@
-//! Errors for channels that conflict with the socket that they share, or with the streams that
-//! they receive.
+//! Channels that share a socket, a tag or a stream: what they must agree on, and the errors if they
+//! do not.
 
 #![allow(clippy::unwrap_used)] // Helpers of tests.
 
@@ -15,7 +15,8 @@ use runtime::Nanos;
 use sim::{HostId, World};
 use testkit::simulated::start_driver;
 use wire::cnc::{self, Header};
-use wire::control::Request;
+use wire::control::{CorrelationId, Request};
+use wire::position::Position;
 
 const DIRECTORY: &str = "/dev/shm/driver";
 const UDP: &str = "aeron:udp?endpoint=10.0.0.1:20000";
@@ -116,4 +117,100 @@ fn a_stream_whose_mtu_exceeds_the_receiver_window_is_logged_with_both_lengths() 
     let errors = logged_errors(&mut world, host);
     let expected = ": mtuLength=1408 > initialWindowLength=1376, at most half a term";
     assert!(errors.len() == 1 && errors[0].ends_with(expected), "{errors:?}");
+}
+
+#[test]
+fn a_shared_publication_cannot_start_at_another_position() {
+    let (mut world, _, mut client) = driver_and_client(Config::small(DIRECTORY));
+    let first = client.add_publication(&mut world, UDP);
+    let id = first.log.description().initial_term_id.0;
+    let at = |offset| format!("{UDP}|init-term-id={id}|term-id={id}|term-offset={offset}");
+    assert_eq!(client.add_publication(&mut world, &at(0)).ready.original, first.ready.id);
+    let request = Request::AddPublication { stream_id: STREAM, channel: &at(64) };
+    let text = refusal(&mut world, &mut client, request);
+    assert!(text.starts_with("existing publication has a different init-term-id"), "{text}");
+}
+
+#[test]
+fn each_channel_tag_of_one_address_can_be_used_alone() {
+    let (mut world, _, mut client) = driver_and_client(Config::small(DIRECTORY));
+    let first = client.add_exclusive(&mut world, &format!("{UDP}|tags=1"));
+    let second = client.add_exclusive(&mut world, &format!("{UDP}|tags=2"));
+    assert_ne!(second.ready.status, first.ready.status, "two endpoints");
+    for (channel, original) in [("aeron:udp?tags=1", first), ("aeron:udp?tags=2", second)] {
+        assert_eq!(client.add_exclusive(&mut world, channel).ready.status, original.ready.status);
+    }
+}
+
+#[test]
+fn an_entity_tag_names_one_open_publication() {
+    let (mut world, _, mut client) = driver_and_client(Config::small(DIRECTORY));
+    let channel = format!("{UDP}|tags=1,7");
+    let first = client.add_exclusive(&mut world, &channel);
+    let request = |channel| Request::AddPublication { stream_id: STREAM, channel };
+    let text = refusal(&mut world, &mut client, request("aeron:ipc?tags=,7"));
+    assert!(text.starts_with(&format!("entity tag 7 is already in use by {channel}")), "{text}");
+    let text = refusal(&mut world, &mut client, request("aeron:ipc?tags=,-1"));
+    assert!(text.starts_with("entity tag -1 is reserved"), "{text}");
+    let registration_id = CorrelationId(first.ready.id);
+    client.call(&mut world, Request::RemovePublication { registration_id, revoke: false });
+    let second = client.add_exclusive(&mut world, &channel);
+    let follower = client.add_publication(&mut world, "aeron:ipc?session-id=tag:7");
+    assert_eq!(follower.ready.session, second.ready.session);
+}
+
+#[test]
+fn a_publication_with_the_session_of_a_tag_cannot_have_other_lengths() {
+    let (mut world, _, mut client) = driver_and_client(Config::small(DIRECTORY));
+    client.add_publication(&mut world, &format!("{UDP}|tags=1,7|mtu=4096"));
+    let other = "aeron:udp?endpoint=10.0.0.1:20001|session-id=tag:7";
+    for (parameter, expected) in [("mtu=1408", 4096), ("term-length=131072", 65_536)] {
+        let channel = format!("{other}|{parameter}");
+        let request = Request::AddPublication { stream_id: STREAM, channel: &channel };
+        let text = refusal(&mut world, &mut client, request);
+        let rule = format!("{parameter} does not match session-id tag 7: expected {expected}");
+        assert!(text.starts_with(&rule), "{text}");
+    }
+    client.add_publication(&mut world, &format!("{other}|mtu=4096|term-length=64k"));
+}
+
+#[test]
+fn lengths_that_do_not_suit_the_term_are_refused_with_their_limits() {
+    let (mut world, _, mut client) = driver_and_client(Config::small(DIRECTORY));
+    for (parameters, expected) in [
+        ("mtu=16k", "mtu=16384: expected at most 8192,"),
+        ("pub-wnd=64", "pub-wnd=64: expected a length from 1408, the mtu, to 32768,"),
+        ("init-term-id=0|term-id=0|term-offset=65568", "term-offset=65568: expected at most 65536"),
+    ] {
+        let channel = format!("aeron:ipc?{parameters}");
+        let request = Request::AddPublication { stream_id: STREAM, channel: &channel };
+        let text = refusal(&mut world, &mut client, request);
+        assert!(text.starts_with(expected), "{text}");
+    }
+}
+
+#[test]
+fn logs_have_the_buffer_lengths_of_their_sockets() {
+    let (mut world, _, mut client) = driver_and_client(Config::small(DIRECTORY));
+    let subscription = client.add_subscription(&mut world, &format!("{UDP}|so-rcvbuf=256k"));
+    let publication = client.add_publication(&mut world, &format!("{UDP}|so-sndbuf=64k"));
+    client.run(&mut world, Nanos::from_secs(1));
+    let sending = publication.log.description().sockets;
+    let receiving = client.only_image(subscription).log.description().sockets;
+    assert_eq!((sending.sndbuf, sending.rcvbuf), (64 << 10, 128 << 10));
+    assert_eq!((receiving.sndbuf, receiving.rcvbuf), (0, 256 << 10));
+    assert!(sending.os_default_sndbuf > 0 && receiving.os_default_rcvbuf > 0);
+}
+
+#[test]
+fn the_driver_of_the_publisher_logs_a_rejection_with_its_reason() {
+    let (mut world, host, mut client) = driver_and_client(Config::small(DIRECTORY));
+    let subscription = client.add_subscription(&mut world, UDP);
+    client.add_publication(&mut world, UDP);
+    client.run(&mut world, Nanos::from_secs(1));
+    let image = CorrelationId(client.only_image(subscription).seen.image);
+    client.call(&mut world, Request::RejectImage { image, position: Position(0), reason: "no" });
+    client.run(&mut world, Nanos::from_secs(2));
+    let expected = "a receiver at 10.0.0.1 has rejected stream 10: no";
+    assert_eq!(logged_errors(&mut world, host), [expected]);
 }

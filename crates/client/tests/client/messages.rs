@@ -340,6 +340,26 @@ fn an_untethered_image_closes_when_its_data_is_overwritten() {
 }
 
 #[test]
+fn the_image_of_an_untethered_destination_closes_when_its_data_is_overwritten() {
+    let mut fixture = Fixture::new();
+    let pending = fixture.client.add_subscription("aeron:ipc", STREAM);
+    let mut subscription = fixture.wait(pending);
+    fixture.wait(subscription.add_destination("aeron:ipc?tether=false"));
+    let publication = fixture.publication();
+    let id = publication.registration_id();
+    fixture.driver.publications.get_mut(&id).unwrap().limit.set_release(1 << 40);
+    send(&publication, &["1"]);
+    assert_eq!(poll_texts(&mut subscription, 1), ["1"]);
+    let mut image = subscription.take_image(id).unwrap();
+    let length = usize::try_from(TERM_LENGTH / 8).unwrap();
+    while publication.position() < Position(3 * i64::from(TERM_LENGTH) + 1024) {
+        let _ = publication.offer(&vec![7; length]);
+    }
+    assert_eq!(image.poll(10, |_| unreachable!("overwritten")), 0);
+    assert!(image.is_overtaken());
+}
+
+#[test]
 fn many_threads_may_offer_on_one_publication() {
     let (_fixture, publication, mut subscription) = pair();
     std::thread::scope(|scope| {

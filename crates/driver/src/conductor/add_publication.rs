@@ -14,6 +14,7 @@ use wire::log::{LogDescription, LogKind, LogSwitches, LogTimeouts, SocketLengths
 use wire::position::{SessionId, StreamId, TermId};
 
 use super::commands::{Progress, WaitReason};
+use super::entity_tags::NO_TAG;
 use super::logs::{LogDirectory, LogFile};
 use super::proxy::CounterOwnership;
 use super::publications::{Media, PublicationRecord, PublicationSettings};
@@ -21,7 +22,7 @@ use super::responses::prototype_term_length;
 use super::space;
 use super::{Conductor, PublicationLink};
 use crate::channel::udp::UdpChannel;
-use crate::channel::{Channel, CommonParameters, PublicationParameters, SessionChoice};
+use crate::channel::{Channel, CommonParameters, PublicationParameters, StartPosition};
 use crate::config::publication_window;
 use crate::messages::EndpointId;
 use crate::refusal::Refusal;
@@ -75,7 +76,12 @@ impl PublicationPlan {
         self.shape.position(self.start.0, self.start.1)
     }
 
-    fn description(&self, page_size: i32, config: &crate::Config) -> LogDescription {
+    fn description(
+        &self,
+        page_size: i32,
+        sockets: SocketLengths,
+        config: &crate::Config,
+    ) -> LogDescription {
         let settings = &self.settings;
         let parameters = &settings.parameters;
         let is_group =
@@ -93,9 +99,9 @@ impl PublicationPlan {
             // Only the logs of images have a receiver window.
             receiver_window_length: 0,
             max_resend,
-            entity_tag: settings.entity_tag.unwrap_or(-1),
+            entity_tag: settings.entity_tag.unwrap_or(NO_TAG),
             response_correlation_id: parameters.response_correlation_id.unwrap_or(-1),
-            sockets: SocketLengths::default(),
+            sockets,
             timeouts: LogTimeouts {
                 linger_ns: settings.linger.0,
                 untethered_window_limit_ns: settings.untethered.window_limit.0,
@@ -110,7 +116,8 @@ impl PublicationPlan {
                 // channel has no `tether`. If it is set, they copy frames before they use them,
                 // because a publisher may overwrite the log while they read it.
                 rejoin: !config.subscriptions.tether,
-                reliable: true,
+                // As in Aeron, only the logs of images have this flag.
+                reliable: false,
                 sparse: self.is_sparse,
                 signal_eos: parameters.signals_end,
                 spies_simulate_connection: settings.spies_simulate_connection,
@@ -122,6 +129,28 @@ impl PublicationPlan {
                 LogKind::CONCURRENT_PUBLICATION
             },
         }
+    }
+}
+
+/// Checks that MTU, window and start offset of a publication suit its term length.
+fn check_lengths(given: &PublicationParameters, term_length: i32, mtu: i32) -> Result<(), Refusal> {
+    let (longest, half) = (wire::log::message_length_max(term_length), term_length / 2);
+    if mtu > longest {
+        return Err(Refusal::generic(format!(
+            "mtu={mtu}: expected at most {longest}, the longest message with \
+             term-length={term_length}"
+        )));
+    }
+    if let Some(window) = given.window.filter(|window| !(mtu..=half).contains(window)) {
+        return Err(Refusal::channel(format!(
+            "pub-wnd={window}: expected a length from {mtu}, the mtu, to {half}, half a term"
+        )));
+    }
+    match given.start.map(|start| start.term_offset).filter(|offset| *offset > term_length) {
+        None => Ok(()),
+        Some(offset) => Err(Refusal::channel(format!(
+            "term-offset={offset}: expected at most {term_length}, the term-length"
+        ))),
     }
 }
 
@@ -223,13 +252,10 @@ impl Conductor {
         let Some(record) = self.publications.get(&original) else { return Ok(()) };
         let shape = &record.shape;
         let session = self.session_choice(common)?;
-        let initial = shape.initial_term_id.0;
-        let is_same_start = parameters.start.is_none_or(|given| {
-            // The existing publication may have been added without a start position. Then only the
-            // initial term ids are compared.
-            let known = record.settings.parameters.start;
-            given.initial_term_id == initial && known.is_none_or(|known| known == given)
-        });
+        let initial_term_id = shape.initial_term_id.0;
+        let beginning = StartPosition { initial_term_id, term_id: initial_term_id, term_offset: 0 };
+        let start = record.settings.parameters.start.unwrap_or(beginning);
+        let is_same_start = parameters.start.is_none_or(|given| given == start);
         let spies = parameters
             .spies_simulate_connection
             .unwrap_or(self.config.subscriptions.spies_simulate_connection);
@@ -286,45 +312,6 @@ impl Conductor {
             self.proxy.send(&Event::ExclusivePublicationReady(ready));
         } else {
             self.proxy.send(&Event::PublicationReady(ready));
-        }
-    }
-
-    /// The session id given in a channel, as a number or by the tag of a publication.
-    pub(super) fn session_choice(
-        &self,
-        common: &CommonParameters,
-    ) -> Result<Option<SessionId>, Refusal> {
-        match common.session {
-            None => Ok(None),
-            Some(SessionChoice::Id(id)) => Ok(Some(SessionId(id))),
-            Some(SessionChoice::Tag(tag)) => {
-                let record = self.tagged_publication(tag).ok_or_else(|| {
-                    Refusal::channel(format!("session-id=tag:{tag}: no publication has this tag"))
-                })?;
-                Ok(Some(record.shape.session))
-            }
-        }
-    }
-
-    fn tagged_publication(&self, tag: i64) -> Option<&PublicationRecord> {
-        self.publications.values().find(|record| record.settings.entity_tag == Some(tag))
-    }
-
-    /// Default term length and MTU of a new publication. If its channel gives the session by the
-    /// tag of another publication, returns the lengths of the tagged publication. A receiver can
-    /// then merge both streams into one image.
-    fn default_lengths(&self, common: &CommonParameters, is_ipc: bool) -> (i32, i32) {
-        if let Some(SessionChoice::Tag(tag)) = common.session
-            && let Some(record) = self.tagged_publication(tag)
-            && record.is_ipc() == is_ipc
-        {
-            return (record.shape.term_length, record.shape.mtu);
-        }
-        let config = &self.config.terms;
-        if is_ipc {
-            (config.ipc_term_length, config.ipc_mtu)
-        } else {
-            (config.term_length, config.mtu)
         }
     }
 
@@ -385,20 +372,9 @@ impl Conductor {
         let config = &self.config.terms;
         let window_default =
             if is_ipc { config.ipc_publication_window } else { config.publication_window };
-        let (term_default, mtu_default) = self.default_lengths(common, is_ipc);
-        let term_length = parameters.term_length.unwrap_or(term_default);
-        let mtu = parameters.mtu.unwrap_or(mtu_default);
-        if mtu > wire::log::message_length_max(term_length) {
-            return Err(Refusal::generic(format!(
-                "mtu {mtu} exceeds the longest message, an eighth of term-length"
-            )));
-        }
-        if parameters.window.is_some_and(|window| window < mtu || window > term_length / 2) {
-            return Err(Refusal::channel("pub-wnd must be from mtu to half a term"));
-        }
-        if parameters.start.is_some_and(|start| start.term_offset > term_length) {
-            return Err(Refusal::channel("term-offset exceeds term-length"));
-        }
+        self.check_entity_tag(common.entity_tag)?;
+        let (term_length, mtu) = self.term_length_and_mtu(common, &parameters, is_ipc)?;
+        check_lengths(&parameters, term_length, mtu)?;
         let prototype_length = prototype_term_length(&parameters, mtu).filter(|_| !is_ipc);
         let term_length = prototype_length.unwrap_or(term_length);
         let is_sparse = common.sparse.unwrap_or(config.sparse);
@@ -471,7 +447,9 @@ impl Conductor {
         file: LogFile,
         now: Now,
     ) -> Result<(), Refusal> {
-        let description = plan.description(self.logs.page_size(), &self.config);
+        let endpoint = plan.endpoint.and_then(|id| self.send_endpoints.get(&id));
+        let sockets = endpoint.map(|record| self.socket_lengths(&record.udp)).unwrap_or_default();
+        let description = plan.description(self.logs.page_size(), sockets, &self.config);
         let region = std::sync::Arc::clone(file.mapping.region());
         let created = LogBuffer::create(region, &description, plan.start.0, plan.start.1)
             .map_err(|error| Refusal::generic(error.to_string()));

@@ -8,7 +8,7 @@ use super::Conductor;
 use super::commands::{Progress, unknown_host};
 use super::send_endpoints::name_of;
 use super::sockets::BoundAddress;
-use super::subscriptions::Origin;
+use super::subscriptions::{LocalDestination, Origin};
 use crate::channel::udp::ResolveError;
 use crate::channel::{Channel, ControlMode};
 use crate::messages::{DestinationKey, EndpointId, ReceiverCommand, SenderCommand};
@@ -26,15 +26,18 @@ fn check_destination(channel: &Channel<'_>) -> Result<(), Refusal> {
     }
 }
 
-/// `port` is that of the endpoint, if there is one.
-fn check_send_destination(mode: ControlMode, port: Option<u16>) -> Result<(), Refusal> {
-    if mode == ControlMode::Response {
+/// Checks a destination that is added to a publication. Its endpoint is checked later.
+fn check_send_destination(channel: &Channel<'_>) -> Result<(), Refusal> {
+    if channel.is_spy() {
+        return Err(Refusal::channel("spies are invalid as destinations of a publication"));
+    }
+    if channel.is_ipc() {
+        return Err(Refusal::channel("a destination of a publication must be udp"));
+    }
+    if channel.is_response() {
         return Err(Refusal::channel("a destination cannot have control-mode=response"));
     }
-    match port {
-        Some(1..) => Ok(()),
-        _ => Err(Refusal::channel("a destination needs an endpoint with a port")),
-    }
+    check_destination(channel)
 }
 
 impl Conductor {
@@ -52,45 +55,34 @@ impl Conductor {
         Ok(endpoint)
     }
 
-    /// Resolves the address of a destination of a publication. Returns `Break` if the command has
-    /// to wait for the lookup of the host name. As in Aeron's C driver, the lookup may fail: the
-    /// sender then requests further lookups until the name has an address.
+    /// Resolves the endpoint of a destination of a publication. As in Aeron, other parameters of
+    /// the destination have no effect.
+    ///
+    /// Returns `Break` if the command has to wait for the lookup of the host name. As in Aeron's C
+    /// driver, the lookup may fail: the sender then requests further lookups until the name has an
+    /// address.
     fn resolve_send_destination(
         &mut self,
         channel: &Channel<'_>,
     ) -> Result<ControlFlow<Progress, Target>, Refusal> {
-        if channel.is_ipc() || channel.is_spy() {
-            let text = if channel.is_spy() {
-                "spies are invalid as destinations of a publication"
-            } else {
-                "a destination of a publication must be udp"
-            };
-            return Err(Refusal::channel(text));
+        let without_port = || Refusal::channel("a destination needs an endpoint with a port");
+        let endpoint = channel.endpoint().ok_or_else(without_port)?.to_string();
+        if endpoint.rsplit_once(':').is_some_and(|(_, port)| port.parse() == Ok(0_u16)) {
+            return Err(without_port());
         }
-        check_destination(channel)?;
-        let host = match self.resolve(channel, None) {
-            Ok(udp) => {
-                let port = udp.endpoint.map(|address| address.port());
-                check_send_destination(udp.control_mode(), port)?;
-                let name = name_of(udp.parameters.endpoint.as_ref(), udp.endpoint);
-                return Ok(ControlFlow::Continue(Target { address: udp.endpoint, name }));
+        let target = match self.with_resolver(|resolver| resolver.address(&endpoint)) {
+            Ok(address) => {
+                Target { address: Some(address), name: name_of(Some(&endpoint), Some(address)) }
             }
             Err(ResolveError::Refused(refusal)) => return Err(refusal),
-            Err(ResolveError::UnknownName(host)) => host,
+            Err(ResolveError::UnknownName(host)) => match self.look_up_for_command(&host) {
+                Some(progress) => return Ok(ControlFlow::Break(progress)),
+                // Only IPv6 addresses are in brackets, so later lookups would fail too.
+                None if endpoint.starts_with('[') => return Err(unknown_host(&host)),
+                None => Target { address: None, name: Some(endpoint) },
+            },
         };
-        if let Some(progress) = self.look_up_for_command(&host) {
-            return Ok(ControlFlow::Break(progress));
-        }
-        let parameters = channel.udp()?;
-        let port_at_host = |endpoint: &str| {
-            let port = endpoint.strip_prefix(host.as_str())?.strip_prefix(':')?;
-            port.parse::<u16>().ok()
-        };
-        // `None` if the unknown host is that of `control=`, which is never looked up again.
-        let port = parameters.endpoint.as_deref().and_then(port_at_host);
-        let port = port.ok_or_else(|| unknown_host(&host))?;
-        check_send_destination(parameters.control_mode, Some(port))?;
-        Ok(ControlFlow::Continue(Target { address: None, name: parameters.endpoint }))
+        Ok(ControlFlow::Continue(target))
     }
 
     pub(super) fn add_destination(
@@ -100,7 +92,9 @@ impl Conductor {
         text: &str,
     ) -> Result<Progress, Refusal> {
         let endpoint = self.manual_send_endpoint(registration_id)?;
-        let target = match self.resolve_send_destination(&Channel::parse(text)?)? {
+        let channel = Channel::parse(text)?;
+        check_send_destination(&channel)?;
+        let target = match self.resolve_send_destination(&channel)? {
             ControlFlow::Continue(target) => target,
             ControlFlow::Break(progress) => return Ok(progress),
         };
@@ -161,21 +155,14 @@ impl Conductor {
     ) -> Result<Progress, Refusal> {
         let endpoint = self.manual_receive_endpoint(registration_id)?;
         let channel = Channel::parse(text)?;
-        check_destination(&channel)?;
-        if channel.is_ipc() {
-            let origin = Origin::Ipc;
-            self.add_local_destination(correlation_id, registration_id, (text, origin), now);
-            return Ok(Progress::Done);
+        if channel.is_ipc() || channel.is_spy() {
+            return self.add_local_destination(correlation_id, registration_id, &channel, now);
         }
+        check_destination(&channel)?;
         let mut udp = match self.resolve(&channel, None) {
             Ok(udp) => udp,
             Err(error) => return self.await_name(error),
         };
-        if channel.is_spy() {
-            let origin = Origin::Spy(Box::new(udp));
-            self.add_local_destination(correlation_id, registration_id, (text, origin), now);
-            return Ok(Progress::Done);
-        }
         // The socket must be able to hold a receiver window, so it gets the buffer lengths of the
         // subscription. The channel of a destination cannot set buffer lengths. The subscription
         // also decides whether the socket records when datagrams arrive.
@@ -202,14 +189,31 @@ impl Conductor {
         &mut self,
         correlation_id: i64,
         registration_id: i64,
-        (text, origin): (&str, Origin),
+        channel: &Channel<'_>,
         now: Now,
-    ) {
+    ) -> Result<Progress, Refusal> {
+        let (common, parameters) = (channel.common()?, channel.subscription()?);
+        let origin = if channel.is_ipc() {
+            Origin::Ipc
+        } else {
+            match self.resolve(channel, common.channel_tag) {
+                Ok(udp) => Origin::Spy(Box::new(udp)),
+                Err(error) => return self.await_name(error),
+            }
+        };
+        let destination = LocalDestination {
+            channel: channel.text().to_string(),
+            origin,
+            session: self.session_choice(&common)?,
+            tether: parameters.tether,
+            rejoin: parameters.rejoin,
+        };
         if let Some(record) = self.subscriptions.get_mut(&registration_id) {
-            record.local_destinations.push((correlation_id, text.to_string(), origin));
+            record.local_destinations.push(destination);
         }
         self.proxy.succeed(correlation_id);
         self.join_publications(registration_id, now);
+        Ok(Progress::Done)
     }
 
     /// Finds a UDP destination of a subscription by its text or, as in Aeron, by another text with
@@ -251,11 +255,15 @@ impl Conductor {
             self.proxy.succeed(correlation_id);
             return Ok(Progress::Done);
         }
-        let index = record.local_destinations.iter().position(|(_, known, _)| known == text);
-        let Some(index) = index else {
-            return Err(Refusal::channel(format!("unknown destination: {text}")));
-        };
-        record.local_destinations.remove(index);
+        let channel = Channel::parse(text)?;
+        match record.local_destinations.iter().position(|known| known.channel == text) {
+            Some(index) => drop(record.local_destinations.remove(index)),
+            None if channel.is_ipc() || channel.is_spy() => {
+                return Err(Refusal::channel(format!("unknown destination: {text}")));
+            }
+            // As in Aeron, it is no error to remove a UDP destination that does not exist.
+            None => {}
+        }
         self.proxy.succeed(correlation_id);
         self.leave_unmatched_publications(registration_id);
         Ok(Progress::Done)

@@ -66,6 +66,13 @@ impl Conductor {
     }
 
     fn on_publication_error(&mut self, error: &ReceivedError) {
+        // Refused datagrams are not logged, because they follow each end of a receiver's process.
+        // The text has no ids and no port, so that repeated rejections share one entry.
+        if error.code == ErrorCode::IMAGE_REJECTED.0 {
+            let (host, stream) = (error.source.ip(), error.stream.0);
+            let text = format!("a receiver at {host} has rejected stream {stream}: {}", error.text);
+            self.proxy.error(&text);
+        }
         self.proxy.send(&Event::PublicationError(PublicationError {
             registration_id: CorrelationId(error.registration_id),
             destination: CorrelationId(error.destination),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use memory::counters::Counter;
 use runtime::{Nanos, Now};
 use wire::counters::{CounterId, CounterTypeId, StreamKey};
-use wire::log::{LogDescription, LogKind, LogSwitches, LogTimeouts, SocketLengths};
+use wire::log::{LogDescription, LogKind, LogSwitches, LogTimeouts};
 
 use super::Conductor;
 use super::images::ImagePlan;
@@ -147,6 +147,7 @@ impl Conductor {
     ) -> LogDescription {
         let shape = plan.shape();
         let untethered = self.untethered_timeouts(&subscription.untethered);
+        let endpoint = self.receive_endpoints.get(&plan.endpoint);
         LogDescription {
             correlation_id: plan.correlation_id,
             initial_term_id: shape.initial_term_id,
@@ -161,7 +162,7 @@ impl Conductor {
             max_resend: 0,
             entity_tag: 0,
             response_correlation_id: 0,
-            sockets: SocketLengths::default(),
+            sockets: endpoint.map(|record| self.socket_lengths(&record.udp)).unwrap_or_default(),
             timeouts: LogTimeouts {
                 linger_ns: 0,
                 untethered_window_limit_ns: untethered.window_limit.0,

@@ -69,18 +69,24 @@ impl Conductor {
         channel: &Channel<'_>,
         tag: Option<i64>,
     ) -> Result<UdpChannel, ResolveError> {
+        self.with_resolver(|resolver| UdpChannel::resolve(channel, tag, resolver))
+    }
+
+    /// Calls `resolve` with the interfaces of this host and the names that are known so far.
+    pub(super) fn with_resolver<T>(
+        &self,
+        resolve: impl FnOnce(&AddressResolver<'_>) -> Result<T, ResolveError>,
+    ) -> Result<T, ResolveError> {
         let interfaces = self
             .network
             .interfaces()
             .map_err(|error| Refusal::generic(format!("cannot list interfaces: {error}")))?;
-        let scope_id = |interface: &str| self.network.scope_id(interface);
-        let resolver = AddressResolver {
+        resolve(&AddressResolver {
             interfaces: &interfaces,
-            scope_id: &scope_id,
+            scope_id: &|interface| self.network.scope_id(interface),
             names: &self.names,
             drivers: self.driver_names(),
-        };
-        UdpChannel::resolve(channel, tag, &resolver)
+        })
     }
 
     /// Finds the endpoint that a channel shares: one with the same tag, or with the same canonical
@@ -93,7 +99,12 @@ impl Conductor {
         // newest endpoints are checked first.
         for (id, record) in self.send_endpoints.iter().rev().filter(|(_, r)| !r.is_closing) {
             let by_tag = udp.tag.is_some() && udp.tag == record.udp.tag;
-            let by_form = udp.canonical.is_some() && udp.canonical == record.udp.canonical;
+            // As in Aeron, each tag has an endpoint of its own, so that a channel with only this
+            // tag finds it. That is impossible if both sockets would need the same local port.
+            let has_other_tag = udp.tag.is_some() && record.udp.tag.is_some() && !by_tag;
+            let needs_own = has_other_tag && udp.control.is_none() && udp.local.port() == 0;
+            let by_form =
+                udp.canonical.is_some() && udp.canonical == record.udp.canonical && !needs_own;
             let has_other_addresses = by_tag && !udp.has_addresses_of(&record.udp);
             if !by_tag && !by_form {
                 continue;

@@ -14,6 +14,7 @@ use std::net::SocketAddr;
 use runtime::Now;
 use runtime::network::{BufferLengths, Socket, SocketOptions};
 use wire::control::ErrorCode;
+use wire::log::SocketLengths;
 
 use super::Conductor;
 use crate::channel::udp::UdpChannel;
@@ -108,6 +109,21 @@ pub(super) fn check_buffer_lengths(
 }
 
 impl Conductor {
+    /// Buffer lengths of the sockets of a channel, for the metadata of its logs. The driver does
+    /// not know the largest lengths that the system grants, so they are 0.
+    pub(super) fn socket_lengths(&self, udp: &UdpChannel) -> SocketLengths {
+        let (given, config) = (&udp.parameters, &self.config.sockets);
+        let system = self.network.default_buffer_lengths().ok();
+        let field = |length: usize| i32::try_from(length).unwrap_or(i32::MAX);
+        SocketLengths {
+            sndbuf: field(given.send_buffer_length.unwrap_or(config.send_buffer_length)),
+            rcvbuf: field(given.receive_buffer_length.unwrap_or(config.receive_buffer_length)),
+            os_default_sndbuf: system.map_or(0, |lengths| field(lengths.send)),
+            os_default_rcvbuf: system.map_or(0, |lengths| field(lengths.receive)),
+            ..SocketLengths::default()
+        }
+    }
+
     /// Binds a socket.
     ///
     /// Fails with `RESOURCE_TEMPORARILY_UNAVAILABLE` only while this driver is closing a socket on

@@ -39,6 +39,16 @@ pub(crate) enum Origin {
     Network(EndpointId),
 }
 
+/// An IPC or spy destination of a subscription. For each parameter that the channel of the
+/// destination does not give, that of the subscription applies.
+pub(crate) struct LocalDestination {
+    pub(crate) channel: String,
+    pub(crate) origin: Origin,
+    pub(crate) session: Option<SessionId>,
+    pub(crate) tether: Option<bool>,
+    pub(crate) rejoin: Option<bool>,
+}
+
 /// A subscription in the conductor.
 pub(crate) struct SubscriptionRecord {
     pub(crate) client_id: i64,
@@ -55,8 +65,7 @@ pub(crate) struct SubscriptionRecord {
     pub(crate) is_sparse: bool,
     /// Whether the subscription receives the responses of a response channel.
     pub(crate) is_response: bool,
-    /// Local destinations of a multi-destination subscription: id, channel, origin.
-    pub(crate) local_destinations: Vec<(i64, String, Origin)>,
+    pub(crate) local_destinations: Vec<LocalDestination>,
     /// UDP destinations: id and channel.
     pub(crate) udp_destinations: Vec<(i64, UdpChannel)>,
 }
@@ -70,12 +79,21 @@ impl SubscriptionRecord {
 
     /// Whether the subscription receives this publication of the same driver, by IPC or as a spy.
     pub(super) fn matches(&self, publication: &PublicationRecord) -> bool {
-        let destinations = self.local_destinations.iter().map(|(_, _, origin)| origin);
+        let is_own = || {
+            self.matches_session(publication.shape.session)
+                && matches_origin(&self.origin, publication)
+        };
         self.stream == publication.shape.stream
-            && self.matches_session(publication.shape.session)
-            && std::iter::once(&self.origin)
-                .chain(destinations)
-                .any(|origin| matches_origin(origin, publication))
+            && (is_own() || self.destination_of(publication).is_some())
+    }
+
+    /// The first local destination that selects this publication, if the streams are the same.
+    fn destination_of(&self, publication: &PublicationRecord) -> Option<&LocalDestination> {
+        let session = publication.shape.session;
+        self.local_destinations.iter().find(|destination| {
+            destination.session.map_or_else(|| self.matches_session(session), |own| own == session)
+                && matches_origin(&destination.origin, publication)
+        })
     }
 
     /// Whether the subscription receives this stream and session at this endpoint.
@@ -260,17 +278,17 @@ impl Conductor {
         };
         // A subscriber of a publication of this driver has the timeouts of the publication, as in
         // Aeron, unless the channel of the subscription gives any.
-        let publication = self
-            .publications
-            .get(&image)
-            .filter(|_| record.untethered == UntetheredParameters::default());
-        let timeouts = publication.map_or_else(
+        let publication = self.publications.get(&image);
+        let has_own_timeouts = record.untethered != UntetheredParameters::default();
+        let timeouts = publication.filter(|_| !has_own_timeouts).map_or_else(
             || self.untethered_timeouts(&record.untethered),
             |publication| publication.settings.untethered,
         );
-        let untethered = (!record.is_tethered).then_some(Untethered {
+        let destination = publication.and_then(|publication| record.destination_of(publication));
+        let is_tethered = destination.and_then(|it| it.tether).unwrap_or(record.is_tethered);
+        let untethered = (!is_tethered).then_some(Untethered {
             phase: UntetheredPhase::Active { last_within_window: now },
-            rejoins: record.rejoins,
+            rejoins: destination.and_then(|it| it.rejoin).unwrap_or(record.rejoins),
             timeouts,
         });
         let counter = self.proxy.allocate(
