@@ -43,6 +43,7 @@ mod client_thread;
 pub mod cluster_control;
 mod cluster_session;
 pub mod directory;
+mod directory_warning;
 mod driver_threads;
 pub mod monitor;
 mod node_configuration;
@@ -54,7 +55,6 @@ mod program_arguments;
 pub mod properties;
 mod relief_thread;
 mod service_container;
-mod unused_options;
 mod wait;
 
 pub use archive;
@@ -76,6 +76,9 @@ pub use archive_thread::{Archive, ArchiveStartError};
 pub use backup_configuration::{BackupConfiguration, BackupFlags};
 pub use client_thread::{Client, ClientStartError};
 pub use cluster_session::{ClusterSession, ClusterSessionError};
+pub use directory_warning::directory_warning;
+#[allow(deprecated)] // For programs that use the earlier name.
+pub use directory_warning::unused_options_warning;
 pub use driver_threads::{Driver, DriverStartError};
 pub use node_configuration::NodeConfiguration;
 pub use node_options::{NodeOptions, NodeOptionsError};
@@ -83,7 +86,6 @@ pub use node_threads::{Node, NodeStartError, run_service, run_services};
 pub use own_name::own_name_warning;
 pub use port_warning::port_warning;
 pub use service_container::{ServiceContainer, ServiceStartError, run_service_container};
-pub use unused_options::unused_options_warning;
 pub use wait::Wait;
 
 /// Everything that is needed to write a service.

@@ -8,14 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cluster::authentication::Authenticator;
 use cluster_service::ClusteredService;
-use driver::config::AgentConfig;
 use node::{Config, Idle, LaunchError, NodeAgents, Relief, Threads};
 use os::thread::AgentThread;
 use runtime::active_clock::{ActiveClock, ActiveClockAgent};
 use runtime::idle::IdleStrategy;
 use runtime::{Agent, Halt, Nanos, Ports};
 
-use crate::driver_threads::{DriverStartError, ThreadLayout, thread_layout};
+use crate::driver_threads::{DriverStartError, ThreadLayout};
 use crate::monitor::Monitor;
 use crate::node_configuration::NodeConfiguration;
 use crate::node_configuration::run_options::RunOptions;
@@ -38,7 +37,7 @@ pub enum NodeStartError {
     /// See [`LaunchError`].
     #[error(transparent)]
     Launch(#[from] LaunchError),
-    /// The driver's options contain an unknown threading mode.
+    /// The driver's options contain an unknown threading mode, or a CPU that cannot be used.
     #[error(transparent)]
     Driver(#[from] DriverStartError),
 }
@@ -106,16 +105,18 @@ impl Node {
     ) -> Result<Self, NodeStartError> {
         config.read_secrets(&os::read_only::read)?;
         let (threads, idle) = (config.threads, config.idle);
-        let options = config.driver.agents.clone();
         let directory = config.driver.directory.path.clone();
-        let layout = thread_layout(&options.threading_mode)?;
+        let layout = ThreadLayout::new(&config.driver)?;
+        // Private by default: the driver's log buffers contain the log and clients' credentials.
+        let follows_umask = config.driver.directory.follows_umask.unwrap_or(false);
+        os::permissions::follow_umask(&directory, follows_umask);
         // After a pause of the whole process, the clock of the node's agents has advanced by at
         // most this much. That is well below the heartbeat timeout, so no election begins.
         let step_max = Nanos(config.cluster.timeouts.leader_heartbeat_timeout.0 / 4);
         let (ports, now) = (&with_reachable_names(ports, &config), os::clock::now());
         let clock = Arc::new(ActiveClock::new(step_max, now));
         let agents = node::launch(config, services, authenticator, ports, now)?;
-        let (relief, agents) = threads_of(agents, (threads, idle, run), (layout, &options));
+        let (relief, agents) = threads_of(agents, (threads, idle, run), &layout);
         // The argument of `Idle::strategy` is whether the thread has sockets.
         let (strategy, network) = (idle.strategy(true), &ports.network);
         let relief =
@@ -205,11 +206,11 @@ impl Node {
 type PlannedThread = (NodePart, Box<dyn Agent>, IdleStrategy);
 
 /// Returns the [`Relief`] that steps the node while a service is busy, and the threads to start, in
-/// the order in which they are stopped later. `layout` and `options` are those of the driver.
+/// the order in which they are stopped later. `layout` is that of the driver.
 fn threads_of(
     agents: NodeAgents,
     (threads, idle, run): (Threads, Idle, &RunOptions),
-    (layout, options): (ThreadLayout, &AgentConfig),
+    layout: &ThreadLayout,
 ) -> (Relief, Vec<PlannedThread>) {
     if threads == Threads::Shared {
         let node = agents.together();
@@ -217,7 +218,9 @@ fn threads_of(
         // wait for them can run on the same core before the next pass.
         let strategy =
             run.cluster_idle.unwrap_or_else(|| idle.strategy(true)).yielding_after_work();
-        return (node.relief(), vec![(NodePart::Cluster, Box::new(node), strategy)]);
+        let relief = node.relief();
+        let node = layout.on_conductor_cpu(Box::new(node));
+        return (relief, vec![(NodePart::Cluster, node, strategy)]);
     }
     let parts = agents.apart();
     let relief = parts.cluster.relief();
@@ -226,7 +229,7 @@ fn threads_of(
         (NodePart::Cluster, Box::new(parts.cluster), run.cluster_idle.unwrap_or(without_sockets)),
         (NodePart::Archive, Box::new(parts.archive), run.archive_idle.unwrap_or(without_sockets)),
     ];
-    for (agent, configured) in layout(parts.driver, options) {
+    for (agent, configured) in layout.distribute(parts.driver) {
         // `Wait` is the default. With it, the idle strategies in the driver's own options apply.
         let strategy = if idle == Idle::Wait { configured } else { idle.strategy(true) };
         planned.push((NodePart::Driver, agent, strategy));

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use node::config::{check_renamed, present_name};
 use runtime::config::{OptionRow, SettingError, parse, variable_name};
 
+use crate::directory_warning::directory_warning;
 use crate::node_options::NodeOptionsError;
-use crate::unused_options::unused_options_warning;
 use aeron::{Program, Treatment};
 
 /// Aeron's option to print the configuration. With this option the program continues, but with the
@@ -263,7 +263,7 @@ impl GivenOptions {
             self.warnings.push(format!("warning: aeron.threading.mode={mode}: the same as SHARED"));
             *mode = "SHARED".to_string();
         }
-        self.warnings.extend(unused_options_warning(config));
+        self.warnings.extend(directory_warning(config));
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
@@ -84,6 +85,27 @@ fn a_node_ends_when_its_cluster_is_shut_down_and_starts_again() {
         assert_eq!(control.value(Gauge::LeadershipTermId), Some(1));
         node.close().unwrap();
         assert!(!control.is_alive(os::clock::now()));
+        std::fs::remove_dir_all(&directory).unwrap();
+    }
+}
+
+#[test]
+fn a_node_shares_only_the_files_of_its_driver_and_only_on_request() {
+    let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
+    for option in ["", "true"] {
+        let directory = directory(&format!("umask-{option}"));
+        let mut config =
+            settings(&directory, Threads::Shared, free_ports(27_000)).config().unwrap();
+        config.driver.set("coracle.dir.follows.umask", option).unwrap();
+        let node = Node::launch(config, vec![Box::new(EchoService::default())]).unwrap();
+        let by_umask = directory.join("by-umask");
+        std::fs::write(&by_umask, "").unwrap();
+        let expected = if option == "true" { mode(&by_umask) } else { 0o600 };
+        assert_eq!(mode(&node.directory().join("cnc.dat")), expected);
+        for private in ["archive/archive.catalog", "cluster/cluster-mark.dat"] {
+            assert_eq!(mode(&directory.join(private)), 0o600, "{private}");
+        }
+        node.close().unwrap();
         std::fs::remove_dir_all(&directory).unwrap();
     }
 }

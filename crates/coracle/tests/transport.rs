@@ -1,6 +1,7 @@
 //! A driver and clients on their own threads, as a program uses them.
 
-use std::path::PathBuf;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 
 use coracle::directory::{DirectoryError, DriverDirectory};
 use coracle::prelude::*;
@@ -117,4 +118,26 @@ fn a_second_driver_a_missing_one_and_an_unknown_mode_are_refused() {
     let _driver = test_directory.driver("SHARED").unwrap();
     let second = test_directory.driver("SHARED").err().unwrap();
     assert!(second.to_string().contains("an active driver was found"), "{second}");
+}
+
+#[test]
+fn the_files_of_a_driver_follow_the_umask_unless_an_option_makes_them_private() {
+    let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
+    for option in ["", "false"] {
+        let test_directory = TestDirectory::new(&format!("umask-{option}"));
+        let mut config = driver::Config::small(&test_directory.0);
+        config.set("coracle.dir.follows.umask", option).unwrap();
+        let driver = Driver::launch(config).unwrap();
+        let client = test_directory.client().unwrap();
+        let publication = client.add_publication("aeron:ipc", StreamId(1)).wait().unwrap();
+        let path = |name: &str| driver.directory().join(name);
+        std::fs::create_dir(path("by-umask")).unwrap();
+        let allowed = if option == "false" { 0o700 } else { mode(&path("by-umask")) };
+        let log = format!("publications/{}.logbuffer", publication.registration_id().0);
+        for name in ["cnc.dat", "loss-report.dat", &log] {
+            assert_eq!(mode(&path(name)), allowed & 0o666, "{name}");
+        }
+        assert_eq!([mode(driver.directory()), mode(&path("images"))], [allowed; 2]);
+        assert_eq!(mode(&path("coracle.lock")), 0o600);
+    }
 }

@@ -9,6 +9,7 @@ mod interceptors;
 mod resolver;
 mod strategy_name;
 mod termination;
+mod threads;
 
 use std::path::PathBuf;
 
@@ -27,6 +28,7 @@ pub use interceptors::{
 pub use resolver::ResolverConfig;
 pub use strategy_name::StrategyName;
 pub use termination::Termination;
+pub use threads::{CpuAffinity, IdleParameters, ThreadConfig};
 
 /// All options of a driver. They do not change after the launch.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -51,6 +53,8 @@ pub struct Config {
     pub subscriptions: SubscriptionConfig,
     /// Threads, idle strategies and cycle thresholds of the agents.
     pub agents: AgentConfig,
+    /// CPUs of the threads, and parameters of their idle strategies.
+    pub threads: ThreadConfig,
     /// The exchange of names between drivers.
     pub resolver: ResolverConfig,
     /// Artificial loss.
@@ -99,8 +103,8 @@ macro_rules! groups {
 groups! {
     directory: DirectoryConfig, buffers: BufferConfig, terms: TermConfig, timeouts: TimeoutConfig,
     untethered: UntetheredConfig, sockets: SocketConfig, flow: FlowConfig, loss: LossConfig,
-    subscriptions: SubscriptionConfig, agents: AgentConfig, resolver: ResolverConfig,
-    interceptors: InterceptorConfig,
+    subscriptions: SubscriptionConfig, agents: AgentConfig, threads: ThreadConfig,
+    resolver: ResolverConfig, interceptors: InterceptorConfig,
 }
 
 impl Config {
@@ -171,10 +175,28 @@ impl Config {
             ),
         ];
         let rules = rules.into_iter().chain(self.terms.rules()).chain(self.resolver.rules());
-        let mut rules = rules.chain(self.interceptors.rules());
+        let mut rules = rules.chain(self.interceptors.rules()).chain(self.range_rules());
         let violated = rules.find(|(holds, ..)| !holds);
         violated
             .map_or(Ok(()), |(_, first, second, cause)| Err(ConfigError { first, second, cause }))
+    }
+
+    fn range_rules(&self) -> [Rule; 3] {
+        let rule = |holds, name, expected| (holds, name, name, expected);
+        let page = self.directory.file_page_size;
+        [
+            rule(
+                page >= 4096 && page.count_ones() == 1,
+                "aeron.file.page.size",
+                "expected a power of two from 4k to 1g",
+            ),
+            rule(
+                self.terms.receiver_window >= MTU_MIN,
+                "aeron.rcv.initial.window.length",
+                "expected at least 64 bytes, the smallest MTU",
+            ),
+            rule(self.flow.max_resend >= 1, "aeron.max.resend", "expected at least 1"),
+        ]
     }
 }
 
@@ -218,7 +240,10 @@ config! {
     pub struct DirectoryConfig {
         /// The driver's directory, for `cnc.dat` and log files.
         path: PathBuf = default_directory(), "aeron.dir";
-        /// Without effect. Accepted because Aeron has this option.
+        /// Whether the umask sets the permissions of the driver's files, as in Aeron. If not, only
+        /// the driver's user has access. By default true, but false for the driver of a node.
+        follows_umask: Option<bool> = None, "coracle.dir.follows.umask";
+        /// Whether the program prints a warning at its start if the directory exists.
         warn_if_exists: bool = false, "aeron.dir.warn.if.exists";
         /// Whether to remove the files of an earlier driver at start without checking its
         /// heartbeat. A running Coracle driver still prevents the start.
@@ -647,5 +672,19 @@ mod tests {
         assert_eq!(publication_window(65_536, None, 0), 32_768);
         assert_eq!(publication_window(65_536, None, 4096), 4096);
         assert_eq!(publication_window(65_536, Some(65_536), 4096), 32_768);
+    }
+
+    #[test]
+    fn values_with_which_no_stream_could_work_are_refused() {
+        for (name, value) in [
+            ("aeron.file.page.size", "5000"),
+            ("aeron.file.page.size", "0"),
+            ("aeron.rcv.initial.window.length", "0"),
+            ("aeron.max.resend", "0"),
+        ] {
+            let mut config = Config::default();
+            config.set(name, value).unwrap();
+            assert_eq!(config.check().map_err(|error| error.first), Err(name), "{value}");
+        }
     }
 }

@@ -19,6 +19,7 @@ use memory::loss_report::LossReport;
 use memory::ring::{RingConsumer, RingLengthError};
 use runtime::agent::Together;
 use runtime::files::Mapping;
+use runtime::idle::ControlledIdle;
 use runtime::{Agent, Now, Ports};
 use wire::cnc::{self, HeaderError, Sections};
 use wire::counters::{CounterTypeId, DRIVER_OWNER_ID, Key, SystemCounter};
@@ -128,8 +129,7 @@ pub fn launch(config: Config, ports: &Ports, now: Now) -> Result<DriverAgents, L
         file_page_size: config.directory.file_page_size,
     };
     let sections = header.lengths.sections()?;
-    // At least 1, because `next_multiple_of` panics for 0.
-    let page = u64::from(config.directory.file_page_size.unsigned_abs()).max(1);
+    let page = u64::from(config.directory.file_page_size.unsigned_abs());
     let path = config.directory.path.join(cnc::FILE_NAME);
     let length = (sections.end() as u64).next_multiple_of(page);
     // Reserves disk space for everything except the counters. On a full file system, a store to a
@@ -266,6 +266,9 @@ fn allocate_system_counters(
         allocated.set_release(match counter {
             SystemCounter::Version => i64::from(SOFTWARE_VERSION.0),
             SystemCounter::ControlProtocolVersion => i64::from(CONTROL_PROTOCOL_VERSION.0),
+            SystemCounter::ControllableIdleStrategy if config.agents.is_controllable() => {
+                ControlledIdle::Park as i64
+            }
             _ => 0,
         });
     }

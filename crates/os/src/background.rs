@@ -14,7 +14,7 @@ use runtime::event_log::EventLog;
 use runtime::files::{File, Files, Mapping, SyncKind, write_all_at};
 use runtime::network::Network;
 
-use crate::event_log;
+use crate::{affinity, event_log};
 
 /// Smallest length of a page in bytes: one access in each block of this length loads all pages of a
 /// mapping.
@@ -86,7 +86,9 @@ impl OsBackground {
         let (job_sender, jobs) = channel();
         let (files, outcomes) = (Arc::clone(&self.files), self.outcome_sender.clone());
         let network = self.network.clone();
+        let unpin = affinity::unpinner();
         thread::Builder::new().name("background".to_owned()).spawn(move || {
+            unpin();
             for (ticket, job) in jobs {
                 let outcome = perform(files.as_ref(), job).unwrap_or_else(Outcome::Failed);
                 // Sending fails if the queue was dropped. The thread still does its remaining jobs.

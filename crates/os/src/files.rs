@@ -19,11 +19,8 @@ use runtime::files::{Entry, File, FileLock, Files, Mapping, SyncKind};
 
 #[cfg(target_os = "linux")]
 use crate::file_system;
+use crate::permissions::{PRIVATE_FILE_MODE, directory_mode, file_mode};
 use crate::{check, mmap};
-
-// Only the user of this process can access its files, because they contain clients' messages.
-const FILE_MODE: u32 = 0o600;
-const DIRECTORY_MODE: u32 = 0o700;
 
 /// How often to try to remove a directory in which files are created at the same time.
 const REMOVAL_ATTEMPTS: usize = 16;
@@ -54,7 +51,7 @@ fn durable_directories() -> MutexGuard<'static, BTreeMap<PathBuf, DirectoryIdent
     DURABLE_DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The files of this host.
+/// The files of this host. See [`permissions`](crate::permissions) for the modes of new files.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsFiles;
 
@@ -63,7 +60,7 @@ fn open_existing(path: &Path) -> io::Result<fs::File> {
 }
 
 fn create_new(path: &Path) -> io::Result<fs::File> {
-    OpenOptions::new().read(true).write(true).create_new(true).mode(FILE_MODE).open(path)
+    OpenOptions::new().read(true).write(true).create_new(true).mode(file_mode(path)).open(path)
 }
 
 impl Files for OsFiles {
@@ -112,7 +109,7 @@ impl Files for OsFiles {
     }
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
-        fs::DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
+        fs::DirBuilder::new().recursive(true).mode(directory_mode(path)).create(path)
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
@@ -203,7 +200,8 @@ impl Files for OsFiles {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn FileLock>>> {
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
+        // Always private: a user who can read the file could take the lock, and so prevent a start.
+        options.read(true).write(true).create(true).truncate(false).mode(PRIVATE_FILE_MODE);
         let file = options.open(path)?;
         loop {
             // SAFETY: the descriptor is open; the call accesses no memory of this process.

@@ -13,6 +13,7 @@
 // ports themselves need them.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+pub mod affinity;
 pub mod background;
 pub mod clock;
 pub mod ephemeral;
@@ -24,6 +25,7 @@ pub mod files;
 mod folios;
 pub mod interfaces;
 mod mmap;
+pub mod permissions;
 pub mod process;
 pub mod read_only;
 #[cfg(target_os = "linux")]

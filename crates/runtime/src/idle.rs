@@ -13,6 +13,9 @@ const SHORT_PASS: Nanos = Nanos::from_micros(10);
 /// time slice, after about 3 ms on Linux.
 const WORK_SPAN_MAX: Nanos = Nanos::from_micros(100);
 
+/// How long a thread sleeps in the state [`ControlledIdle::Park`].
+const CONTROLLED_PARK: Nanos = Nanos::from_micros(1);
+
 /// How a thread idles when a pass of its agent did no work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdleStrategy {
@@ -64,6 +67,10 @@ impl IdleStrategy {
     /// count its core as idle, and so moves no busy thread to it.
     pub const EAGER_WAIT: Self = Self::Wait { yields: 5, span_max: Nanos::from_millis(1) };
 
+    /// Aeron's `controllable`. A thread of a driver with this strategy idles as a system counter
+    /// requests: see [`ControlledIdle`]. Other threads sleep for 1 us.
+    pub const CONTROLLABLE: Self = Self::Wait { yields: 0, span_max: CONTROLLED_PARK };
+
     #[deprecated(note = "renamed to EAGER_WAIT")]
     #[doc(hidden)]
     pub const REST: Self = Self::EAGER_WAIT;
@@ -92,7 +99,7 @@ impl IdleStrategy {
 
 /// Per strategy: its name in options, and the name of Aeron's class. `wait` and `eager-wait` have
 /// no class, because Aeron does not have these strategies.
-const WORDS: [(&str, &str, IdleStrategy); 7] = [
+const WORDS: [(&str, &str, IdleStrategy); 8] = [
     ("wait", "", IdleStrategy::WAIT),
     ("eager-wait", "", IdleStrategy::EAGER_WAIT),
     ("backoff", "org.agrona.concurrent.BackoffIdleStrategy", IdleStrategy::BACKOFF),
@@ -108,6 +115,7 @@ const WORDS: [(&str, &str, IdleStrategy); 7] = [
         "org.agrona.concurrent.SleepingMillisIdleStrategy",
         IdleStrategy::sleep(Nanos::from_millis(1)),
     ),
+    ("controllable", "org.agrona.concurrent.ControllableIdleStrategy", IdleStrategy::CONTROLLABLE),
 ];
 
 /// The text of a strategy is its name. A strategy with other parameters than those above has no
@@ -123,16 +131,18 @@ impl Setting for IdleStrategy {
             // The former name of `eager-wait`.
             "rest" => "eager-wait",
             // Names from Aeron's C driver and its scripts.
-            "sleeping" => "sleep-ns",
-            "spinning" => "spin",
-            "yielding" => "yield",
+            "sleeping" | "aeron_idle_strategy_sleeping" => "sleep-ns",
+            "spinning" | "aeron_idle_strategy_busy_spinning" | "aeron_idle_strategy_noop" => "spin",
+            "yielding" | "aeron_idle_strategy_yielding" => "yield",
+            "aeron_idle_strategy_backoff" => "backoff",
             other => other,
         };
         // An empty text is invalid: it must not match a strategy without a class.
         let mut words = WORDS.iter().filter(|_| !text.is_empty());
         let entry = words.find(|(word, class, _)| *word == text || *class == text);
         entry.map(|(.., strategy)| *strategy).ok_or_else(|| {
-            "expected wait, eager-wait, backoff, yield, spin, noop, sleep-ns or sleep-ms"
+            "expected wait, eager-wait, backoff, yield, spin, noop, sleep-ns, sleep-ms or \
+             controllable"
                 .to_string()
         })
     }
@@ -163,6 +173,33 @@ pub enum IdleAction {
     Park(Nanos),
     /// Wait on the sockets for at most this span.
     Wait(Nanos),
+}
+
+/// Values of the system counter that controls [`IdleStrategy::CONTROLLABLE`], as in Aeron.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ControlledIdle {
+    /// Start the next pass at once.
+    Noop = 1,
+    /// Execute the processor's spin-loop hint.
+    Spin = 2,
+    /// Yield to other threads.
+    Yield = 3,
+    /// Sleep for 1 us. A driver starts with this value.
+    Park = 4,
+}
+
+impl ControlledIdle {
+    /// What a thread does after a pass without work while the counter has this value. For an
+    /// unknown value, the thread parks.
+    #[must_use]
+    pub const fn action(value: i64) -> IdleAction {
+        match value {
+            _ if value == Self::Noop as i64 => IdleAction::Continue,
+            _ if value == Self::Spin as i64 => IdleAction::Spin,
+            _ if value == Self::Yield as i64 => IdleAction::Yield,
+            _ => IdleAction::Park(CONTROLLED_PARK),
+        }
+    }
 }
 
 /// Each pass with work allows at most this many idle passes that yield. After long sleeps it allows
@@ -314,12 +351,12 @@ mod tests {
             assert_eq!(strategy.show(), word);
             assert!(class.is_empty() || IdleStrategy::parse(class) == Ok(strategy));
         }
-        for name in ["noop", "spinning"] {
+        for name in ["noop", "spinning", "aeron_idle_strategy_busy_spinning"] {
             assert_eq!(IdleStrategy::parse(name), Ok(IdleStrategy::Spin));
         }
         assert_eq!(IdleStrategy::parse("yielding"), Ok(IdleStrategy::Yield));
         assert_eq!(IdleStrategy::parse("sleeping"), IdleStrategy::parse("sleep-ns"));
-        assert!(IdleStrategy::parse("").is_err() && IdleStrategy::parse("controllable").is_err());
+        assert!(IdleStrategy::parse("").is_err() && IdleStrategy::parse("fast").is_err());
         let unnamed = IdleStrategy::Wait { yields: 1, span_max: Nanos(1) };
         assert_eq!(
             (unnamed.show(), IdleStrategy::sleep(Nanos(7)).show()),
@@ -399,5 +436,14 @@ mod tests {
         let mut idle = Idle::new(IdleStrategy::Wait { yields: 0, span_max: Nanos(100) });
         assert_eq!(idle.after(0, Nanos(40)), IdleAction::Wait(Nanos(40)));
         assert_eq!(idle.after(0, Nanos::MAX), IdleAction::Wait(Nanos(100)));
+    }
+
+    #[test]
+    fn the_values_of_the_controlling_counter_are_those_of_aeron() {
+        let actions = [1, 2, 3].map(ControlledIdle::action);
+        assert_eq!(actions, [IdleAction::Continue, IdleAction::Spin, IdleAction::Yield]);
+        for value in [0, 4, 5, -1] {
+            assert_eq!(ControlledIdle::action(value), IdleAction::Park(Nanos(1_000)));
+        }
     }
 }

@@ -105,27 +105,6 @@ pub static DRIVER: Program = Program {
             &["0", "0.0"],
             "let the system drop packets, as with tc-netem",
         ),
-        (
-            &[
-                "aeron.conductor.cpu.affinity",
-                "aeron.sender.cpu.affinity",
-                "aeron.receiver.cpu.affinity",
-                "aeron.driver.cpuset.affinity",
-            ],
-            &["-1"],
-            "use taskset",
-        ),
-        (
-            &[
-                "aeron.conductor.idle.strategy.init.args",
-                "aeron.sender.idle.strategy.init.args",
-                "aeron.receiver.idle.strategy.init.args",
-                "aeron.shared.idle.strategy.init.args",
-                "aeron.sharednetwork.idle.strategy.init.args",
-            ],
-            &[],
-            "idle strategies have fixed parameters",
-        ),
     ],
     refused: &[],
     parts: &[],
@@ -480,7 +459,7 @@ mod tests {
     #[test]
     fn a_program_treats_missing_options_as_the_programs_that_it_contains_do() {
         let treatment = |name| ARCHIVING_DRIVER.treatment(name, "x");
-        assert!(matches!(treatment("aeron.conductor.cpu.affinity"), Treatment::Warn(_)));
+        assert!(matches!(treatment("aeron.driver.dynamic.libraries"), Treatment::Warn(_)));
         assert!(matches!(treatment("aeron.archive.idle.strategy"), Treatment::Warn(_)));
         let authenticator = "aeron.archive.authenticator.supplier";
         assert!(matches!(treatment(authenticator), Treatment::Refuse(_)));

@@ -53,7 +53,7 @@ pub enum SystemCounter {
     UnblockedCommands = 20,
     /// Receivers whose multicast TTL is lower than that of their sender.
     PossibleTtlAsymmetry = 21,
-    /// Value that controls Aeron's controllable idle strategy. Always 0 in drivers of Coracle.
+    /// Selects how threads with the idle strategy `controllable` idle. Operators write it.
     ControllableIdleStrategy = 22,
     /// Gaps that were filled with padding instead of repaired, with `reliable=false`.
     LossGapFills = 23,

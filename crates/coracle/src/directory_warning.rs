@@ -1,0 +1,34 @@
+//! The warning of the option `aeron.dir.warn.if.exists`.
+
+use driver::Config;
+
+/// Returns a warning if the driver's directory exists and `aeron.dir.warn.if.exists` is set. Call
+/// this before the driver starts, because the driver creates the directory.
+#[must_use]
+pub fn directory_warning(config: &Config) -> Option<String> {
+    let directory = &config.directory;
+    let is_due = directory.warn_if_exists && directory.path.is_dir();
+    is_due.then(|| format!("warning: {} exists", directory.path.display()))
+}
+
+#[deprecated(note = "the driver uses all of its options: call directory_warning instead")]
+#[doc(hidden)]
+#[must_use]
+pub fn unused_options_warning(config: &Config) -> Option<String> {
+    directory_warning(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_needs_the_option_and_an_existing_directory() {
+        let mut config = Config::at("/");
+        assert_eq!(directory_warning(&config), None);
+        config.set("aeron.dir.warn.if.exists", "true").unwrap();
+        assert_eq!(directory_warning(&config).unwrap(), "warning: / exists");
+        config.set("aeron.dir", "/no/such/directory").unwrap();
+        assert_eq!(directory_warning(&config), None);
+    }
+}
