@@ -81,6 +81,8 @@ public final class Peer {
                 case "driver" -> TransportPeer.driver(peer);
                 case "publish" -> TransportPeer.publish(peer);
                 case "subscribe" -> TransportPeer.subscribe(peer);
+                case "responses" -> TransportFeedback.responses(peer);
+                case "reject" -> TransportFeedback.reject(peer);
                 case "stat" -> TransportPeer.stat(peer);
                 case "archive" -> ArchivePeer.archive(peer);
                 case "record" -> ArchivePeer.record(peer);

@@ -34,6 +34,7 @@ final class TransportPeer {
     }
 
     static void driver(final Peer peer) throws IOException {
+        peer.properties("aeron.");
         try (MediaDriver driver = MediaDriver.launch(driverContext(peer))) {
             Peer.serveUntilInputEnds();
         }

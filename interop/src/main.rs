@@ -7,22 +7,28 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)] // A test runner reports on its standard output.
 
+mod addresses;
 mod archive;
 mod archive_session;
 mod archive_tools;
 mod backups;
+mod channel_parameters;
 mod cluster;
 mod cluster_session;
 mod cluster_tools;
 mod content;
 mod coracle_side;
+mod driver_pair;
 mod echo;
+mod feedback;
 mod java;
 mod log;
 mod member;
 mod members;
 mod mixed_clusters;
+mod namespace;
 mod operations;
+mod pacing;
 mod probes;
 mod replication;
 mod restores;
@@ -78,6 +84,9 @@ const fn long(
 /// All tests.
 fn all() -> impl Iterator<Item = &'static Test> {
     let transport = transport::TESTS.iter().chain(streams::TESTS);
+    let transport = transport.chain(feedback::TESTS).chain(pacing::TESTS);
+    let transport = transport.chain(channel_parameters::TESTS).chain(addresses::TESTS);
+    let transport = transport.chain(addresses::NAMESPACE_TESTS);
     let archive = archive::TESTS.iter().chain(operations::TESTS).chain(replication::TESTS);
     let archive = archive.chain(archive_tools::TESTS);
     let cluster = cluster::TESTS.iter().chain(cluster_tools::TESTS).chain(mixed_clusters::TESTS);
@@ -123,6 +132,9 @@ fn main() -> ExitCode {
     if words.next_if(|first| first == member::ARGUMENT).is_some() {
         return member::run(words);
     }
+    if words.next_if(|first| first == namespace::ARGUMENT).is_some() {
+        return namespace::run(words);
+    }
     let arguments = Arguments::parse(words);
     if arguments.writes_table && !arguments.names.is_empty() {
         println!("interop: --table runs all tests: remove the names");
@@ -139,6 +151,7 @@ fn main() -> ExitCode {
 
 fn run(arguments: &Arguments, work: &Path) -> ExitCode {
     let tests: Vec<&Test> = all().filter(|test| arguments.includes(test)).collect();
+    let tests = namespace::without_impossible(tests);
     let java = match Java::prepare(work) {
         Ok(java) => java,
         Err(Unready::Lacking(cause)) => {

@@ -1,18 +1,16 @@
 //! Streams between the drivers of both sides: lost datagrams, slow subscribers, several
 //! destinations, spies, and messages from the shortest to the longest.
 
-use std::path::{Path, PathBuf};
-
-use coracle::prelude::*;
 use coracle::runtime::Nanos;
 use coracle::wire::counters::SystemCounter;
 
 use crate::content::Content;
 use crate::coracle_side::{self, Deadline, Publisher, Verifier};
+use crate::driver_pair::{DriverPair, other_side};
 use crate::java::Peer;
 use crate::members::Side;
 use crate::table::{AeronWithCoracle, CoracleWithAeron, Interface};
-use crate::transport::{self, Channel, FRAGMENTED, check_errors, port, system_counter};
+use crate::transport::{self, Channel, FRAGMENTED, port};
 use crate::{Test, TestContext, test};
 
 pub(crate) const TESTS: &[Test] = &[
@@ -88,41 +86,6 @@ const LONG: Content = Content { seed: 13, minimum: 0, maximum: 128 * 1024 };
 /// Messages of up to 16 MiB, the longest that Aeron allows. They need terms of at least 128 MiB.
 const LONGEST: Content = Content { seed: 14, minimum: 0, maximum: 16 * 1024 * 1024 };
 
-/// A driver of each side.
-struct Fixture<'a> {
-    context: &'a TestContext,
-    coracle_driver: Driver,
-    aeron_driver: Peer,
-    aeron_directory: PathBuf,
-}
-
-impl<'a> Fixture<'a> {
-    fn start(context: &'a TestContext, loss: f64) -> Result<Self, String> {
-        let (aeron_driver, aeron_directory) = transport::start_aeron_driver(context)?;
-        let coracle_driver = coracle_side::start_driver(&context.work.join("ours"), loss)?;
-        Ok(Self { context, coracle_driver, aeron_driver, aeron_directory })
-    }
-
-    fn directory(&self, side: Side) -> &Path {
-        match side {
-            Side::Coracle => self.coracle_driver.directory(),
-            Side::Aeron => &self.aeron_directory,
-        }
-    }
-
-    fn counter(&self, side: Side, counter: SystemCounter) -> Result<i64, String> {
-        system_counter(self.directory(side), counter)
-    }
-
-    /// Closes both drivers. The error log of Coracle's driver must be empty.
-    fn close(self) -> Result<String, String> {
-        let errors = check_errors(self.coracle_driver.directory())?;
-        self.coracle_driver.close().map_err(|error| error.to_string())?;
-        self.aeron_driver.finish()?;
-        Ok(errors)
-    }
-}
-
 /// A publisher or subscriber: the side of the client, and the side of the driver that it uses.
 struct Participant {
     client: Side,
@@ -163,12 +126,12 @@ impl StreamTest {
 
     /// Sends all messages, and waits until all subscribers have received them. Returns the number
     /// of offers that met back pressure.
-    fn run(&self, fixture: &Fixture<'_>) -> Result<u64, String> {
+    fn run(&self, drivers: &DriverPair<'_>) -> Result<u64, String> {
         let (mut verifiers, mut peers, mut clients) = (Vec::new(), Vec::new(), Vec::new());
         for part in &self.subscribers {
-            let directory = fixture.directory(part.driver);
+            let directory = drivers.directory(part.driver);
             if part.client == Side::Aeron {
-                peers.push(self.start_aeron_client(fixture, "subscribe", part)?);
+                peers.push(self.start_aeron_client(drivers, "subscribe", part)?);
                 continue;
             }
             let client = coracle_side::connect(directory)?;
@@ -179,14 +142,14 @@ impl StreamTest {
         }
         let mut poll = || verifiers.iter_mut().try_for_each(|it| it.poll().map(drop));
         let refused = if self.publisher.client == Side::Coracle {
-            let client = coracle_side::connect(fixture.directory(self.publisher.driver))?;
+            let client = coracle_side::connect(drivers.directory(self.publisher.driver))?;
             let mut publisher = Publisher::add(&client, &self.publisher.channel, false)?;
             self.destinations.iter().try_for_each(|it| publisher.add_destination(it))?;
             let refused = publisher.offer_all(self.content, self.count, &mut poll)?;
             self.expect_all(&mut verifiers, &mut peers)?;
             refused
         } else {
-            let mut publisher = self.start_aeron_client(fixture, "publish", &self.publisher)?;
+            let mut publisher = self.start_aeron_client(drivers, "publish", &self.publisher)?;
             self.expect_all(&mut verifiers, &mut peers)?;
             // Aeron's publisher ends only when it has no subscribers.
             drop(verifiers);
@@ -217,7 +180,7 @@ impl StreamTest {
 
     fn start_aeron_client(
         &self,
-        fixture: &Fixture<'_>,
+        drivers: &DriverPair<'_>,
         role: &str,
         part: &Participant,
     ) -> Result<Peer, String> {
@@ -228,10 +191,10 @@ impl StreamTest {
             ("sources", self.sources.join(",")),
             ("pause", pause.to_string()),
         ];
-        let directory = fixture.directory(part.driver);
+        let directory = drivers.directory(part.driver);
         let messages = (self.content, self.count);
         transport::start_aeron_client_with(
-            fixture.context,
+            drivers.context,
             role,
             directory,
             messages,
@@ -240,17 +203,10 @@ impl StreamTest {
     }
 }
 
-const fn other_side(side: Side) -> Side {
-    match side {
-        Side::Coracle => Side::Aeron,
-        Side::Aeron => Side::Coracle,
-    }
-}
-
 /// The driver of one side sends to the driver of the other. Coracle's driver loses the share `loss`
 /// of its datagrams in each direction.
 fn driver_to_driver(context: &TestContext, sender: Side, loss: f64) -> Result<String, String> {
-    let fixture = Fixture::start(context, loss)?;
+    let drivers = DriverPair::start(context, loss)?;
     // Lost datagrams slow the stream down, so a test with many losses sends fewer messages.
     let batches = if loss > 0.1 {
         [(FRAGMENTED, 500), (LONG, 30)]
@@ -261,14 +217,14 @@ fn driver_to_driver(context: &TestContext, sender: Side, loss: f64) -> Result<St
         let channel = Channel::udp().uri();
         let subscriber = Participant::on_own_driver(other_side(sender), &channel);
         StreamTest::new(Participant::on_own_driver(sender, &channel), vec![subscriber], batch)
-            .run(&fixture)?;
+            .run(&drivers)?;
     }
-    let retransmits = fixture.counter(sender, SystemCounter::RetransmitsSent)?;
-    let naks = fixture.counter(other_side(sender), SystemCounter::NaksSent)?;
+    let retransmits = drivers.counter(sender, SystemCounter::RetransmitsSent)?;
+    let naks = drivers.counter(other_side(sender), SystemCounter::NaksSent)?;
     if loss > 0.0 && (retransmits == 0 || naks == 0) {
         return Err(format!("lost datagrams, but {naks} NAKs and {retransmits} retransmits"));
     }
-    let errors = fixture.close()?;
+    let errors = drivers.close()?;
     let count: u64 = batches.iter().map(|batch| batch.1).sum();
     Ok(format!("{count} messages, {naks} NAKs, {retransmits} retransmits, {errors}"))
 }
@@ -276,7 +232,7 @@ fn driver_to_driver(context: &TestContext, sender: Side, loss: f64) -> Result<St
 /// The subscriber sleeps after each poll. The publisher must wait for the subscriber, and no
 /// message may be lost.
 fn slow(context: &TestContext, sender: Side) -> Result<String, String> {
-    let fixture = Fixture::start(context, 0.0)?;
+    let drivers = DriverPair::start(context, 0.0)?;
     let mut refused_counts = Vec::new();
     for (batch, is_ipc) in [((FRAGMENTED, 1_000), false), ((LONG, 60), true)] {
         // Over UDP to the other side's driver, then over IPC to the other side's client on the
@@ -288,13 +244,13 @@ fn slow(context: &TestContext, sender: Side) -> Result<String, String> {
         let mut test =
             StreamTest::new(Participant::on_own_driver(sender, &channel), vec![subscriber], batch);
         test.pause = Some(Nanos::from_micros(300));
-        let refused = test.run(&fixture)?;
+        let refused = test.run(&drivers)?;
         if refused == 0 {
             return Err(format!("the publisher met no back pressure on {channel}"));
         }
         refused_counts.push(refused);
     }
-    let errors = fixture.close()?;
+    let errors = drivers.close()?;
     Ok(format!("1060 messages, back pressure {refused_counts:?} times, {errors}"))
 }
 
@@ -302,7 +258,7 @@ fn slow(context: &TestContext, sender: Side) -> Result<String, String> {
 /// subscriber of each side, and both subscribers must receive all messages.
 fn destinations(context: &TestContext, sender: Side) -> Result<String, String> {
     const MESSAGES: (Content, u64) = (FRAGMENTED, 1_000);
-    let fixture = Fixture::start(context, 0.0)?;
+    let drivers = DriverPair::start(context, 0.0)?;
     let channels = [Channel::udp().uri(), Channel::udp().uri()];
     let subscribers = vec![
         Participant::on_own_driver(Side::Coracle, &channels[0]),
@@ -313,7 +269,7 @@ fn destinations(context: &TestContext, sender: Side) -> Result<String, String> {
     let publisher = Participant::on_own_driver(sender, "aeron:udp?control-mode=manual|fc=min,g:/2");
     let mut manual = StreamTest::new(publisher, subscribers, MESSAGES);
     manual.destinations = channels.to_vec();
-    manual.run(&fixture)?;
+    manual.run(&drivers)?;
     let control = format!("aeron:udp?control=127.0.0.1:{}|control-mode=dynamic", port());
     let subscription_channel = control.replace('?', "?endpoint=127.0.0.1:0|");
     let subscribers = vec![
@@ -321,8 +277,8 @@ fn destinations(context: &TestContext, sender: Side) -> Result<String, String> {
         Participant::on_own_driver(Side::Aeron, &subscription_channel),
     ];
     let publisher = Participant::on_own_driver(sender, &format!("{control}|fc=min,g:/2"));
-    StreamTest::new(publisher, subscribers, MESSAGES).run(&fixture)?;
-    let errors = fixture.close()?;
+    StreamTest::new(publisher, subscribers, MESSAGES).run(&drivers)?;
+    let errors = drivers.close()?;
     Ok(format!("manual and dynamic, {} messages to two subscribers each, {errors}", MESSAGES.1))
 }
 
@@ -330,7 +286,7 @@ fn destinations(context: &TestContext, sender: Side) -> Result<String, String> {
 /// deliver each message once.
 fn sources(context: &TestContext, sender: Side) -> Result<String, String> {
     const MESSAGES: (Content, u64) = (FRAGMENTED, 1_000);
-    let fixture = Fixture::start(context, 0.0)?;
+    let drivers = DriverPair::start(context, 0.0)?;
     let channels = [Channel::udp().uri(), Channel::udp().uri()];
     let subscriber =
         Participant::on_own_driver(other_side(sender), "aeron:udp?control-mode=manual");
@@ -338,8 +294,8 @@ fn sources(context: &TestContext, sender: Side) -> Result<String, String> {
     let mut test = StreamTest::new(publisher, vec![subscriber], MESSAGES);
     test.destinations = channels.to_vec();
     test.sources = channels.to_vec();
-    test.run(&fixture)?;
-    let errors = fixture.close()?;
+    test.run(&drivers)?;
+    let errors = drivers.close()?;
     Ok(format!("{} messages, each sent to two ports and delivered once, {errors}", MESSAGES.1))
 }
 
@@ -348,7 +304,7 @@ fn sources(context: &TestContext, sender: Side) -> Result<String, String> {
 /// other driver, and with the spy alone.
 fn spies(context: &TestContext, driver: Side) -> Result<String, String> {
     const MESSAGES: (Content, u64) = (FRAGMENTED, 1_000);
-    let fixture = Fixture::start(context, 0.0)?;
+    let drivers = DriverPair::start(context, 0.0)?;
     let mut count = 0;
     for publisher in [Side::Coracle, Side::Aeron] {
         for is_alone in [false, true] {
@@ -365,18 +321,18 @@ fn spies(context: &TestContext, driver: Side) -> Result<String, String> {
                 subscribers.push(Participant::on_own_driver(other_side(driver), &channel));
             }
             let publisher = Participant { client: publisher, driver, channel };
-            StreamTest::new(publisher, subscribers, MESSAGES).run(&fixture)?;
+            StreamTest::new(publisher, subscribers, MESSAGES).run(&drivers)?;
             count += 1;
         }
     }
-    let errors = fixture.close()?;
+    let errors = drivers.close()?;
     Ok(format!("{count} times {} messages, {errors}", MESSAGES.1))
 }
 
 /// Sends messages of up to 16 MiB, in terms of 128 MiB.
 fn longest(context: &TestContext, sender: Side) -> Result<String, String> {
     const COUNT: u64 = 4;
-    let fixture = Fixture::start(context, 0.0)?;
+    let drivers = DriverPair::start(context, 0.0)?;
     for is_ipc in [false, true] {
         let channel = if is_ipc { Channel::Ipc } else { Channel::udp() }.uri();
         let separator = if is_ipc { '?' } else { '|' };
@@ -384,8 +340,8 @@ fn longest(context: &TestContext, sender: Side) -> Result<String, String> {
         let driver = if is_ipc { sender } else { other_side(sender) };
         let subscriber = Participant { client: other_side(sender), driver, channel };
         let publisher = Participant::on_own_driver(sender, &publication);
-        StreamTest::new(publisher, vec![subscriber], (LONGEST, COUNT)).run(&fixture)?;
+        StreamTest::new(publisher, vec![subscriber], (LONGEST, COUNT)).run(&drivers)?;
     }
-    let errors = fixture.close()?;
+    let errors = drivers.close()?;
     Ok(format!("twice {COUNT} messages from 0 to {} bytes, {errors}", LONGEST.maximum))
 }

@@ -19,6 +19,22 @@ pub(crate) enum Interface {
     Destinations,
     /// Spy subscriptions.
     Spies,
+    /// Response channels with several requesters.
+    Responses,
+    /// Images that a subscriber rejects.
+    Rejections,
+    /// Min and tagged flow control.
+    FlowControl,
+    /// CUBIC congestion control.
+    Congestion,
+    /// Time stamps that drivers write into messages.
+    TimeStamps,
+    /// Names that drivers send each other.
+    DriverNames,
+    /// Host names with IPv4 and IPv6 addresses.
+    HostNames,
+    /// Multicast channels without `interface=`.
+    Multicast,
     /// Counters, error logs and loss reports in drivers' directories.
     DriverTools,
     /// Requests of archive clients, such as recording, listing and replaying.
@@ -82,7 +98,7 @@ const fn row(
     Row { interface, name, coracle_with_aeron, aeron_with_coracle }
 }
 
-const ROWS: [Row; 21] = [
+const ROWS: [Row; 29] = [
     row(Interface::Ipc, "IPC", "Coracle client, Aeron driver", "Aeron client, Coracle driver"),
     row(
         Interface::Udp,
@@ -99,6 +115,44 @@ const ROWS: [Row; 21] = [
         "Aeron sends to Coracle and Aeron",
     ),
     row(Interface::Spies, "spies", "Coracle spy, Aeron driver", "Aeron spy, Coracle driver"),
+    row(
+        Interface::Responses,
+        "response channels, UDP and IPC",
+        "Coracle requests from Aeron",
+        "Aeron requests from Coracle",
+    ),
+    row(Interface::Rejections, "rejected images, UDP and IPC", "Coracle rejects", "Aeron rejects"),
+    row(
+        Interface::FlowControl,
+        "min and tagged flow control",
+        "Coracle sends to Aeron",
+        "Aeron sends to Coracle",
+    ),
+    row(
+        Interface::Congestion,
+        "CUBIC congestion control",
+        "Coracle sends to Aeron",
+        "Aeron sends to Coracle",
+    ),
+    row(Interface::TimeStamps, "time stamps", "Coracle sends to Aeron", "Aeron sends to Coracle"),
+    row(
+        Interface::DriverNames,
+        "names of drivers",
+        "Coracle learns from Aeron",
+        "Aeron learns from Coracle",
+    ),
+    row(
+        Interface::HostNames,
+        "host names with IPv4 and IPv6",
+        "Coracle sends to Aeron",
+        "Aeron sends to Coracle",
+    ),
+    row(
+        Interface::Multicast,
+        "multicast without `interface=`",
+        "Coracle sends to Aeron",
+        "Aeron sends to Coracle",
+    ),
     row(
         Interface::DriverTools,
         "counters and errors of drivers",

@@ -10,6 +10,7 @@ use coracle::wire::counters::SystemCounter;
 
 use crate::content::Content;
 use crate::coracle_side::{self, Publisher, STREAM, Verifier};
+use crate::driver_pair::DriverOptions;
 use crate::java::Peer;
 use crate::table::{AeronWithCoracle, CoracleWithAeron, Interface};
 use crate::{Test, TestContext, test};
@@ -107,8 +108,16 @@ impl Channel {
 
 /// Starts Aeron's driver; returns the process and the directory of the driver.
 pub(crate) fn start_aeron_driver(context: &TestContext) -> Result<(Peer, PathBuf), String> {
+    start_aeron_driver_with(context, Vec::new())
+}
+
+/// Like [`start_aeron_driver`], with options by their property names.
+pub(crate) fn start_aeron_driver_with(
+    context: &TestContext,
+    mut options: DriverOptions,
+) -> Result<(Peer, PathBuf), String> {
     let directory = context.work.join("theirs");
-    let options = [("dir", directory.display().to_string()), ("deadline", "120".to_string())];
+    options.extend([("dir", directory.display().to_string()), ("deadline", "120".to_string())]);
     let mut peer = context.java.start("driver", &options)?;
     peer.expect("READY")?;
     Ok((peer, directory))
