@@ -12,16 +12,18 @@
 use std::io;
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd, RawFd};
 use std::ptr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use runtime::Nanos;
 
 use crate::check;
 
-/// Number of sockets that one call can report: one for each bit of a `u64`. Further sockets have no
-/// slot, so each poll reads them.
-const SLOTS: u32 = 64;
+/// Number of sockets whose readiness is tracked. Further sockets have no slot, so each poll reads
+/// them.
+const SLOTS: u32 = 4_096;
+/// Number of readable sockets that one call can report.
+const EVENTS_MAX: usize = 64;
 
 /// The waker's event data. For a socket, the event data is its slot.
 const WAKER: u64 = u64::MAX;
@@ -33,11 +35,13 @@ pub(crate) struct Readiness {
     waker: OwnedFd,
     /// Whether a wait has reset the waker, and [`Readiness::has_news`] has not reported this yet.
     is_woken: AtomicBool,
-    /// Bits of the slots in use.
-    used_slots: AtomicU64,
-    /// Bits of the slots whose sockets were readable at the last `epoll` call. Unread sockets stay
-    /// readable, so each call reports all of them, whichever thread makes the call.
-    ready: AtomicU64,
+    /// The slots that no socket has.
+    free_slots: Mutex<Vec<u32>>,
+    /// For each slot, the number of the last `epoll` call that found its socket readable. Unread
+    /// sockets stay readable, so each call reports all of them, whichever thread makes the call.
+    ready_at: Box<[AtomicU64]>,
+    /// The number of the last call after which all sockets count as readable.
+    all_ready_at: AtomicU64,
     /// Number of `epoll` calls so far.
     epoll_calls: AtomicU64,
 }
@@ -53,36 +57,36 @@ impl Readiness {
         // SAFETY: as above.
         let waker = unsafe { OwnedFd::from_raw_fd(waker) };
         add(&epoll, waker.as_raw_fd(), WAKER)?;
-        let (used_slots, ready, epoll_calls) =
-            (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
-        Ok(Self { epoll, waker, is_woken: AtomicBool::new(false), used_slots, ready, epoll_calls })
+        Ok(Self {
+            epoll,
+            waker,
+            is_woken: AtomicBool::new(false),
+            free_slots: Mutex::new((0..SLOTS).rev().collect()),
+            ready_at: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            all_ready_at: AtomicU64::new(0),
+            epoll_calls: AtomicU64::new(0),
+        })
     }
 
     /// Watches a socket until it is closed or unregistered.
     pub(crate) fn watch(self: &Arc<Self>, socket: RawFd) -> io::Result<Watch> {
-        let slot = self.take_slot();
+        let slot = self.free_slots().pop().unwrap_or(SLOTS);
         let watch =
             Watch { readiness: Arc::clone(self), slot, last_used_call: u64::MAX, is_busy: false };
         add(&self.epoll, socket, slot.into())?;
         Ok(watch)
     }
 
-    /// The lowest free slot; [`SLOTS`] if all are in use.
-    fn take_slot(&self) -> u32 {
-        let mut slot = SLOTS;
-        let _ = self.used_slots.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |taken| {
-            slot = taken.trailing_ones();
-            (slot < SLOTS).then(|| taken | 1 << slot)
-        });
-        slot
+    fn free_slots(&self) -> MutexGuard<'_, Vec<u32>> {
+        self.free_slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Asks the kernel which sockets are readable. If there are too many for one call, or the call
     /// fails, all sockets and the waker count as readable. Returns two values: whether a socket or
     /// the waker is readable, and whether the waker is.
     fn call_epoll(&self) -> (bool, bool) {
-        let mut events = [libc::epoll_event { events: 0, u64: 0 }; SLOTS as usize];
-        let (first, length) = (events.as_mut_ptr(), SLOTS.cast_signed());
+        let mut events = [libc::epoll_event { events: 0, u64: 0 }; EVENTS_MAX];
+        let (first, length) = (events.as_mut_ptr(), EVENTS_MAX as libc::c_int);
         let (epoll, no_mask) = (self.epoll.as_raw_fd(), ptr::null::<libc::sigset_t>());
         // A bare system call: the library function also makes the thread cancellable, which can
         // take a third of the time of the call. Coracle cancels no threads.
@@ -90,18 +94,24 @@ impl Readiness {
         let count = unsafe {
             libc::syscall(libc::SYS_epoll_pwait, epoll, first, length, 0, no_mask, 0_usize)
         };
-        let (ready, is_woken) = match usize::try_from(count) {
-            Ok(count) if count < events.len() => {
-                let slots = events.iter().take(count).map(|event| event.u64);
-                slots.fold((0, false), |(ready, is_woken), slot| {
-                    (ready | bit(slot), is_woken || slot == WAKER)
-                })
+        let call = self.epoll_calls.load(Ordering::Relaxed) + 1;
+        let mut is_woken = false;
+        match usize::try_from(count) {
+            Ok(count) if count < EVENTS_MAX => {
+                for slot in events[..count].iter().map(|event| event.u64) {
+                    is_woken |= slot == WAKER;
+                    if let Some(ready_at) = self.ready_at.get(slot as usize) {
+                        ready_at.store(call, Ordering::Relaxed);
+                    }
+                }
             }
-            _ => (u64::MAX, true),
-        };
-        // The result is stored before the number of calls. So a thread that sees the new number in
-        // `should_read` also sees this result.
-        self.ready.store(ready, Ordering::Release);
+            _ => {
+                is_woken = true;
+                self.all_ready_at.store(call, Ordering::Relaxed);
+            }
+        }
+        // Release: a thread that sees the new number of calls in `should_read` also sees the
+        // result.
         self.epoll_calls.fetch_add(1, Ordering::Release);
         (count != 0, is_woken)
     }
@@ -161,11 +171,6 @@ fn add(epoll: &OwnedFd, descriptor: RawFd, slot: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// The bit of a slot; 0 for the waker, and for a socket without a slot.
-fn bit(slot: u64) -> u64 {
-    u32::try_from(slot).ok().and_then(|slot| 1_u64.checked_shl(slot)).unwrap_or(0)
-}
-
 /// One watched socket.
 pub(crate) struct Watch {
     readiness: Arc<Readiness>,
@@ -182,17 +187,19 @@ impl Watch {
     /// call is used once, even if it is old. Datagrams that arrived after that call are found when
     /// this function is called again.
     pub(crate) fn should_read(&mut self) -> bool {
-        if self.is_busy || self.slot >= SLOTS {
+        let readiness = &*self.readiness;
+        let Some(ready_at) = readiness.ready_at.get(self.slot as usize) else { return true };
+        if self.is_busy {
             return true;
         }
-        let readiness = &*self.readiness;
-        if self.last_used_call == readiness.epoll_calls.load(Ordering::Acquire)
-            || self.last_used_call == u64::MAX
-        {
+        let calls = || readiness.epoll_calls.load(Ordering::Acquire);
+        if self.last_used_call == calls() || self.last_used_call == u64::MAX {
+            self.last_used_call = calls();
             readiness.call_epoll();
         }
-        self.last_used_call = readiness.epoll_calls.load(Ordering::Acquire);
-        readiness.ready.load(Ordering::Acquire) & bit(self.slot.into()) != 0
+        let last_used_call = std::mem::replace(&mut self.last_used_call, calls());
+        let is_new = |call: &AtomicU64| call.load(Ordering::Relaxed) > last_used_call;
+        is_new(ready_at) || is_new(&readiness.all_ready_at)
     }
 
     /// Stops watching a socket that will be closed.
@@ -216,8 +223,9 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let bit = bit(self.slot.into());
-        self.readiness.used_slots.fetch_and(!bit, Ordering::Relaxed);
+        if self.slot < SLOTS {
+            self.readiness.free_slots().push(self.slot);
+        }
     }
 }
 
@@ -286,9 +294,25 @@ mod tests {
     }
 
     #[test]
+    fn of_many_sockets_only_the_readable_ones_are_read_unless_one_call_cannot_report_them() {
+        let readiness = Arc::new(Readiness::new().unwrap());
+        let mut all: Vec<_> = (0..200).map(|_| watched(&readiness)).collect();
+        assert!(all.iter_mut().all(|(_, watch)| !watch.should_read()));
+        for (senders, expected) in [(150..153, 3), (100..200, 200)] {
+            for (socket, _) in &all[senders] {
+                socket.send_to(&[1], socket.local_addr().unwrap()).unwrap();
+            }
+            readiness.call_epoll();
+            let read = all.iter_mut().map(|(_, watch)| usize::from(watch.should_read()));
+            assert_eq!(read.sum::<usize>(), expected);
+        }
+    }
+
+    #[test]
     fn slots_are_reused_and_sockets_without_a_slot_are_always_read() {
         let readiness = Arc::new(Readiness::new().unwrap());
-        let mut all: Vec<_> = (0..=SLOTS).map(|_| watched(&readiness)).collect();
+        *readiness.free_slots() = (0..10).rev().collect();
+        let mut all: Vec<_> = (0..=10).map(|_| watched(&readiness)).collect();
         let (_socket, mut last) = all.pop().unwrap();
         assert!(last.should_read() && last.should_read());
         drop(all.remove(7));
