@@ -186,6 +186,12 @@ final class BenchCluster {
         final void open() {
             for (int i = 0; i < clusters.length; i++) {
                 clusters[i] = AeronCluster.connect(context.clone());
+                // Opening many sessions takes longer than the cluster keeps a silent one.
+                if (i % 32 == 31) {
+                    for (int open = 0; open < i; open++) {
+                        clusters[open].sendKeepAlive();
+                    }
+                }
             }
         }
 

@@ -130,6 +130,9 @@ const PORTS: u32 = 5;
 /// Length of the messages that are sent at a fixed rate, if the user gives none.
 const FIXED_RATE_LENGTH: u32 = 100;
 
+/// From this number of sessions on, their share of the messages in flight fits into short terms.
+const MANY_SESSIONS: u32 = 100;
+
 /// Limits on the messages that a member processes in a pass, from its clients and from the log.
 const FRAGMENT_LIMITS: [&str; 2] =
     ["aeron.cluster.ingress.fragment.limit", "aeron.cluster.log.fragment.limit"];
@@ -178,17 +181,17 @@ impl SetUp {
         }
     }
 
-    fn ingress_channel(self) -> String {
-        match self.term_length() {
-            Some(term) => format!("aeron:udp?term-length={term}"),
-            None => "aeron:udp".to_string(),
-        }
-    }
-
-    fn egress_channel(self) -> String {
-        match self.term_length() {
-            Some(term) => format!("aeron:udp?endpoint=127.0.0.1:0|term-length={term}"),
-            None => "aeron:udp?endpoint=127.0.0.1:0".to_string(),
+    /// The channel of a session's ingress or egress, with these parameters and a term length.
+    /// Many sessions get short terms, because each of them has four logs in shared memory.
+    fn session_channel(self, shape: &ClusterShape, parameters: &[&str]) -> String {
+        let has_short_terms = shape.sessions >= MANY_SESSIONS && self != Self::AnyLength;
+        let term = if has_short_terms { Some("256k") } else { self.term_length() };
+        let term = term.map(|term| format!("term-length={term}"));
+        let all: Vec<&str> = parameters.iter().copied().chain(term.as_deref()).collect();
+        if all.is_empty() {
+            "aeron:udp".to_string()
+        } else {
+            format!("aeron:udp?{}", all.join("|"))
         }
     }
 }
@@ -254,7 +257,7 @@ fn member_options(runner: &Runner<'_>, set_up: SetUp, member: u32) -> OptionList
         ("aeron.archive.control.channel", archive),
         ("aeron.archive.replication.channel", any_port()),
         ("aeron.archive.recording.events.enabled", "false".to_string()),
-        ("aeron.cluster.ingress.channel", set_up.ingress_channel()),
+        ("aeron.cluster.ingress.channel", set_up.session_channel(shape, &[])),
         ("aeron.cluster.replication.channel", any_port()),
     ];
     match set_up {
@@ -286,15 +289,16 @@ fn start_members(runner: &mut Runner<'_>, set_up: SetUp) -> Result<Vec<ProcessIn
 
 /// Options of a client in any role. The client is always tuned, because it is not what is measured.
 fn client_options(runner: &Runner<'_>, set_up: SetUp, length: u32) -> OptionList {
-    let members = 0..runner.config.shape.members;
+    let shape = &runner.config.shape;
+    let members = 0..shape.members;
     let ingress = members.map(|member| format!("{member}={}", endpoint(member, 0)));
     let mut options = vec![
         ("dir", runner.memory_directory().join("aeron-client").display().to_string()),
         ("idle", idle(runner.is_coracle(), set_up).to_string()),
         ("length", length.to_string()),
         ("ingress", ingress.collect::<Vec<_>>().join(",")),
-        ("ingress-channel", set_up.ingress_channel()),
-        ("egress", set_up.egress_channel()),
+        ("ingress-channel", set_up.session_channel(shape, &[])),
+        ("egress", set_up.session_channel(shape, &["endpoint=127.0.0.1:0"])),
         // `load` and `at_rate` add the number that the user has chosen. The later value counts.
         ("sessions", "1".to_string()),
         ("aeron.dir.delete.on.start", "true".to_string()),

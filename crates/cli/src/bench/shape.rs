@@ -15,7 +15,7 @@ pub(crate) struct ClusterShape {
     /// Number of sessions with which the client sends in turn. If not 1, cold start and failover
     /// are not measured.
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) sessions: u32,
     /// When archives sync the log. 0: never. 1: before a member reports its position. With 1, cold
     /// start and failover are not measured, because they always use the default options.

@@ -8,9 +8,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::cluster_client::{
-    self, ClusterClient, EgressEvent, NoCredentials, OfferError, Transport,
-};
+use coracle::cluster_client::{self, ClusterClient, EgressEvent, NoCredentials, OfferError};
 use coracle::cluster_service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
 use coracle::node::{Members, Profile, Settings};
 use coracle::os::thread::AgentThread;
@@ -31,6 +29,8 @@ pub(super) use fixed_rate::load_at_rate;
 const START_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// If no echo arrives for this long, the messages in flight count as lost, and the run fails.
 const LOSS_LIMIT: Nanos = Nanos::from_secs(10);
+/// How many sessions connect at a time. A thousand at once would wait too long for their driver.
+const CONNECTING_MAX: usize = 16;
 /// How often to check whether the leader was killed.
 const KILL_CHECK_INTERVAL: Nanos = Nanos::from_millis(1);
 
@@ -96,6 +96,8 @@ struct Sessions {
     _thread: Option<AgentThread>,
     /// The first session owns the client of the driver. The other sessions use this client too.
     clusters: Vec<ClusterClient>,
+    /// What the sessions that have not begun to connect need for that.
+    unstarted: Vec<(cluster_client::Config, client::Handle)>,
     /// Index in `clusters` of the session that sends the next message.
     next: usize,
     message: Vec<u8>,
@@ -145,21 +147,36 @@ impl Sessions {
             return Err("length: expected at least 8 bytes with several sessions".into());
         }
         let (now, handle) = (os::clock::now(), aeron_client.handle());
-        let connect = |transport: Transport| {
-            ClusterClient::connect(config.clone(), Box::new(NoCredentials), transport, now)
-        };
-        let mut clusters = vec![connect(aeron_client.into())];
-        clusters.extend((1..count).map(|_| connect(handle.clone().into())));
-        let (sent, idle) = (VecDeque::new(), Idle::new(options.strategy()?));
-        let (network, due, next) = (ports.network, now.mono, 0);
-        Ok(Self { driver, _thread: thread, clusters, next, message, sent, idle, network, due })
+        let first =
+            ClusterClient::connect(config.clone(), Box::new(NoCredentials), aeron_client, now);
+        Ok(Self {
+            driver,
+            _thread: thread,
+            clusters: vec![first],
+            unstarted: vec![(config, handle); count.saturating_sub(1)],
+            next: 0,
+            message,
+            sent: VecDeque::new(),
+            idle: Idle::new(options.strategy()?),
+            network: ports.network,
+            due: now.mono,
+        })
     }
 
     /// Waits until all sessions are open, and checks that the cluster accepts a message of the
     /// configured length.
     fn open(&mut self) -> Result<(), Failure> {
-        while !self.clusters.iter().all(ClusterClient::is_connected) {
+        loop {
             let now = os::clock::now();
+            let connecting = self.clusters.iter().filter(|it| !it.is_connected()).count();
+            if connecting < CONNECTING_MAX
+                && let Some((config, handle)) = self.unstarted.pop()
+            {
+                let credentials = Box::new(NoCredentials);
+                self.clusters.push(ClusterClient::connect(config, credentials, handle, now));
+            } else if connecting == 0 {
+                break;
+            }
             let done = self.step(now)?;
             self.idle(done, now);
         }
