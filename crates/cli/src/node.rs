@@ -120,7 +120,8 @@ fn configure(arguments: &Arguments) -> Result<NodeConfiguration, Failure> {
     let mut sources = arguments.properties.sources();
     let monitor = arguments.monitor.as_ref();
     sources.properties.extend(monitor.map(|address| format!("coracle.monitor.address={address}")));
-    let is_toml = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "toml");
+    let is_toml =
+        |path: &PathBuf| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"));
     let (mut in_toml, property_files): (Vec<_>, _) = sources.files.drain(..).partition(is_toml);
     sources.files = property_files;
     in_toml.extend(arguments.config.clone());
@@ -212,8 +213,8 @@ mod tests {
         let error = service("book").err().unwrap().to_string();
         assert_eq!(error, "service=book: expected echo, order-book or none");
         assert!(service("order-book").is_ok());
-        let error = configure(&parse(&["--config=b.toml", "a.toml"])).unwrap_err().to_string();
-        assert_eq!(error, "a.toml and b.toml: expected only one configuration file");
+        let error = configure(&parse(&["--config=b.toml", "A.TOML"])).unwrap_err().to_string();
+        assert_eq!(error, "A.TOML and b.toml: expected only one configuration file");
     }
 
     #[test]

@@ -48,7 +48,8 @@ impl ProgramArguments {
     }
 
     fn add_file(&mut self, path: PathBuf) -> Result<(), String> {
-        let has_extension = |expected: &str| path.extension().is_some_and(|it| it == expected);
+        let has_extension =
+            |expected: &str| path.extension().is_some_and(|it| it.eq_ignore_ascii_case(expected));
         let is_first = self.file.is_none() && self.sources.files.is_empty();
         if !has_extension("toml") && (has_extension("properties") || !is_first) {
             self.sources.files.push(path);
@@ -106,6 +107,7 @@ mod tests {
             files("a.properties n.toml"),
             (Some("n.toml".into()), vec!["a.properties".into()])
         );
+        assert_eq!(files("A.PROPERTIES").0, None);
         let two = parse("a.toml b.toml").unwrap_err();
         assert_eq!(two, "a.toml and b.toml: expected only one configuration file");
     }

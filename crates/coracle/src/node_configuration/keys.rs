@@ -85,12 +85,13 @@ pub(super) static KEYS: [Key; 13] = [
 
 /// Parts of the names of properties that say where a member is, how it keeps its data, and which
 /// clients may use it.
-const IDENTITY_AND_SAFETY: [&str; 13] = [
+const IDENTITY_AND_SAFETY: [&str; 15] = [
     ".dir",
     ".channel",
     ".id",
     ".members",
     ".port.range",
+    ".affinity",
     ".resolver.",
     ".clock",
     ".service.count",
@@ -98,6 +99,7 @@ const IDENTITY_AND_SAFETY: [&str; 13] = [
     ".sync.level",
     ".checksum",
     ".authorisation.",
+    ".termination.validator",
     "coracle.",
 ];
 

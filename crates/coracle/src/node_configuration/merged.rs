@@ -10,6 +10,7 @@ use node::{Config, Profile, SettingsError, Threads};
 use runtime::config::SettingError;
 
 use super::keys::{KEYS, Key, OF_MEMBERS, is_variable_ignored};
+use crate::driver_threads::ThreadLayout;
 use crate::node_options::{self, MEMBER_ID, MEMBERS, NodeOptions, NodeOptionsError};
 use crate::properties::{
     DerivedValues, GivenOption, GivenOptions, OptionsError, Origin, set_in_all,
@@ -151,9 +152,30 @@ impl MergedOptions {
     pub(crate) fn config(&mut self) -> Result<Config, OptionsError> {
         let (mut config, remark) = self.options.config().map_err(|error| self.explain(error))?;
         self.given.check_driver(&mut config.driver)?;
+        self.check_parts(&config)?;
         let remark = remark.map(|remark| format!("the driver's files are on disk: {remark}"));
         self.given.warnings.extend(remark);
         Ok(config)
+    }
+
+    /// Finds the errors in the options that would otherwise end the launch, so that
+    /// `--print-configuration` reports them too.
+    fn check_parts(&self, config: &Config) -> Result<(), OptionsError> {
+        let mut archive = config.archive.clone();
+        // The check of the access options needs the secret, which is read only at the launch.
+        archive.access = archive::config::AccessConfig::default();
+        let errors = [
+            ThreadLayout::new(&config.driver).err().map(|it| it.to_string()),
+            archive.check().err().map(|error| error.to_string()),
+            config.cluster.check().err().map(|error| error.to_string()),
+        ];
+        let Some(text) = errors.into_iter().flatten().next() else { return Ok(()) };
+        // The texts name the properties that are involved.
+        let mut words = text.split([' ', '=', ':', ',']);
+        Err(match words.find_map(|word| self.given.last(word)) {
+            Some(option) => option.error(&text),
+            None => OptionsError::Invalid(text),
+        })
     }
 
     /// Adds the place of the option to an error, or the properties that can replace a missing key.
@@ -166,7 +188,12 @@ impl MergedOptions {
                 SettingsError::Members(_) | SettingsError::NoMembers | SettingsError::Endpoint(_),
             ) => self.given.last(MEMBERS),
             NodeOptionsError::Missing(_) if !self.options.has_members() => {
-                return OptionsError::Invalid(format!("{error}, or the property {MEMBERS}"));
+                // A warning may show that the name of the property is misspelled.
+                let warnings = self.given.warnings.iter().map(|warning| format!("\n{warning}"));
+                let warnings: String = warnings.collect();
+                return OptionsError::Invalid(format!(
+                    "{error}, or the property {MEMBERS}{warnings}"
+                ));
             }
             _ => None,
         };

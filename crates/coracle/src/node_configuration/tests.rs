@@ -191,6 +191,9 @@ fn errors_name_the_line_and_the_cause() {
         ("aeron.cluster.member.id=2", "member id 2 is not among the members"),
         ("aeron.cluster.members=0,a:1", "members: member '0,a:1' has 2 fields"),
         ("aeron.cluster.id=x", "aeron.cluster.id=x: expected a whole number"),
+        ("aeron.threading.mode=FAST", "aeron.threading.mode=FAST: "),
+        ("aeron.cluster.service.count=99", "aeron.cluster.service.count=99: expected 0 to 10"),
+        ("aeron.archive.file.sync.level=1", "aeron.archive.catalog.file.sync.level must not be"),
         ("aeron.mtu.length=1400", "aeron.mtu.length=1400: expected"),
         (
             "aeron.cluster.consensus.module.extension=x",
@@ -203,6 +206,13 @@ fn errors_name_the_line_and_the_cause() {
     ] {
         assert!(error(line).starts_with(&format!("a.properties:2: {expected}")), "{}", error(line));
     }
+}
+
+#[test]
+fn the_error_for_missing_members_shows_a_misspelled_property() {
+    let properties = "aeron.cluster.membres=0,a:1,a:2,a:3,a:4,a:5";
+    let misspelled = Input { properties, ..Input::default() }.read().unwrap_err();
+    assert!(misspelled.ends_with("did you mean aeron.cluster.members?"), "{misspelled}");
     let nothing = Input::default().read().unwrap_err();
     assert_eq!(nothing, "directory must be given, or the property aeron.cluster.members");
 }
