@@ -145,6 +145,38 @@ impl Setting for Access {
     }
 }
 
+/// What the built-in authenticators of archives and clusters do with a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// Accept the client with this principal: [`TRUSTED_PRINCIPAL`], or an empty one.
+    Accept(&'static [u8]),
+    /// Send [`SECRET_CHALLENGE`] to the client.
+    Challenge,
+    /// Refuse the client.
+    Reject,
+}
+
+impl Access {
+    /// Decides on a client that has sent `credentials`, in its connect request or in the response
+    /// to a challenge.
+    #[must_use]
+    pub fn admit(self, secret: &Secret, credentials: &[u8], was_challenged: bool) -> Admission {
+        match self {
+            _ if secret.matches(credentials) => Admission::Accept(TRUSTED_PRINCIPAL),
+            _ if was_challenged => Admission::Reject,
+            Self::All | Self::ReadOnly => Admission::Accept(&[]),
+            Self::Secret if credentials.is_empty() => Admission::Challenge,
+            Self::Secret => Admission::Reject,
+        }
+    }
+
+    /// Whether a client that was accepted with this principal may make every request.
+    #[must_use]
+    pub fn permits_everything(self, principal: &[u8]) -> bool {
+        self == Self::All || principal == TRUSTED_PRINCIPAL
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@
 //! A full pass is a duty cycle in which the archive handles requests and control sessions. In the
 //! cycles between full passes, it only records and replays.
 
-use archive_client::secret::{Access, SECRET_CHALLENGE, Secret, TRUSTED_PRINCIPAL};
+use archive_client::secret::{Access, Admission, SECRET_CHALLENGE, Secret};
 use wire::archive::request::{
     ArchiveIdRequest, BoundedReplayRequest, FindLastMatchingRecordingRequest, KeepAliveRequest,
     ListRecordingRequest, ListRecordingSubscriptionsRequest, ListRecordingsForUriRequest,
@@ -110,38 +110,33 @@ impl SharedSecret {
     pub const fn new(secret: Secret, access: Access) -> Self {
         Self { secret, access }
     }
+
+    fn decide(&self, credentials: &[u8], was_challenged: bool) -> Verdict {
+        match self.access.admit(&self.secret, credentials, was_challenged) {
+            Admission::Accept(principal) => Verdict::Accepted { principal: principal.to_vec() },
+            Admission::Challenge => Verdict::Challenged { challenge: SECRET_CHALLENGE.to_vec() },
+            Admission::Reject => Verdict::Rejected,
+        }
+    }
 }
 
 impl Authenticator for SharedSecret {
     fn on_connect(&mut self, _session_id: i64, credentials: &[u8], _now: Now) -> Verdict {
-        if self.secret.matches(credentials) {
-            return Verdict::Accepted { principal: TRUSTED_PRINCIPAL.to_vec() };
-        }
-        match self.access {
-            Access::All | Access::ReadOnly => Verdict::Accepted { principal: Vec::new() },
-            Access::Secret if credentials.is_empty() => {
-                Verdict::Challenged { challenge: SECRET_CHALLENGE.to_vec() }
-            }
-            Access::Secret => Verdict::Rejected,
-        }
+        self.decide(credentials, false)
     }
 
     fn on_challenge_response(&mut self, _session_id: i64, answer: &[u8], _now: Now) -> Verdict {
-        if self.secret.matches(answer) {
-            return Verdict::Accepted { principal: TRUSTED_PRINCIPAL.to_vec() };
-        }
-        Verdict::Rejected
+        self.decide(answer, true)
     }
 
     fn is_authorised(&mut self, template_id: u16, principal: &[u8]) -> bool {
-        self.access == Access::All
-            || principal == TRUSTED_PRINCIPAL
-            || READ_REQUESTS.contains(&template_id)
+        self.access.permits_everything(principal) || READ_REQUESTS.contains(&template_id)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use archive_client::secret::TRUSTED_PRINCIPAL;
     use wire::archive::request::{PurgeRecordingRequest, ReplicateRequest2, StartRecordingRequest};
 
     use super::*;

@@ -1,5 +1,5 @@
-//! Decides which clients may open a session, which of them may request a snapshot, and which
-//! backups may copy the log.
+//! Decides which clients may open a session, which of them may request a snapshot, which
+//! backups may copy the log, and whether members need a secret.
 //!
 //! An application can implement [`Authenticator`]. Only the leader asks it about clients.
 //! By default every client is accepted and none may request a snapshot, as in Aeron.
@@ -7,10 +7,11 @@
 
 mod shared_secret;
 
-use consensus::ClusterSessionId;
+use archive_client::Secret;
+use consensus::{ClusterSessionId, MemberId};
 use runtime::Now;
 
-pub use shared_secret::{AccessConfig, SharedSecret};
+pub use shared_secret::{AccessConfig, MemberIds, SharedSecret};
 
 /// An authenticator's decision on a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +47,17 @@ impl Verdict {
             Self::Rejected => consensus::Verdict::Rejected,
         })
     }
+}
+
+/// How a member authenticates the messages of the other members. By default it accepts all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberAccess {
+    /// If set, this member proves with each message that it knows this secret.
+    pub secret: Secret,
+    /// Whether this member refuses messages without such a proof.
+    pub is_required: bool,
+    /// Members that need no proof, even if `is_required` is true.
+    pub exempt: Vec<MemberId>,
 }
 
 /// Decides which clients may open a session. Its methods must not block, because the module waits
@@ -99,6 +111,11 @@ pub trait Authenticator: Send {
     fn is_backup_authorised(&mut self, principal: &[u8]) -> bool {
         let _ = principal;
         true
+    }
+
+    /// How to authenticate the other members. The module calls this once, when it starts.
+    fn member_access(&self) -> MemberAccess {
+        MemberAccess::default()
     }
 }
 

@@ -5,9 +5,12 @@
 //! Some messages carry an introduction: the incarnation of the sender's directory, the memberships
 //! that the sender knows (docs/membership.md), its cluster id, and its list of members. The
 //! incarnation is a random number that a new directory gets.
+//!
+//! If the cluster has a secret, each message also carries a proof that its sender knows the secret.
 
 pub mod codec;
 mod introduction;
+mod proofs;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,12 +22,15 @@ use consensus::{Introduction, MemberId, PeerMessage};
 use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError, SemanticVersion};
 use wire::cluster::peer::Peer;
+use wire::cluster::proof::PROOF_LENGTH;
 use wire::position::StreamId;
 
+use crate::authentication::MemberAccess;
 use crate::backups::request::{self, FromBackup};
 use crate::channels;
 use crate::config::{ChannelsConfig, Settings};
 use crate::log_follower::is_compatible;
+use proofs::Proofs;
 
 /// Maximum number of fragments that one pass reads.
 const FRAGMENT_LIMIT: usize = 10;
@@ -54,7 +60,7 @@ pub enum PeerError {
     /// A field is too long for the wire.
     #[error("a message to a member cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
-    /// The options of a member differ from those of this one.
+    /// The options or the secret of a member differ from those of this one.
     #[error("{0}")]
     Options(String),
     /// A leader runs an incompatible version of the application.
@@ -91,6 +97,7 @@ pub struct Peers {
     /// For each member, how its options differed in its last introduction, as a text for the error
     /// log. Empty if they were accepted.
     differences: BTreeMap<MemberId, String>,
+    proofs: Proofs,
     /// Messages of backups and standbys that the caller has not taken yet.
     from_backups: VecDeque<FromBackup>,
     buffer: Vec<u8>,
@@ -126,6 +133,7 @@ impl Peers {
             let requested = Link::Requested(handle.add_exclusive_publication(&channel, stream_id));
             (member.id, (channel, requested))
         };
+        let other_ids = others.clone().map(|member| member.id).collect();
         Self {
             handle: handle.clone(),
             stream_id,
@@ -135,10 +143,18 @@ impl Peers {
             links: others.map(link).collect(),
             options: introduction::Options::new(settings.cluster_id, &settings.members),
             differences: BTreeMap::new(),
+            proofs: Proofs::new(settings.cluster_id, settings.own.id, other_ids),
             from_backups: VecDeque::new(),
             // Long enough for every message. Grows if an introduction needs more.
             buffer: vec![0; 2048],
         }
+    }
+
+    /// Authenticates the messages between members as `access` says.
+    #[must_use]
+    pub fn with_access(mut self, access: &MemberAccess) -> Self {
+        self.proofs.set_access(access);
+        self
     }
 
     /// Takes publications that the driver has created, and requests refused ones again.
@@ -176,22 +192,27 @@ impl Peers {
     /// `on_message` gets [`Introduction::SILENT`].
     ///
     /// Both methods drop a message if its introduction shows that the sender belongs to another
-    /// cluster, or gives the members other ids.
+    /// cluster, or gives the members other ids. They also drop messages that lack a required proof
+    /// of the secret.
     pub fn receive_introduced(
         &mut self,
         mut on_message: impl FnMut(Option<(MemberId, Introduction)>, PeerMessage),
         mut on_error: impl FnMut(PeerError),
     ) -> usize {
         let Self { assembler, subscription, app_version, options, differences, .. } = self;
-        let from_backups = &mut self.from_backups;
+        let (from_backups, proofs) = (&mut self.from_backups, &mut self.proofs);
         subscription.poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment(fragment, |message| {
-                let bytes = message.payload();
+                let (bytes, session_id) = (message.payload(), message.session_id());
                 let message = match decode(bytes, *app_version) {
                     Ok(Some(message)) => message,
                     Ok(None) => return queue_from_backup(bytes, from_backups),
                     Err(error) => return on_error(error),
                 };
+                let report = |text| on_error(PeerError::Options(text));
+                if !proofs.accept(&message, bytes, session_id, report) {
+                    return;
+                }
                 let Some(from) = introduction::introducer(&message) else {
                     return on_message(None, message);
                 };
@@ -263,11 +284,20 @@ impl Peers {
         introduction: Option<&Introduction>,
     ) -> Result<(), PeerError> {
         let Some((_, Link::Open(publication))) = self.links.get_mut(&to) else { return Ok(()) };
+        if !self.proofs.may_send(to, message) {
+            return Ok(());
+        }
         let mut length = codec::encode(message, self.app_version, &mut self.buffer)?;
         if let Some(introduction) =
             introduction.filter(|_| introduction::introducer(message).is_some())
         {
             length += introduction::encode(introduction, &self.options, &mut self.buffer, length)?;
+        }
+        if let Some(proof) = self.proofs.create(to, &self.buffer[..length]) {
+            let end = length + PROOF_LENGTH;
+            self.buffer.resize(end.max(self.buffer.len()), 0);
+            self.buffer[length..end].copy_from_slice(&proof.to_bytes());
+            length = end;
         }
         for _ in 0..SEND_ATTEMPTS {
             match publication.offer(&self.buffer[..length]) {

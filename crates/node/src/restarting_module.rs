@@ -8,7 +8,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cluster::ConsensusModule;
-use cluster::authentication::{Authenticator, Verdict};
+use cluster::authentication::{Authenticator, MemberAccess, Verdict};
 use consensus::{ClusterSessionId, Consensus};
 use runtime::{Agent, Halt, Now, Ports, Work};
 
@@ -75,6 +75,10 @@ impl Authenticator for SharedAuthenticator {
 
     fn is_backup_authorised(&mut self, principal: &[u8]) -> bool {
         self.lock().is_backup_authorised(principal)
+    }
+
+    fn member_access(&self) -> MemberAccess {
+        self.lock().member_access()
     }
 }
 

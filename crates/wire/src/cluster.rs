@@ -28,6 +28,7 @@ pub mod log;
 pub mod mark;
 pub mod node_state;
 pub mod peer;
+pub mod proof;
 pub mod recording_log;
 pub mod service;
 pub mod snapshot;

@@ -1,21 +1,42 @@
 //! The built-in authenticator of clusters, and its options.
 
-use archive_client::secret::{Access, SECRET_CHALLENGE, Secret, TRUSTED_PRINCIPAL};
-use consensus::ClusterSessionId;
+use archive_client::secret::{Access, Admission, SECRET_CHALLENGE, Secret};
+use consensus::{ClusterSessionId, MemberId};
 use runtime::Now;
+use runtime::config::Setting;
 
-use super::{AcceptAll, Authenticator, Verdict};
+use super::{AcceptAll, Authenticator, MemberAccess, Verdict};
 
 runtime::config! {
-    /// Which clients may use a cluster. Has no effect if a program brings its own authenticator.
+    /// Which clients and members may use a cluster. Has no effect if a program brings its own
+    /// authenticator.
     pub struct AccessConfig {
-        /// File with the secret that clients send as credentials.
+        /// File with the secret that clients send as credentials, and that members must know.
         secret: Secret = Secret::default(), "coracle.cluster.secret.file";
         /// What clients without the secret may do. `all`: everything. `read-only`: send messages,
         /// but request no snapshots (it has this name because `coracle.archive.access` has the same
-        /// values). `secret`: nothing. If unset: `secret` if there is a secret file, otherwise
-        /// `read-only`.
+        /// values). `secret`: nothing, and members without the secret are refused too. If unset:
+        /// `secret` if there is a secret file, otherwise `read-only`.
         access: Option<Access> = None, "coracle.cluster.access";
+        /// Ids of the members that are accepted without the secret, joined by commas. Name those
+        /// that run Aeron, which cannot prove that they know it.
+        exempt_members: MemberIds = MemberIds::default(), "coracle.cluster.secret.exempt.members";
+    }
+}
+
+/// The value of an option that lists members.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemberIds(pub Vec<MemberId>);
+
+impl Setting for MemberIds {
+    fn parse(text: &str) -> Result<Self, String> {
+        let words = text.split(',').map(str::trim).filter(|word| !word.is_empty());
+        let ids: Result<_, _> = words.map(|word| word.parse().map(MemberId)).collect();
+        ids.map(Self).map_err(|_| "expected member ids joined by commas, such as 0,2".to_string())
+    }
+
+    fn show(&self) -> String {
+        self.0.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(",")
     }
 }
 
@@ -34,7 +55,10 @@ impl AccessConfig {
             // If no secret is set, `SharedSecret` would refuse every backup. `AcceptAll` accepts
             // them. Neither lets a client request a snapshot.
             Access::ReadOnly if !self.secret.is_set() => Box::new(AcceptAll),
-            access => Box::new(SharedSecret::new(self.secret.clone(), access)),
+            access => Box::new(SharedSecret {
+                exempt_members: self.exempt_members.0.clone(),
+                ..SharedSecret::new(self.secret.clone(), access)
+            }),
         }
     }
 }
@@ -43,59 +67,66 @@ impl AccessConfig {
 /// depends on [`Access`].
 ///
 /// With [`Access::Secret`], a client that connects without credentials gets a challenge, to which
-/// the secret is the response.
+/// the secret is the response. The other members must then prove that they know the secret.
 #[derive(Debug)]
 pub struct SharedSecret {
     secret: Secret,
     access: Access,
+    exempt_members: Vec<MemberId>,
 }
 
 impl SharedSecret {
     /// `access` is what clients without the secret may do.
     #[must_use]
     pub const fn new(secret: Secret, access: Access) -> Self {
-        Self { secret, access }
+        Self { secret, access, exempt_members: Vec::new() }
+    }
+
+    fn decide(&self, credentials: &[u8], was_challenged: bool) -> Verdict {
+        match self.access.admit(&self.secret, credentials, was_challenged) {
+            Admission::Accept(principal) => Verdict::Accepted { principal: principal.to_vec() },
+            Admission::Challenge => Verdict::Challenged { challenge: SECRET_CHALLENGE.to_vec() },
+            Admission::Reject => Verdict::Rejected,
+        }
     }
 }
 
 impl Authenticator for SharedSecret {
     fn on_connect(&mut self, _: ClusterSessionId, credentials: &[u8], _: Now) -> Verdict {
-        if self.secret.matches(credentials) {
-            return Verdict::Accepted { principal: TRUSTED_PRINCIPAL.to_vec() };
-        }
-        match self.access {
-            Access::All | Access::ReadOnly => Verdict::Accepted { principal: Vec::new() },
-            Access::Secret if credentials.is_empty() => {
-                Verdict::Challenged { challenge: SECRET_CHALLENGE.to_vec() }
-            }
-            Access::Secret => Verdict::Rejected,
-        }
+        self.decide(credentials, false)
     }
 
     fn on_challenge_response(&mut self, _: ClusterSessionId, answer: &[u8], _: Now) -> Verdict {
-        if self.secret.matches(answer) {
-            return Verdict::Accepted { principal: TRUSTED_PRINCIPAL.to_vec() };
-        }
-        Verdict::Rejected
+        self.decide(answer, true)
     }
 
     fn is_authorised(&mut self, _request_type: i32, principal: &[u8]) -> bool {
-        self.access == Access::All || principal == TRUSTED_PRINCIPAL
+        self.access.permits_everything(principal)
     }
 
     fn is_backup_authorised(&mut self, principal: &[u8]) -> bool {
-        self.access == Access::All || principal == TRUSTED_PRINCIPAL
+        self.access.permits_everything(principal)
+    }
+
+    fn member_access(&self) -> MemberAccess {
+        MemberAccess {
+            secret: self.secret.clone(),
+            is_required: self.access == Access::Secret,
+            exempt: self.exempt_members.clone(),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use archive_client::secret::TRUSTED_PRINCIPAL;
+
     use super::*;
 
     const SESSION: ClusterSessionId = ClusterSessionId(1);
 
     fn authenticator(secret: &str, access: Option<Access>) -> Box<dyn Authenticator> {
-        AccessConfig { secret: Secret::new(secret), access }.authenticator()
+        AccessConfig { secret: Secret::new(secret), access, ..Default::default() }.authenticator()
     }
 
     fn accepted(principal: &[u8]) -> Verdict {
@@ -135,5 +166,24 @@ mod tests {
     #[test]
     fn all_clients_may_request_snapshots_if_the_options_say_so() {
         assert!(authenticator("", Some(Access::All)).is_authorised(0, b""));
+    }
+
+    #[test]
+    fn members_need_the_secret_only_if_clients_need_it() {
+        assert!(authenticator("open sesame", None).member_access().is_required);
+        let introduced = authenticator("open sesame", Some(Access::ReadOnly)).member_access();
+        assert!(introduced.secret.is_set() && !introduced.is_required);
+        assert!(!authenticator("", None).member_access().is_required);
+    }
+
+    #[test]
+    fn exempt_members_are_a_list_of_ids() {
+        let property = "coracle.cluster.secret.exempt.members";
+        let mut config = AccessConfig { secret: Secret::new("open sesame"), ..Default::default() };
+        config.set(property, "0, 2").unwrap();
+        assert_eq!(config.authenticator().member_access().exempt, [MemberId(0), MemberId(2)]);
+        assert_eq!(config.exempt_members.show(), "0,2");
+        let error = config.set(property, "0|2").unwrap_err().to_string();
+        assert!(error.contains("0|2") && error.contains("joined by commas"), "{error}");
     }
 }

@@ -100,7 +100,8 @@ impl ConsensusModule {
         };
         let (channels, version) = (&self.config.channels, self.config.app_version);
         let handle = client.handle();
-        let peers = Peers::new(&handle, peers, &startup.settings, channels, version);
+        let peers = Peers::new(&handle, peers, &startup.settings, channels, version)
+            .with_access(&startup.authenticator.member_access());
         let config = startup.archive.clone();
         let archive = ArchiveClient::connect(config, Box::new(NoCredentials), &handle, now)?;
         let joined = Joined { client, startup, services, peers, gauges };

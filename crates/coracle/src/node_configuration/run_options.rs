@@ -1,7 +1,7 @@
 //! [`RunOptions`]: options that no part of a node reads. The code that starts the node's threads
 //! applies them.
 
-use cluster::authentication::{Authenticator, Verdict};
+use cluster::authentication::{Authenticator, MemberAccess, Verdict};
 use consensus::ClusterSessionId;
 use runtime::Now;
 use runtime::config::Setting;
@@ -100,6 +100,10 @@ impl Authenticator for FixedAuthorisation {
     fn is_backup_authorised(&mut self, _principal: &[u8]) -> bool {
         self.authorisation == Authorisation::AllowAll
     }
+
+    fn member_access(&self) -> MemberAccess {
+        self.inner.member_access()
+    }
 }
 
 #[cfg(test)]
@@ -112,7 +116,7 @@ mod tests {
     fn authenticator(supplier: &str, secret: &str) -> Box<dyn Authenticator> {
         let mut options = RunOptions::default();
         options.set(AUTHORISATION, supplier).unwrap();
-        let access = AccessConfig { secret: Secret::new(secret), access: None };
+        let access = AccessConfig { secret: Secret::new(secret), ..AccessConfig::default() };
         options.authorise(access.authenticator())
     }
 
@@ -130,9 +134,10 @@ mod tests {
     }
 
     #[test]
-    fn allow_all_does_not_admit_clients_without_the_secret() {
+    fn allow_all_does_not_admit_clients_or_members_without_the_secret() {
         let mut authenticator = authenticator("ALLOW_ALL", "secret");
         let verdict = authenticator.on_connect(ClusterSessionId(1), b"wrong", Now::default());
         assert_eq!(verdict, Verdict::Rejected);
+        assert!(authenticator.member_access().is_required);
     }
 }
