@@ -153,11 +153,12 @@ impl Directory {
         // Removes an incomplete entry, which a crash may have left at the end of the file.
         findings.extend(recording_log.cut().map_err(failed)?);
         let has_node_state = files.entry(&path.join(NODE_STATE_FILE)).map_err(failed)?.is_some();
-        // A directory copied from a backup has terms but no votes, and is accepted: it has no mark
-        // file of a member, so `was_in_use` is false.
         let has_no_vote = !has_node_state && mark_file_vote == LeadershipTermId::NONE;
-        if has_no_vote && was_in_use && !recording_log.terms().is_empty() {
-            return Err(DirectoryError::VoteLost(path.to_path_buf()));
+        if has_no_vote && !recording_log.terms().is_empty() {
+            if was_in_use {
+                return Err(DirectoryError::VoteLost(path.to_path_buf()));
+            }
+            adopt_backup(ports, path, now).map_err(failed)?;
         }
         let (mut node_state, repairs) = NodeState::open(&ports.files, path, has_wal)?;
         findings.extend(repairs);
@@ -312,6 +313,18 @@ fn renew_incarnation_if_log_is_missing(
     file.create(&new_membership_record(ports, now))?;
     let text = "recording.log was missing: this member joins the cluster as one with a new disk";
     Ok(had_membership.then(|| text.to_string()))
+}
+
+/// Gives the copy of a backup a new incarnation (docs/membership.md). Such a directory has terms,
+/// but neither votes nor the mark file of a member. The member whose directory it replaces may have
+/// voted, and may have acknowledged messages that the backup lacks. So the other members must treat
+/// this member like one with a new disk.
+///
+/// Call it before `node-state.dat` and the mark file are created. After a start that fails in
+/// between, the directory would otherwise look like that of a member of Aeron.
+fn adopt_backup(ports: &Ports, path: &Path, now: Now) -> io::Result<()> {
+    let mut file = MembershipFile::new(&ports.files, path);
+    if file.exists()? { Ok(()) } else { file.create(&new_membership_record(ports, now)) }
 }
 
 /// Reads `membership.dat`, or creates it. If the file was corrupt, also returns a text for the
@@ -524,5 +537,25 @@ mod tests {
         ports.files.remove(&path.join(NODE_STATE_FILE)).unwrap();
         let directory = open(&ports, &config()).unwrap();
         assert_eq!(directory.node_state.candidate_term(), LeadershipTermId(9));
+    }
+
+    #[test]
+    fn the_copy_of_a_backup_counts_as_a_new_directory_unlike_that_of_a_member_of_aeron() {
+        let recovery_of = |has_vote: bool| {
+            let ((_world, ports), path) = (ports(), Path::new("/cluster"));
+            ports.files.create_directory(path).unwrap();
+            let (mut log, _) = RecordingLog::open(&ports.files, path, false).unwrap();
+            let term = LeadershipTermId(0);
+            log.append_term(RecordingId(0), term, Position(0), term, 8).unwrap();
+            if has_vote {
+                let (mut state, _) = NodeState::open(&ports.files, path, false).unwrap();
+                state.store(term, Position(0), 1).unwrap();
+            }
+            open(&ports, &config()).unwrap().recovery(1, None).0
+        };
+        let backup = recovery_of(false);
+        assert!(backup.incarnation > Incarnation::FIRST && backup.terms.len() == 1);
+        assert_eq!(backup.known, Some(KnownMemberships::default()));
+        assert_eq!(recovery_of(true).incarnation, Incarnation::FIRST);
     }
 }

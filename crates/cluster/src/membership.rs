@@ -18,11 +18,13 @@
 //! introduction in bytes. The checksum covers all other fields.
 //!
 //! A directory without this file comes from Aeron or from an earlier version of Coracle, if it has
-//! a `recording.log` and at least one term or vote. It then gets incarnation 1.
+//! a `recording.log` and at least one term or vote, and is not the copy of a backup. It then gets
+//! incarnation 1.
 //!
 //! A directory counts as new, and gets a random incarnation, in each of these cases:
 //!
 //! - It has neither this file nor any term or vote.
+//! - It is the copy of a backup: it has terms, but no vote and no mark file of a member.
 //! - This file has no valid slot.
 //! - `recording.log` is missing.
 
