@@ -1,6 +1,7 @@
 //! Parses the configured members and their endpoints.
 
 use std::fmt;
+use std::net::SocketAddr;
 
 use consensus::MemberId;
 
@@ -42,7 +43,8 @@ pub enum MembersError {
     /// Two members have the same id.
     #[error("two members have the id {0}")]
     Duplicate(i32),
-    /// Two of the ingress, consensus, log and archive endpoints are equal, and their port is not 0.
+    /// Two of the ingress, consensus, log and archive endpoints are equal. That is allowed only for
+    /// port 0, and for multicast addresses.
     #[error("the endpoint {0} is given twice")]
     EndpointTwice(String),
 }
@@ -60,18 +62,23 @@ pub fn parse(text: &str) -> Result<Vec<ClusterMember>, MembersError> {
     if let Some(pair) = members.windows(2).find(|pair| pair[0].id == pair[1].id) {
         return Err(MembersError::Duplicate(pair[0].id.0));
     }
-    // Endpoints with port 0 may be equal, because the driver chooses a free port for each.
     let mut endpoints: Vec<&str> = members
         .iter()
         .flat_map(|member| [&member.ingress, &member.consensus, &member.log, &member.archive])
         .map(String::as_str)
-        .filter(|endpoint| !endpoint.ends_with(":0"))
+        .filter(|endpoint| !may_be_shared(endpoint))
         .collect();
     endpoints.sort_unstable();
     match endpoints.windows(2).find(|pair| pair[0] == pair[1]) {
         Some(pair) => Err(MembersError::EndpointTwice(pair[0].to_string())),
         None => Ok(members),
     }
+}
+
+/// Whether several members may name this endpoint. The driver replaces port 0 by a free port, and
+/// any number of members can join a multicast group.
+fn may_be_shared(endpoint: &str) -> bool {
+    endpoint.ends_with(":0") || endpoint.parse().is_ok_and(|it: SocketAddr| it.ip().is_multicast())
 }
 
 /// The ingress endpoints of all members, as clients receive them: `id=endpoint,...`.
@@ -162,5 +169,12 @@ mod tests {
         assert_eq!(parse(twice), Err(MembersError::Duplicate(0)));
         let clash = "0,a:1,a:2,a:3,a:0,a:5|1,a:1,b:2,b:3,b:0,b:5";
         assert_eq!(parse(clash), Err(MembersError::EndpointTwice("a:1".into())));
+    }
+
+    #[test]
+    fn members_may_share_a_multicast_endpoint() {
+        let list = |ingress| format!("0,{ingress},a:2,a:3,a:0,a:5|1,{ingress},b:2,b:3,b:0,b:5");
+        assert!(parse(&list("224.0.1.1:9002")).is_ok() && parse(&list("[ff02::1]:9002")).is_ok());
+        assert!(parse(&list("10.0.0.1:9002")).is_err());
     }
 }

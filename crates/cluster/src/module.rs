@@ -13,6 +13,7 @@ mod clients;
 mod corruption;
 mod event_log;
 mod events;
+mod heartbeats;
 mod monitoring;
 mod validation;
 
@@ -43,6 +44,7 @@ use crate::session_counters::SessionCounters;
 use crate::storage::StorageWatch;
 use corruption::ReportTimer;
 use event_log::LoggedState;
+use heartbeats::HeartbeatWatch;
 use validation::SnapshotValidation;
 
 /// Interval of ticks during an election: much shorter than the timeouts of the core. Also the
@@ -93,6 +95,7 @@ pub(crate) struct State {
     held_inputs: VecDeque<Input<'static>>,
     /// Start time of the snapshot that is being taken.
     snapshot_began: Option<Nanos>,
+    heartbeats: HeartbeatWatch,
     corruption: CorruptionWatch,
     /// Reports that there is no leader from which to recover the lost part of the log.
     loss_report: ReportTimer,
@@ -125,6 +128,7 @@ impl State {
             findings,
             held_inputs: VecDeque::new(),
             snapshot_began: None,
+            heartbeats: HeartbeatWatch::default(),
             corruption: CorruptionWatch::default(),
             loss_report: ReportTimer::default(),
             obstacle_report: ReportTimer::default(),

@@ -1,7 +1,7 @@
 //! Passes events of archive, services, members, clients and operator to the core
 //! (`consensus::Consensus`).
 
-use consensus::{ClientInput, ElectionState, Input, ModuleState, Outcome};
+use consensus::{ClientInput, ElectionState, Input, ModuleState, Outcome, PeerMessage};
 use runtime::{Halt, Nanos, Now, Work};
 
 use super::clients::ClientMessageHandler;
@@ -16,8 +16,8 @@ impl Module {
     /// Passes events of archive, services, other members and operator to the core. Short passes
     /// handle only messages of members and the recorded position of the log.
     pub(super) fn receive_events(&mut self, is_full_pass: bool, now: Now) -> Result<Work, Halt> {
-        let Self { core, log, peers, state, persister, events, .. } = self;
-        let (findings, held) = (&mut state.findings, &mut state.held_inputs);
+        let Self { core, log, state, persister, .. } = self;
+        let held = &mut state.held_inputs;
         let mut work = match is_full_pass {
             true => log.poll(now, |input| held.push_back(input)),
             false => log.poll_recording(now, |input| held.push_back(input)),
@@ -31,22 +31,12 @@ impl Module {
             }
             held.drain(..).for_each(|input| core.handle(now, input));
         }
-        let fragments = peers.receive_introduced(
-            |introduction, message| {
-                // An introduction identifies the sender's cluster directory, and contains the
-                // memberships that the sender knows. The core needs both before the message.
-                if let Some((from, introduction)) = introduction {
-                    core.introduce(from, &introduction);
-                }
-                events.log_all(|| event_log::received(&message));
-                core.handle(now, Input::Peer(message));
-            },
-            |error| findings.push(error.to_string()),
-        );
-        work = work.and(Work::done(fragments));
+        work = work.and(Work::done(self.receive_from_members(now)));
         if !is_full_pass {
             return Ok(work);
         }
+        let Self { core, log, state, .. } = self;
+        let findings = &mut state.findings;
         while let Some(fault) = log.next_fault() {
             if let Some(cause) = describe_storage_loss(&fault) {
                 state.storage_failure = Some(cause);
@@ -83,6 +73,31 @@ impl Module {
             work = work.and(Work::done(1));
         }
         Ok(work)
+    }
+
+    /// Passes the messages of other members to the core. Returns the number of fragments read.
+    fn receive_from_members(&mut self, now: Now) -> usize {
+        let Self { core, peers, state, settings, events, .. } = self;
+        let mut warnings = Vec::new();
+        let fragments = peers.receive_introduced(
+            |introduction, message| {
+                // An introduction identifies the sender's cluster directory, and contains the
+                // memberships that the sender knows. The core needs both before the message.
+                if let Some((from, introduction)) = introduction {
+                    core.introduce(from, &introduction);
+                }
+                if let PeerMessage::CommitPosition(heartbeat) = &message {
+                    let (from, timeouts) =
+                        (heartbeat.leader_member_id, &settings.consensus.timeouts);
+                    warnings.extend(state.heartbeats.on_heartbeat(from, timeouts, now.mono));
+                }
+                events.log_all(|| event_log::received(&message));
+                core.handle(now, Input::Peer(message));
+            },
+            |error| state.findings.push(error.to_string()),
+        );
+        state.findings.append(&mut warnings);
+        fragments
     }
 
     /// Informs the core if messages to another member are refused, because no socket is bound to
