@@ -4,6 +4,7 @@ use client::{CorrelationId, ExclusivePublication, FragmentAssembler, Handle, Sub
 use runtime::{Nanos, Now, Work};
 use wire::archive::request::CloseSessionRequest;
 use wire::archive::response::RecordingSignalEvent;
+use wire::position::StreamId;
 
 use crate::answer::{AnswerValue, FromAnswer, Request};
 use crate::config::Config;
@@ -129,6 +130,19 @@ impl ArchiveClient {
         Some(answer.and_then(|answer| T::from_answer(AnswerValue(answer)).ok_or(unexpected)))
     }
 
+    /// Like [`ArchiveClient::take`], but a request that is not open is an error: the caller has
+    /// made it in an earlier session. `name` is the name of the request for that error.
+    pub(crate) fn take_open<T: FromAnswer>(
+        &mut self,
+        request: Request<T>,
+        name: &'static str,
+    ) -> Result<Option<T>, RequestError> {
+        match self.take(request) {
+            None if !self.is_open(request) => Err(RequestError::Disconnected { request: name }),
+            answer => answer.transpose(),
+        }
+    }
+
     /// Whether a request is still waiting for its result.
     #[must_use]
     pub fn is_open<T>(&self, request: Request<T>) -> bool {
@@ -200,6 +214,15 @@ impl ArchiveClient {
         // The result does not matter: the archive also ends the session when the streams close.
         let _ = self.publication.offer(&close_request);
         self.end(Disconnected::Closed);
+    }
+
+    pub(crate) const fn handle(&self) -> &Handle {
+        &self.handle
+    }
+
+    /// Channel and stream on which this client sends its requests.
+    pub(crate) fn control_stream(&self) -> (&str, StreamId) {
+        (self.publication.channel(), self.publication.stream_id())
     }
 
     pub(crate) fn next_id(&self) -> CorrelationId {

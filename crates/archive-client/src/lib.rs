@@ -26,8 +26,10 @@ mod outbox;
 mod parameters;
 mod persistent_subscription;
 mod recording_events;
+mod recording_position;
 mod replay_merge;
 mod requests;
+mod response_replay;
 pub mod secret;
 
 #[doc(hidden)]
@@ -45,7 +47,9 @@ pub use persistent_subscription::{
     PersistentSubscriptionEvent, StartPosition,
 };
 pub use recording_events::{RecordingEvent, RecordingEvents};
+pub use recording_position::RecordingPosition;
 pub use replay_merge::{MergeError, MergeParameters, ReplayMerge};
+pub use response_replay::{ResponseReplay, ResponseReplayError};
 pub use secret::Secret;
 pub use wire::archive::SourceLocation;
 pub use wire::archive::response::{ArchiveErrorCode, RecordingSignal, RecordingSignalEvent};

@@ -186,7 +186,7 @@ impl PersistentSubscription {
     /// `credentials`. `handle` belongs to a client of the driver.
     ///
     /// # Errors
-    /// A channel is not valid. The replay channel must not have `control-mode=response`.
+    /// A channel is not valid.
     pub fn new(
         parameters: PersistentParameters,
         archive: Config,

@@ -139,6 +139,7 @@ impl ArchiveClient {
     /// This is for a replay over a response channel: the archive replays to the sender of the
     /// publication on which the request arrives. So the caller needs a publication of its own to
     /// the archive. `parameters` must have a token. The answer arrives at this client.
+    /// [`ResponseReplay`](crate::ResponseReplay) does all these steps.
     pub fn encode_replay(
         &mut self,
         recording_id: i64,

@@ -24,6 +24,10 @@ const PUBLISHED: &str =
     "aeron:udp?control-mode=dynamic|control=10.0.0.1:40456|term-length=64k|ssc=true";
 /// The same stream, as the subscriber's host receives it.
 const LIVE: &str = "aeron:udp?endpoint=10.0.0.2:0|control=10.0.0.1:40456|control-mode=dynamic";
+/// The subscriber's channel for responses and replays, with a port that its driver chooses.
+const ANY_PORT: &str = "aeron:udp?endpoint=10.0.0.2:0";
+/// A channel for responses and replays that names no address of the subscriber.
+const RESPONSE_CHANNEL: &str = "aeron:udp?control-mode=response|control=10.0.0.1:8020";
 /// A message is published every 5 ms.
 const STEPS_PER_MESSAGE: u32 = 50;
 
@@ -42,7 +46,8 @@ struct Reader {
 
 impl Reader {
     /// Publishes and records 200 messages on the first host, then subscribes on the second one.
-    fn new(seed: u64, start: StartPosition) -> Self {
+    /// The archive responds and replays on `channel`.
+    fn new(seed: u64, start: StartPosition, channel: &str) -> Self {
         let mut fixture = Fixture::new(seed, 2, |_| {});
         let (mut publication, recording_id) = fixture.record(0, PUBLISHED);
         fixture.publish(&mut publication, 0..200);
@@ -51,12 +56,12 @@ impl Reader {
             start,
             live_channel: LIVE.to_string(),
             live_stream_id: STREAM,
-            replay_channel: "aeron:udp?endpoint=10.0.0.2:0".to_string(),
+            replay_channel: channel.to_string(),
             replay_stream_id: StreamId(7_000),
         };
         let archive = Config {
             control_channel: "aeron:udp?endpoint=10.0.0.1:8010".to_string(),
-            response_channel: "aeron:udp?endpoint=10.0.0.2:0".to_string(),
+            response_channel: channel.to_string(),
             ..Config::default()
         };
         let (site, now) = (&fixture.sites[1], fixture.world.now(fixture.sites[1].host));
@@ -116,8 +121,8 @@ impl Reader {
 
 #[test]
 fn a_reader_gets_each_message_once_although_it_comes_late_and_loses_the_live_stream() {
-    for seed in 0..3 {
-        let mut reader = Reader::new(seed, StartPosition::RecordingStart);
+    for (seed, channel) in (0..4).zip([ANY_PORT, RESPONSE_CHANNEL].into_iter().cycle()) {
+        let mut reader = Reader::new(seed, StartPosition::RecordingStart, channel);
         reader.until("the recording is replayed", |it| it.subscription.is_replaying());
         reader.until("the live stream is joined", |it| it.subscription.is_live());
         reader.until("live messages arrive", Reader::has_received_all);
@@ -139,7 +144,7 @@ fn a_reader_gets_each_message_once_although_it_comes_late_and_loses_the_live_str
 
 #[test]
 fn a_reader_that_starts_live_gets_no_earlier_messages_and_fails_at_the_end_of_the_recording() {
-    let mut reader = Reader::new(3, StartPosition::Live);
+    let mut reader = Reader::new(3, StartPosition::Live, ANY_PORT);
     reader.until("the live stream is joined", |it| it.subscription.is_live());
     reader.until("live messages arrive", Reader::has_received_all);
     let first = reader.received[0];

@@ -254,39 +254,6 @@ fn key(config: &Config) -> [u8; 8] {
     key
 }
 
-/// The archive's counter of the position up to which it has recorded a publication.
-pub(crate) struct RecordingPosition {
-    pub(crate) recording_id: i64,
-    reader: CounterReader,
-    registration_id: i64,
-}
-
-impl RecordingPosition {
-    /// Finds the counter for the publication with this session id; `None` until recording has
-    /// begun.
-    ///
-    /// Key: recording id `i64` at 0, session id `i32` at 8.
-    pub(crate) fn find(handle: &Handle, session_id: i32) -> Option<Self> {
-        const RECORDING_POSITION: CounterTypeId = CounterTypeId(100);
-        let counters = handle.counters();
-        let counter = counters.records().find(|record| {
-            record.type_id == RECORDING_POSITION
-                && key_field::<i32>(&record.key, 8) == Some(session_id)
-        })?;
-        let reader = counters.reader(counter.id).ok()?;
-        let (recording_id, registration_id) =
-            (key_field::<i64>(&counter.key, 0)?, counter.registration_id);
-        Some(Self { recording_id, reader, registration_id })
-    }
-
-    /// The position. `None` if the recording has ended, because the archive then frees the counter.
-    pub(crate) fn get(&self, handle: &Handle) -> Option<i64> {
-        let value = self.reader.get();
-        let is_active = handle.counters().is_registered(self.reader.id(), self.registration_id);
-        is_active.then_some(value)
-    }
-}
-
 /// When to search again for a counter that does not exist yet: after 10 ms.
 pub(crate) fn next_search(now: Now) -> Nanos {
     now.mono + Nanos::from_millis(10)

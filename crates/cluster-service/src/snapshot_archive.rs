@@ -1,8 +1,8 @@
 //! Records snapshots in the archive of this node, and loads them.
 
 use archive_client::{
-    ArchiveClient, Connecting, Deletion, NoCredentials, RecordingSignal, ReplayLength,
-    ReplayParameters, ReplaySession, Request, RequestError, SourceLocation,
+    ArchiveClient, Connecting, Deletion, NoCredentials, RecordingPosition, RecordingSignal,
+    ReplayLength, ReplayParameters, ReplaySession, Request, RequestError, SourceLocation,
 };
 use client::{
     Action, ExclusivePublication, Handle, ImageAssembler, OfferError, Pending, Subscription,
@@ -12,7 +12,7 @@ use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
 use crate::config::Config;
-use crate::counters::{RecordingPosition, next_search};
+use crate::counters::next_search;
 use crate::host::Host;
 use crate::progress_limit::ProgressLimit;
 use crate::service::Step;
@@ -316,16 +316,16 @@ impl SnapshotRecording {
                 // recording has begun. The counter of the recorded position shows that recording
                 // has begun.
                 transpose_answer(archive.take(request))?;
-                let session_id = publication.session_id().0;
-                let recording_position =
-                    (now.mono >= at).then(|| RecordingPosition::find(handle, session_id));
+                let session_id = publication.session_id();
+                let recording_position = (now.mono >= at)
+                    .then(|| RecordingPosition::of_session(handle, session_id, None));
                 match recording_position.flatten() {
                     None => {
                         let at = if now.mono >= at { next_search(now) } else { at };
                         (RecordingStep::FindCounter { publication, request, search_at: at }, 0)
                     }
                     Some(recorded) => {
-                        self.recording_id = Some(recorded.recording_id);
+                        self.recording_id = Some(recorded.recording_id());
                         let writing = Writing::new(publication, host);
                         (RecordingStep::Write { writing, recorded }, 1)
                     }
@@ -336,10 +336,10 @@ impl SnapshotRecording {
                 let position = recorded
                     .get(handle)
                     .ok_or("the recording ended early: the disk may be full or failing");
-                let is_recorded = position.is_ok_and(|it| it >= writing.publication.position().0);
+                let is_recorded = position.is_ok_and(|it| it >= writing.publication.position());
                 if writing.is_complete && writing.is_sent() && is_recorded {
                     archive.close();
-                    return Ok(Ok(recorded.recording_id));
+                    return Ok(Ok(recorded.recording_id()));
                 }
                 // Stored before errors are returned, because `give_up` needs it after an error.
                 self.step = RecordingStep::Write { writing, recorded };

@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use archive_client::{
     ArchiveClient, ArchiveError, Config, ConnectError, Credentials, FromAnswer, NoCredentials,
     Recording, RecordingMatch, RecordingSignal, RecordingSignalEvent, ReplayParameters,
-    ReplaySession, ReplicationParameters, Request, RequestError, SourceLocation,
+    ReplaySession, ReplicationParameters, Request, RequestError, ResponseReplay,
+    ResponseReplayError, SourceLocation,
 };
-use client::{AddError, CorrelationId, ExclusivePublication, Subscription};
+use client::{AddError, CorrelationId, ExclusivePublication, Publication, Subscription};
 use runtime::{Nanos, Work};
-use wire::position::{Position, StreamId};
+use wire::position::{Position, SessionId, StreamId};
 use wire::uri::{ChannelUri, UriError, key};
 
 use crate::client_thread::Duty;
@@ -59,6 +60,15 @@ pub enum ArchiveSessionError {
     },
 }
 
+impl From<ResponseReplayError> for ArchiveSessionError {
+    fn from(error: ResponseReplayError) -> Self {
+        match error {
+            ResponseReplayError::Request(error) => error.into(),
+            ResponseReplayError::Driver(error) => error.into(),
+        }
+    }
+}
+
 /// A session with an archive, with methods that block.
 ///
 /// ```no_run
@@ -89,6 +99,7 @@ pub enum ArchiveSessionError {
 /// session ends, all requests fail with [`RequestError::Disconnected`]: connect again then.
 pub struct ArchiveSession {
     archive: Arc<Mutex<ArchiveClient>>,
+    message_timeout: Nanos,
     /// The client of the media driver. Its thread keeps the session alive.
     client: Client,
 }
@@ -122,7 +133,7 @@ impl ArchiveSession {
             });
             (duty, opened)
         })?;
-        let now = os::clock::now();
+        let (now, message_timeout) = (os::clock::now(), config.message_timeout);
         let mut connecting = ArchiveClient::connect(config, credentials, &client, now)?;
         // This loop ends: after the message timeout, a poll returns an error.
         let archive = loop {
@@ -132,7 +143,7 @@ impl ArchiveSession {
             }
         };
         let _ = opened.set(Arc::clone(&archive));
-        Ok(Self { archive, client })
+        Ok(Self { archive, message_timeout, client })
     }
 
     /// Makes any request of [`ArchiveClient`], and waits for the answer.
@@ -181,9 +192,42 @@ impl ArchiveSession {
     ) -> Result<ExclusivePublication, ArchiveSessionError> {
         let uri = parse(channel)?;
         let publication = self.client.add_exclusive_publication(channel, stream_id).wait()?;
-        let recorded = uri.with(key::SESSION_ID, publication.session_id().0).to_string();
+        let recorded = with_session(uri, publication.session_id());
         self.start_recording(&recorded, stream_id, SourceLocation::Local, false)?;
         Ok(publication)
+    }
+
+    /// Like [`ArchiveSession::add_recorded_exclusive_publication`], for a publication that several
+    /// threads can share.
+    ///
+    /// # Errors
+    /// The driver or the archive refuses, for example because the archive records this publication
+    /// already. The publication is closed then.
+    pub fn add_recorded_publication(
+        &self,
+        channel: &str,
+        stream_id: StreamId,
+    ) -> Result<Publication, ArchiveSessionError> {
+        let uri = parse(channel)?;
+        let publication = self.client.add_publication(channel, stream_id).wait()?;
+        let recorded = with_session(uri, publication.session_id());
+        self.start_recording(&recorded, stream_id, SourceLocation::Local, false)?;
+        Ok(publication)
+    }
+
+    /// Stops the recording of a publication that this session has added. The arguments are the
+    /// channel, stream id and session id of the publication. Returns whether the archive was
+    /// recording it.
+    ///
+    /// # Errors
+    /// The channel is not valid, or see [`RequestError`].
+    pub fn stop_recording_publication(
+        &self,
+        channel: &str,
+        stream_id: StreamId,
+        session_id: SessionId,
+    ) -> Result<bool, ArchiveSessionError> {
+        self.stop_recording(&with_session(parse(channel)?, session_id), stream_id)
     }
 
     /// Starts to record a channel and stream. Returns the id of the archive's subscription: see
@@ -272,7 +316,8 @@ impl ArchiveSession {
     }
 
     /// Replays a recording, and subscribes to the replay. Dropping the subscription ends the
-    /// replay. A UDP channel needs a port other than 0, because the archive sends to this port.
+    /// replay. A UDP channel has an endpoint on this host, in which port 0 stands for any free
+    /// port, or it is a response channel (`control-mode=response`).
     ///
     /// # Errors
     /// The archive or the driver refuses.
@@ -284,13 +329,64 @@ impl ArchiveSession {
         parameters: &ReplayParameters,
     ) -> Result<Subscription, ArchiveSessionError> {
         let uri = parse(channel)?;
+        if ResponseReplay::is_needed_for(&uri) {
+            let subscription = self.client.add_subscription(channel, stream_id).wait()?;
+            return self.replay_to_response_channel(recording_id, subscription, parameters);
+        }
+        if uri.value(key::ENDPOINT).is_some_and(|endpoint| endpoint.ends_with(":0")) {
+            let subscription = self.client.add_subscription(channel, stream_id).wait()?;
+            let channel =
+                self.wait_for("port of the replay", || subscription.resolved_channel())?;
+            self.start_replay(recording_id, &channel, stream_id, parameters)?;
+            return Ok(subscription);
+        }
         let replay = self.start_replay(recording_id, channel, stream_id, parameters)?;
-        let channel = uri.with(key::SESSION_ID, replay.session_id().0).to_string();
+        let channel = with_session(uri, replay.session_id());
         let subscription = self.client.add_subscription(&channel, stream_id).wait();
         if subscription.is_err() {
             let _ = self.stop_replay(replay);
         }
         Ok(subscription?)
+    }
+
+    fn replay_to_response_channel(
+        &self,
+        recording_id: i64,
+        mut subscription: Subscription,
+        parameters: &ReplayParameters,
+    ) -> Result<Subscription, ArchiveSessionError> {
+        let mut request =
+            ResponseReplay::new(&mut lock(&self.archive), recording_id, &subscription, parameters);
+        // This loop ends: after the message timeout, a poll returns an error.
+        while request.poll(&mut self.step())?.is_none() {
+            os::thread::sleep(INTERVAL);
+        }
+        // `request` must exist until the replay is connected.
+        self.wait_for("connection of the replay", || {
+            subscription.update();
+            (subscription.image_count() > 0).then_some(())
+        })?;
+        Ok(subscription)
+    }
+
+    /// Calls `poll` until it returns a value, at most for the message timeout. `request` names the
+    /// awaited value in the error.
+    fn wait_for<T>(
+        &self,
+        request: &'static str,
+        mut poll: impl FnMut() -> Option<T>,
+    ) -> Result<T, RequestError> {
+        let waited = self.message_timeout;
+        let deadline = os::clock::now().mono + waited;
+        loop {
+            if let Some(value) = poll() {
+                return Ok(value);
+            }
+            if os::clock::now().mono >= deadline {
+                return Err(RequestError::Timeout { request, waited, was_sent: true });
+            }
+            os::thread::sleep(INTERVAL);
+        }
     }
 
     /// Replays a recording to a channel and stream: see [`ArchiveClient::replay`].
@@ -432,6 +528,10 @@ fn replication_result(
         }
     }
     None
+}
+
+fn with_session(channel: ChannelUri, session_id: SessionId) -> String {
+    channel.with(key::SESSION_ID, session_id.0).to_string()
 }
 
 fn parse(channel: &str) -> Result<ChannelUri, ArchiveSessionError> {

@@ -4,7 +4,9 @@
 
 use std::path::PathBuf;
 
-use coracle::archive_client::{RecordingMatch, ReplayParameters, ReplicationParameters};
+use coracle::archive_client::{
+    RecordingMatch, RecordingPosition, ReplayParameters, ReplicationParameters,
+};
 use coracle::prelude::*;
 use coracle::runtime::Nanos;
 use coracle::{
@@ -97,6 +99,24 @@ fn a_session_records_replays_and_purges_a_stream() {
     assert_eq!(session.list_recording(id).unwrap(), None);
     assert!(session.list_recordings(0, 10).unwrap().is_empty());
     session.close();
+}
+
+#[test]
+fn the_counter_of_a_recorded_publication_exists_until_its_recording_is_stopped() {
+    let fixture = Fixture::new("counter");
+    let session = fixture.connect().unwrap();
+    let (client, archive_id) = (session.client(), session.archive_id());
+    let orders = session.add_recorded_publication(CHANNEL, StreamId(10)).unwrap();
+    let position = until(|| orders.offer(b"order").ok());
+    let counter = until(|| RecordingPosition::of_session(client, orders.session_id(), archive_id));
+    until(|| (counter.get(client) == Some(position)).then_some(()));
+    let find = |archive_id| RecordingPosition::of_recording(client, 0, archive_id);
+    assert_eq!(find(None).unwrap().counter_id(), counter.counter_id());
+    assert!(find(archive_id.map(|id| id + 1)).is_none());
+
+    let stop = || session.stop_recording_publication(CHANNEL, StreamId(10), orders.session_id());
+    assert!(stop().unwrap() && !stop().unwrap());
+    until(|| counter.get(client).is_none().then_some(()));
 }
 
 /// The archive copies one of its own recordings.

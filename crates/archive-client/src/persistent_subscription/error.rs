@@ -5,6 +5,7 @@ use wire::position::{Position, StreamId};
 
 use crate::connect::is_temporary;
 use crate::error::{ConnectError, RequestError};
+use crate::response_replay::ResponseReplayError;
 
 /// Why a [`PersistentSubscription`](crate::PersistentSubscription) cannot continue.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -98,5 +99,14 @@ impl From<AddError> for Problem {
             return Self::Retry(error.to_string());
         }
         Self::Fatal(error.into())
+    }
+}
+
+impl From<ResponseReplayError> for Problem {
+    fn from(error: ResponseReplayError) -> Self {
+        match error {
+            ResponseReplayError::Request(error) => error.into(),
+            ResponseReplayError::Driver(error) => error.into(),
+        }
     }
 }

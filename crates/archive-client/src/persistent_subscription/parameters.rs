@@ -1,7 +1,7 @@
 //! What a persistent subscription reads, and from which position on.
 
 use wire::position::{Position, StreamId};
-use wire::uri::{ChannelUri, key};
+use wire::uri::ChannelUri;
 
 use crate::answer::Recording;
 use crate::persistent_subscription::error::PersistentSubscriptionError;
@@ -30,26 +30,20 @@ pub struct PersistentParameters {
     pub live_channel: String,
     /// Id of the live stream.
     pub live_stream_id: StreamId,
-    /// Channel on which the archive sends replays. With port 0 the driver chooses the port.
+    /// Channel on which the archive sends replays. With port 0 the driver chooses the port. A
+    /// response channel (`control-mode=response`) needs no address of the subscriber.
     pub replay_channel: String,
     /// Id of the stream of replays.
     pub replay_stream_id: StreamId,
 }
 
-/// Parses the channel, and refuses response channels.
 pub(super) fn parse_replay_channel(
     channel: &str,
 ) -> Result<ChannelUri, PersistentSubscriptionError> {
-    let refuse = |cause: String| PersistentSubscriptionError::ReplayChannel {
+    ChannelUri::parse(channel).map_err(|error| PersistentSubscriptionError::ReplayChannel {
         channel: channel.to_string(),
-        cause,
-    };
-    let uri = ChannelUri::parse(channel).map_err(|error| refuse(error.to_string()))?;
-    if uri.value(key::CONTROL_MODE) == Some("response") {
-        let cause = "control-mode=response is not supported: use an endpoint with port 0";
-        return Err(refuse(cause.to_string()));
-    }
-    Ok(uri)
+        cause: error.to_string(),
+    })
 }
 
 /// The position from which to replay the recording; `None` to begin with the live stream.
@@ -126,12 +120,5 @@ mod tests {
         let error = replay_position(StartPosition::Live, StreamId(11), &recording(None));
         let text = "recording 7 has stream id 10, the live stream has 11";
         assert_eq!(error.unwrap_err().to_string(), text);
-    }
-
-    #[test]
-    fn response_channels_are_refused_for_replays() {
-        assert!(parse_replay_channel("aeron:udp?endpoint=10.0.0.2:0").is_ok());
-        let error = parse_replay_channel("aeron:udp?control-mode=response|control=10.0.0.1:1");
-        assert!(error.unwrap_err().to_string().contains("port 0"));
     }
 }

@@ -2,9 +2,10 @@
 //!
 //! An archive needs the port to which it sends. If the channel has port 0, the subscription is
 //! added first, so that the driver chooses a port. Otherwise the replay is requested first, so that
-//! the subscription can name the session id of the replay.
+//! the subscription can name the session id of the replay. For a response channel the subscription
+//! is added first too, because the request refers to it.
 
-use client::{AddError, Handle};
+use client::Handle;
 use runtime::{Nanos, Now};
 use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
@@ -14,11 +15,19 @@ use crate::archive_client::ArchiveClient;
 use crate::parameters::ReplayParameters;
 use crate::persistent_subscription::error::Problem;
 use crate::persistent_subscription::stream::Stream;
+use crate::response_replay::ResponseReplay;
 
 /// A replay that has begun.
 pub(super) struct Replay {
     pub(super) session: ReplaySession,
     pub(super) stream: Stream,
+    /// Owns the publication on which the replay was requested, if that is a separate one.
+    _request: ReplayRequest,
+}
+
+enum ReplayRequest {
+    OnControlStream(Request<ReplaySession>),
+    ForResponseChannel(Box<ResponseReplay>),
 }
 
 pub(super) struct ReplayStart {
@@ -26,10 +35,10 @@ pub(super) struct ReplayStart {
     position: Position,
     channel: ChannelUri,
     stream_id: StreamId,
-    /// Set from the start if the channel has port 0.
+    /// Set from the start if the subscription is added before the replay is requested.
     stream: Option<Stream>,
-    request: Option<Request<ReplaySession>>,
-    /// When to give up if the driver has not opened a port.
+    request: Option<ReplayRequest>,
+    /// When to give up if the driver has not added the subscription, or has not opened its port.
     deadline: Nanos,
 }
 
@@ -41,7 +50,8 @@ impl ReplayStart {
         deadline: Nanos,
     ) -> Self {
         let needs_port = channel.value(key::ENDPOINT).is_some_and(|it| it.ends_with(":0"));
-        let stream = needs_port.then(|| Stream::add(handle, &channel.to_string(), stream_id));
+        let subscribes_first = needs_port || ResponseReplay::is_needed_for(channel);
+        let stream = subscribes_first.then(|| Stream::add(handle, &channel.to_string(), stream_id));
         let channel = channel.clone();
         Self { recording_id, position, channel, stream_id, stream, request: None, deadline }
     }
@@ -53,37 +63,51 @@ impl ReplayStart {
         handle: &Handle,
         now: Now,
     ) -> Result<Option<Replay>, Problem> {
-        let Some(request) = self.request else {
-            let Some(channel) = self.resolved_channel()? else {
-                if now.mono < self.deadline {
-                    return Ok(None);
-                }
+        let Some(mut request) = self.request.take() else {
+            self.request = self.request_replay(archive)?;
+            if self.request.is_none() && now.mono >= self.deadline {
                 return Err(Problem::Retry("the replay channel has no port".to_string()));
-            };
-            let position = Some(self.position);
-            let parameters = ReplayParameters { position, ..ReplayParameters::default() };
-            let request = archive.replay(self.recording_id, &channel, self.stream_id, &parameters);
+            }
+            return Ok(None);
+        };
+        let Some(session) = request.poll(archive)? else {
             self.request = Some(request);
             return Ok(None);
         };
-        let Some(answer) = archive.take(request) else {
-            if archive.is_open(request) {
-                return Ok(None);
-            }
-            // The request was made in an earlier session with the archive.
-            return Err(Problem::Retry("the session with the archive has ended".to_string()));
-        };
-        let session = answer?;
         let stream = self.stream.take().unwrap_or_else(|| {
             let channel = self.channel.clone().with(key::SESSION_ID, session.session_id().0);
             Stream::add(handle, &channel.to_string(), self.stream_id)
         });
-        Ok(Some(Replay { session, stream }))
+        Ok(Some(Replay { session, stream, _request: request }))
     }
 
-    /// The channel to which the archive sends; `None` until its port is known.
-    fn resolved_channel(&mut self) -> Result<Option<String>, AddError> {
-        let Some(stream) = &mut self.stream else { return Ok(Some(self.channel.to_string())) };
-        Ok(stream.subscription()?.and_then(|subscription| subscription.resolved_channel()))
+    /// Requests the replay; `None` while the request has to wait for the subscription.
+    fn request_replay(
+        &mut self,
+        archive: &mut ArchiveClient,
+    ) -> Result<Option<ReplayRequest>, Problem> {
+        let (id, position) = (self.recording_id, Some(self.position));
+        let parameters = ReplayParameters { position, ..ReplayParameters::default() };
+        let channel = match self.stream.as_mut().map(Stream::subscription).transpose()? {
+            None => Some(self.channel.to_string()),
+            Some(None) => None,
+            Some(Some(subscription)) if ResponseReplay::is_needed_for(&self.channel) => {
+                let request = ResponseReplay::new(archive, id, subscription, &parameters);
+                return Ok(Some(ReplayRequest::ForResponseChannel(Box::new(request))));
+            }
+            Some(Some(subscription)) => subscription.resolved_channel(),
+        };
+        let request = channel.map(|it| archive.replay(id, &it, self.stream_id, &parameters));
+        Ok(request.map(ReplayRequest::OnControlStream))
+    }
+}
+
+impl ReplayRequest {
+    /// Returns the replay once the archive has started it.
+    fn poll(&mut self, archive: &mut ArchiveClient) -> Result<Option<ReplaySession>, Problem> {
+        match self {
+            Self::OnControlStream(request) => Ok(archive.take_open(*request, "replay")?),
+            Self::ForResponseChannel(replay) => Ok(replay.poll(archive)?),
+        }
     }
 }
