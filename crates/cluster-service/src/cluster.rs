@@ -2,7 +2,7 @@
 
 use client::Handle;
 use wire::cluster::{Role, TimeUnit};
-use wire::position::Position;
+use wire::position::{Position, StreamId};
 
 use crate::message_claim::MessageClaim;
 use crate::requests::{MessageTooLong, Requests};
@@ -84,6 +84,12 @@ pub trait Egress {
     /// The principal that the authenticator assigned to a session's client; empty without
     /// authentication. `None` if no session with this id is open.
     fn principal(&self, session: ClusterSessionId) -> Option<&[u8]>;
+
+    /// See [`Cluster::response_channel`]. The default implementation always returns `None`.
+    fn response_channel(&self, session: ClusterSessionId) -> Option<(&str, StreamId)> {
+        let _ = session;
+        None
+    }
 }
 
 /// Values that a service shows to tools, as counters in the driver's directory.
@@ -217,6 +223,14 @@ impl<'a> Cluster<'a> {
         self.egress.principal(session)
     }
 
+    /// The channel and the stream on which a session's client receives messages. Equal on all
+    /// members. `None` if no session with this id is open, and in a
+    /// [`TestCluster`](crate::testing::TestCluster).
+    #[must_use]
+    pub fn response_channel(&self, session: ClusterSessionId) -> Option<(&str, StreamId)> {
+        self.egress.response_channel(session)
+    }
+
     /// Sends a message to a client. On followers this sends nothing, and succeeds if the session is
     /// open.
     ///
@@ -317,8 +331,16 @@ impl<'a> Cluster<'a> {
     /// The message is longer than [`Cluster::longest_message`]. The result is equal on all members,
     /// so the service's state may depend on it.
     pub fn try_offer(&mut self, message: &[u8]) -> Result<(), MessageTooLong> {
+        self.try_offer_parts(&[message])
+    }
+
+    /// Like [`Cluster::try_offer`], for a message that consists of several parts.
+    ///
+    /// # Errors
+    /// As [`Cluster::try_offer`].
+    pub fn try_offer_parts(&mut self, parts: &[&[u8]]) -> Result<(), MessageTooLong> {
         let Event { leadership_term_id, service_id, position, .. } = *self.event;
-        self.requests.offer((leadership_term_id, service_id), message, position)
+        self.requests.offer((leadership_term_id, service_id), parts, position)
     }
 
     /// Adds a gauge, which tools can read as a counter of type `type_id`. Returns the id for

@@ -458,7 +458,7 @@ impl Agent for Container {
         Ok(work?.due(next_beat))
     }
 
-    fn on_close(&mut self, _now: Now) {
+    fn on_close(&mut self, now: Now) {
         match &mut self.phase {
             Phase::Preparing(preparing) => preparing.client.close(),
             Phase::Running(running) => {
@@ -468,6 +468,11 @@ impl Agent for Container {
                 // this snapshot.
                 if !matches!(&running.stage, Stage::Ending { halt: Halt::Failed(_), .. }) {
                     self.mark.end_snapshot();
+                }
+                // The client is still open, so that the service can use its streams.
+                self.host.on_terminate();
+                if let Some(cause) = self.host.take_failure() {
+                    self.mark.record_error(now, &format!("service: {cause}"));
                 }
                 self.client.close();
             }

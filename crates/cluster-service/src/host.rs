@@ -5,6 +5,7 @@
 //! open the channels to clients.
 
 use std::any::Any;
+use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use client::Handle;
@@ -41,6 +42,8 @@ pub(crate) struct Host {
     pub(crate) sessions: Sessions,
     pub(crate) gauges: Gauges,
     failure: Option<String>,
+    /// Whether the service has started, and has neither failed nor terminated since.
+    is_running: bool,
     /// The container's client of the driver, for the service. `None` until the container has
     /// connected to the driver.
     aeron: Option<Handle>,
@@ -69,6 +72,7 @@ impl Host {
             sessions: Sessions::default(),
             gauges: Gauges::default(),
             failure: None,
+            is_running: false,
             aeron: None,
             has_unfinished_snapshot: false,
             is_responder: config.is_responder,
@@ -82,6 +86,7 @@ impl Host {
 
     /// The cause, if the service has failed.
     pub(crate) fn take_failure(&mut self) -> Option<String> {
+        self.is_running &= self.failure.is_none();
         self.failure.take()
     }
 
@@ -89,15 +94,39 @@ impl Host {
         self.failure.is_some()
     }
 
-    /// Calls the service, unless it has failed: further calls could hide the cause.
-    fn call(&mut self, call: impl FnOnce(&mut dyn ClusteredService, &mut Cluster<'_>)) {
+    /// Calls the service, unless it has failed: further calls could hide the cause. Returns the
+    /// panic of the service as an error.
+    fn try_call(
+        &mut self,
+        call: impl FnOnce(&mut dyn ClusteredService, &mut Cluster<'_>),
+    ) -> Result<(), Box<dyn Any + Send>> {
         if self.failure.is_some() {
-            return;
+            return Ok(());
         }
         self.sessions.set_event(self.event.leadership_term_id, self.event.time);
         let Self { service, requests, sessions, gauges, failure, event, aeron, .. } = self;
-        let cluster = Cluster::new(event, requests, sessions, gauges, failure);
-        call(&mut **service, &mut cluster.with_aeron(aeron.as_ref()));
+        let mut cluster =
+            Cluster::new(event, requests, sessions, gauges, failure).with_aeron(aeron.as_ref());
+        catch_unwind(AssertUnwindSafe(|| call(&mut **service, &mut cluster)))
+    }
+
+    /// Calls the service. If the service panics, it has failed, and is not called again: its state
+    /// may be inconsistent. `method` names the call in the cause.
+    fn call(
+        &mut self,
+        method: impl Display,
+        call: impl FnOnce(&mut dyn ClusteredService, &mut Cluster<'_>),
+    ) {
+        if let Err(panic) = self.try_call(call) {
+            self.on_panic(&method, &*panic);
+        }
+    }
+
+    #[cold]
+    fn on_panic(&mut self, method: &dyn Display, panic: &(dyn Any + Send)) {
+        let (position, text) = (self.event.position.0, panic_text(panic));
+        let cause = format!("panicked in {method} at log position {position}: {text}");
+        self.failure.get_or_insert(cause);
     }
 
     /// Calls a method that does not belong to an event of the log. The service fails if it makes
@@ -113,7 +142,7 @@ impl Host {
         let longest = self.requests.longest_message();
         let earlier_requests = std::mem::take(&mut self.requests);
         self.requests.set_longest_message(longest);
-        self.call(call);
+        self.call(method, call);
         let new_requests = std::mem::replace(&mut self.requests, earlier_requests);
         if !new_requests.is_empty() && self.failure.is_none() {
             self.failure =
@@ -129,9 +158,15 @@ impl Host {
 
     pub(crate) fn on_start(&mut self) {
         self.call_without_requests("on_start", |service, cluster| service.on_start(cluster));
+        self.is_running = true;
     }
 
+    /// Informs the service of its end. Does nothing if the service has not started, has failed, or
+    /// was informed before.
     pub(crate) fn on_terminate(&mut self) {
+        if !std::mem::take(&mut self.is_running) {
+            return;
+        }
         self.call_without_requests("on_terminate", |service, cluster| {
             service.on_terminate(cluster)
         });
@@ -175,11 +210,9 @@ impl Host {
         self.has_unfinished_snapshot = true;
         pending.set_longest(self.requests.longest_message());
         let mut step = Step::More;
-        let result = catch_unwind(AssertUnwindSafe(|| {
-            self.call(|service, cluster| {
-                step = service.take_snapshot(cluster, &mut SnapshotWriter::new(pending));
-            });
-        }));
+        let result = self.try_call(|service, cluster| {
+            step = service.take_snapshot(cluster, &mut SnapshotWriter::new(pending));
+        });
         result.map_err(|panic| {
             format!("the service panicked in take_snapshot: {}", panic_text(&*panic))
         })?;
@@ -232,7 +265,9 @@ impl Host {
             Log::TimerEvent(event) => {
                 self.event.time = event.timestamp;
                 let timer = TimerId(event.correlation_id);
-                self.call(|service, cluster| service.on_timer(cluster, timer));
+                self.call(format_args!("on_timer (timer {})", timer.0), |service, cluster| {
+                    service.on_timer(cluster, timer)
+                });
             }
             Log::SessionOpenEvent(event) => self.on_session_open(&event, handle)?,
             Log::SessionCloseEvent(event) => {
@@ -240,7 +275,7 @@ impl Host {
                 let (session, reason) =
                     (ClusterSessionId(event.cluster_session_id), event.close_reason);
                 if self.sessions.close(session) {
-                    self.call(|service, cluster| {
+                    self.call("on_session_close", |service, cluster| {
                         service.on_session_close(cluster, session, reason);
                     });
                 }
@@ -263,7 +298,14 @@ impl Host {
         if session.is_some() && !self.sessions.is_open(id) {
             return;
         }
-        self.call(|service, cluster| service.on_session_message(cluster, session, payload));
+        let result =
+            self.try_call(|service, cluster| service.on_session_message(cluster, session, payload));
+        if let Err(panic) = result {
+            let sender =
+                session.map_or_else(|| "a service".into(), |id| format!("session {}", id.0));
+            let method = format!("on_session_message ({} bytes from {sender})", payload.len());
+            self.on_panic(&method, &*panic);
+        }
     }
 
     fn on_session_open(
@@ -284,7 +326,7 @@ impl Host {
         if self.is_responder && self.event.role == Role::Leader {
             self.sessions.connect(id, handle);
         }
-        self.call(|service, cluster| service.on_session_open(cluster, id));
+        self.call("on_session_open", |service, cluster| service.on_session_open(cluster, id));
         Ok(())
     }
 
@@ -307,7 +349,9 @@ impl Host {
             log_session_id: SessionId(event.log_session_id),
             app_version: event.app_version.0,
         };
-        self.call(|service, cluster| service.on_new_leadership_term(cluster, &term));
+        self.call("on_new_leadership_term", |service, cluster| {
+            service.on_new_leadership_term(cluster, &term);
+        });
         Ok(())
     }
 
@@ -344,7 +388,8 @@ fn panic_text(panic: &(dyn Any + Send)) -> &str {
 mod tests {
     use super::*;
 
-    /// A service whose background work sets a timer from the second call on.
+    /// A service whose background work sets a timer from the second call on. It panics at every
+    /// message, and adds a gauge whenever it is informed of its end.
     #[derive(Default)]
     struct Background {
         calls: usize,
@@ -359,6 +404,11 @@ mod tests {
             _: Option<ClusterSessionId>,
             _: &[u8],
         ) {
+            panic!("no such order");
+        }
+
+        fn on_terminate(&mut self, cluster: &mut Cluster<'_>) {
+            cluster.add_gauge(1_000, "terminated");
         }
 
         fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, term: &LeadershipTerm) {
@@ -410,5 +460,32 @@ mod tests {
         };
         host.on_new_term(&event).unwrap();
         assert!(!host.has_failed() && !host.requests.is_empty());
+    }
+
+    #[test]
+    fn a_panic_fails_the_service_with_a_cause_that_names_the_message() {
+        let mut host = host();
+        host.on_start();
+        host.sessions.open(ClusterSessionId(3), Session::new(102, Vec::new(), Vec::new()));
+        host.event.position = Position(192);
+        let header =
+            SessionMessageHeader { leadership_term_id: 0, cluster_session_id: 3, timestamp: 9 };
+        host.on_session_message(&header, b"sell");
+        let cause = "panicked in on_session_message (4 bytes from session 3) at log position 192: \
+                     no such order";
+        assert_eq!(host.take_failure().as_deref(), Some(cause));
+        host.on_terminate();
+        assert_eq!(host.gauges.iter().len(), 0, "a service that has failed was called");
+    }
+
+    #[test]
+    fn only_a_service_that_has_started_is_informed_of_its_end_and_only_once() {
+        let mut host = host();
+        host.on_terminate();
+        assert_eq!(host.gauges.iter().len(), 0);
+        host.on_start();
+        host.on_terminate();
+        host.on_terminate();
+        assert_eq!(host.gauges.iter().len(), 1);
     }
 }

@@ -110,10 +110,10 @@ impl Requests {
     pub(crate) fn offer(
         &mut self,
         (term, service_id): (i64, i32),
-        message: &[u8],
+        parts: &[&[u8]],
         at: Position,
     ) -> Result<(), MessageTooLong> {
-        let (length, longest) = (message.len(), self.longest);
+        let (length, longest) = (parts.iter().map(|part| part.len()).sum(), self.longest);
         if length > longest {
             return Err(MessageTooLong { length, longest });
         }
@@ -123,7 +123,7 @@ impl Requests {
         let leadership_term_id = term;
         let header = SessionMessageHeader { leadership_term_id, cluster_session_id, timestamp: 0 };
         self.encode(&header);
-        self.bytes.extend_from_slice(message);
+        parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
         self.ends.push((self.bytes.len(), at));
         Ok(())
     }
@@ -149,9 +149,9 @@ mod tests {
     fn a_message_longer_than_the_limit_is_refused() {
         let mut requests = Requests::default();
         requests.set_longest_message(8);
-        assert_eq!(requests.offer((1, 0), &[7; 8], Position(64)), Ok(()));
+        assert_eq!(requests.offer((1, 0), &[&[7; 3], &[7; 5]], Position(64)), Ok(()));
         let error = MessageTooLong { length: 9, longest: 8 };
-        assert_eq!(requests.offer((1, 0), &[7; 9], Position(64)), Err(error));
+        assert_eq!(requests.offer((1, 0), &[&[7; 4], &[7; 5]], Position(64)), Err(error));
         let mut messages = Vec::new();
         requests.drain(|message, _| {
             messages.push(SessionMessageHeader::payload(message).to_vec());

@@ -47,7 +47,8 @@ pub enum Step {
 /// [`Cluster::role`], or the result of [`Cluster::send`].
 ///
 /// On each member a [`Container`](crate::Container) calls the methods, which must not block. A
-/// service that cannot continue calls [`Cluster::fail`].
+/// service that cannot continue calls [`Cluster::fail`]. A panic has the same effect, except in
+/// [`ClusteredService::take_snapshot`].
 pub trait ClusteredService: Send {
     /// Restores one message of the snapshot from which this member starts. The container passes the
     /// messages in the order in which they were written, until the service calls [`Cluster::fail`].
@@ -152,8 +153,9 @@ pub trait ClusteredService: Send {
         let _ = (cluster, role);
     }
 
-    /// Called when the whole cluster is shut down or aborted, just before the container ends. Not
-    /// called if only this node ends, after a signal or a failure.
+    /// Called once before the container ends: when the cluster is shut down or aborted, when this
+    /// node is stopped, or when another part of the node has ended. Not called if this service has
+    /// not started or has failed, or if the process is killed.
     fn on_terminate(&mut self, cluster: &mut Cluster<'_>) {
         let _ = cluster;
     }

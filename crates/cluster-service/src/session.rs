@@ -230,6 +230,12 @@ impl Egress for Sessions {
         let at = self.ids.binary_search(&session).ok()?;
         Some(&self.sessions[at].principal)
     }
+
+    fn response_channel(&self, session: ClusterSessionId) -> Option<(&str, StreamId)> {
+        let session = &self.sessions[self.ids.binary_search(&session).ok()?];
+        let channel = str::from_utf8(&session.response_channel).ok()?;
+        Some((channel, StreamId(session.response_stream_id)))
+    }
 }
 
 /// Converts an error of the publication to a client. The lengths in it include the session header.
@@ -289,6 +295,8 @@ mod tests {
         let mut sessions = open_two();
         assert_eq!(sessions.sessions(), [ClusterSessionId(3), ClusterSessionId(7)]);
         assert_eq!(sessions.principal(ClusterSessionId(7)), Some(&b"seven"[..]));
+        let response_channel = sessions.response_channel(ClusterSessionId(7));
+        assert_eq!(response_channel, Some(("aeron:ipc", StreamId(102))));
         assert!(!sessions.open(ClusterSessionId(7), session(b"again")));
         assert!(sessions.close(ClusterSessionId(3)) && !sessions.close(ClusterSessionId(3)));
         assert_eq!(sessions.principal(ClusterSessionId(3)), None);
