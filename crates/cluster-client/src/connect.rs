@@ -9,6 +9,8 @@
 //!         ERROR, AUTHENTICATION_REJECTED --> SessionError
 //! ```
 
+use std::net::SocketAddr;
+
 use client::{
     Action, AddError, CorrelationId, ErrorCode, FragmentAssembler, Handle, Pending, Subscription,
 };
@@ -22,6 +24,7 @@ use wire::uri::{ChannelUri, key};
 use crate::config::Config;
 use crate::credentials::Credentials;
 use crate::egress::{Answer, decode_answer, poll_images};
+use crate::endpoints::parse_endpoints;
 use crate::error::SessionError;
 use crate::ingress::{Ingress, Route, describe_routes};
 use crate::session::{Session, SessionOpened};
@@ -123,7 +126,7 @@ impl Connect {
         }
         let deadline = self.started + context.config.message_timeout;
         if now.mono >= deadline {
-            return Err(self.timeout_error(now));
+            return Err(self.timeout_error(context.config, now));
         }
         let due = self.routes.iter().map(Route::next_deadline).fold(deadline, Nanos::min);
         let due = match self.egress {
@@ -324,10 +327,15 @@ impl Connect {
         Progress::Open(Box::new(session))
     }
 
-    fn timeout_error(&self, now: Now) -> SessionError {
+    fn timeout_error(&self, config: &Config, now: Now) -> SessionError {
         let step = match (&self.egress, &self.sent_request) {
             (Egress::Pending(_) | Egress::RetryAt(_), _) => "waiting for the egress subscription",
             (Egress::Open(_), None) => "waiting for a member to be connected",
+            (Egress::Open(_), Some(_)) if is_egress_unreachable(config) => {
+                "waiting for the answer to the request at a loopback address, which members on \
+                 other hosts cannot reach: set an address of this host in \
+                 aeron.cluster.egress.channel"
+            }
             (Egress::Open(_), Some(_)) => "waiting for the answer to the request",
         };
         let (waited, tried) = (now.mono - self.started, describe_routes(&self.routes));
@@ -345,6 +353,18 @@ fn egress_channel(config: &Config) -> Result<String, SessionError> {
     })?;
     let uri = if uri.is_udp() { uri.with(key::REJOIN, false) } else { uri };
     Ok(uri.to_string())
+}
+
+/// Whether the client receives at a loopback address, although a member has another address.
+fn is_egress_unreachable(config: &Config) -> bool {
+    let is_loopback = |endpoint: &str| {
+        let address = endpoint.parse::<SocketAddr>();
+        endpoint.starts_with("localhost:") || address.is_ok_and(|it| it.ip().is_loopback())
+    };
+    let egress = ChannelUri::parse(&config.egress_channel);
+    let members = parse_endpoints(&config.ingress_endpoints).unwrap_or_default();
+    egress.is_ok_and(|uri| uri.value(key::ENDPOINT).is_some_and(is_loopback))
+        && members.iter().any(|member| !is_loopback(&member.endpoint))
 }
 
 /// Describes the client in Aeron's format, with the product in place of a commit hash.
@@ -370,5 +390,17 @@ mod tests {
         let info = client_info(&"n".repeat(5_000));
         let expected = format!("name={} version=", "n".repeat(100));
         assert!(info.starts_with(&expected), "{info}");
+    }
+
+    #[test]
+    fn the_default_egress_channel_is_unreachable_only_for_members_with_other_addresses() {
+        let is_unreachable = |endpoints: &str, egress: Option<&str>| {
+            let mut config = Config { ingress_endpoints: endpoints.into(), ..Config::default() };
+            config.egress_channel = egress.map_or(config.egress_channel, str::to_string);
+            is_egress_unreachable(&config)
+        };
+        assert!(is_unreachable("0=10.0.0.1:9002,1=orders:9102", None));
+        assert!(!is_unreachable("0=127.0.0.1:9002,1=localhost:9102,2=[::1]:9202", None));
+        assert!(!is_unreachable("0=10.0.0.1:9002", Some("aeron:udp?endpoint=10.0.0.9:0")));
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use runtime::{Nanos, Now, Work};
+use wire::cluster::egress::AdminResponseCode;
 
 use crate::client::ClusterClient;
 use crate::config::Config;
@@ -22,6 +23,15 @@ const SILENT_INTERVALS_MAX: i64 = 8;
 /// If the last pass was longer ago than this, [`KeptSession::offer`] first does a pass.
 const PASS_INTERVAL: Nanos = Nanos::from_millis(1);
 
+/// The leader's answer to a request for a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SnapshotAnswer {
+    /// Whether the request was accepted. The snapshot itself may not be finished yet.
+    pub code: AdminResponseCode,
+    /// The reason, if it was refused.
+    pub message: String,
+}
+
 /// A session, and the messages of services that its owner has not taken yet.
 ///
 /// The owner offers and takes messages. Another thread calls [`KeptSession::keep_alive`] regularly,
@@ -32,6 +42,10 @@ pub struct KeptSession {
     inbox: VecDeque<Vec<u8>>,
     /// Total length in bytes of the messages in `inbox`.
     inbox_length: usize,
+    /// Correlation id of the last request for a snapshot.
+    snapshot_request: Option<i64>,
+    /// The answer to that request, until the owner takes it.
+    snapshot_answer: Option<SnapshotAnswer>,
     keep_alive_interval: Nanos,
     last_pass: Nanos,
     /// Set if the session counts as lost because no pass was done for too long.
@@ -47,6 +61,8 @@ impl KeptSession {
             cluster,
             inbox: VecDeque::new(),
             inbox_length: 0,
+            snapshot_request: None,
+            snapshot_answer: None,
             keep_alive_interval: config.keep_alive_interval,
             last_pass: now.mono,
             lost: None,
@@ -66,6 +82,21 @@ impl KeptSession {
             self.do_work(now)?;
         }
         Ok(self.cluster.offer(message))
+    }
+
+    /// Asks the cluster to take a snapshot: see [`KeptSession::take_snapshot_answer`].
+    ///
+    /// # Errors
+    /// As [`KeptSession::offer`].
+    pub fn request_snapshot(&mut self, now: Now) -> Result<Result<(), OfferError>, SessionError> {
+        self.do_work(now)?;
+        self.snapshot_answer = None;
+        Ok(self.cluster.request_snapshot().map(|id| self.snapshot_request = Some(id)))
+    }
+
+    /// Removes and returns the answer to the last request for a snapshot, if it has arrived.
+    pub const fn take_snapshot_answer(&mut self) -> Option<SnapshotAnswer> {
+        self.snapshot_answer.take()
     }
 
     /// One pass: keeps the session open, and receives messages for [`KeptSession::take`]. Returns
@@ -94,12 +125,18 @@ impl KeptSession {
         if self.inbox_length >= INBOX_LENGTH_MAX && self.cluster.is_connected() {
             return Ok(work.done);
         }
-        let Self { cluster, inbox, inbox_length, .. } = self;
-        let count = cluster.poll(FRAGMENT_LIMIT, now, |event| {
-            if let EgressEvent::Message { payload, .. } = event {
-                *inbox_length += payload.len();
-                inbox.push_back(payload.to_vec());
+        let count = self.cluster.poll(FRAGMENT_LIMIT, now, |event| match event {
+            EgressEvent::Message { payload, .. } => {
+                self.inbox_length += payload.len();
+                self.inbox.push_back(payload.to_vec());
             }
+            EgressEvent::AdminResponse { correlation_id, code, message }
+                if self.snapshot_request == Some(correlation_id) =>
+            {
+                let message = String::from_utf8_lossy(message).into_owned();
+                self.snapshot_answer = Some(SnapshotAnswer { code, message });
+            }
+            EgressEvent::AdminResponse { .. } | EgressEvent::NewLeader { .. } => {}
         });
         Ok(work.done + count)
     }

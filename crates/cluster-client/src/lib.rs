@@ -41,6 +41,7 @@ pub use endpoints::{EndpointsError, MemberEndpoint, parse_endpoints};
 pub use error::{OfferError, SessionError};
 pub use exactly_once::{ExactlyOnce, ExactlyOnceError, ExactlyOnceEvent, ExactlyOnceOptions};
 pub use ingress_claim::IngressClaim;
-pub use kept_session::KeptSession;
+pub use kept_session::{KeptSession, SnapshotAnswer};
 pub use numbered::SubmitError;
 pub use transport::Transport;
+pub use wire::cluster::egress::AdminResponseCode;

@@ -4,8 +4,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cluster_client::{
     ClusterClient, Config, Credentials, KeptSession, NoCredentials, OfferError, SessionError,
+    SnapshotAnswer,
 };
-use runtime::Nanos;
+use runtime::{Nanos, Now};
 
 use crate::client_thread::Duty;
 use crate::{Client, ClientStartError};
@@ -110,10 +111,31 @@ impl ClusterSession {
     /// The session has ended, the message is too long, or the cluster did not accept the message
     /// within the configured message timeout.
     pub fn send(&mut self, message: &[u8]) -> Result<(), ClusterSessionError> {
+        self.offer_until_accepted(|session, now| session.offer(message, now))
+    }
+
+    /// Asks the cluster to take a snapshot, and waits up to `timeout` for the leader's answer;
+    /// `None` if none arrived. The cluster's authenticator decides whether this client may ask.
+    ///
+    /// # Errors
+    /// The session has ended, or the cluster did not accept the request within the configured
+    /// message timeout.
+    pub fn request_snapshot(
+        &mut self,
+        timeout: Nanos,
+    ) -> Result<Option<SnapshotAnswer>, ClusterSessionError> {
+        self.offer_until_accepted(KeptSession::request_snapshot)?;
+        self.wait_for(timeout, KeptSession::take_snapshot_answer)
+    }
+
+    fn offer_until_accepted(
+        &mut self,
+        offer: impl Fn(&mut KeptSession, Now) -> Result<Result<(), OfferError>, SessionError>,
+    ) -> Result<(), ClusterSessionError> {
         let started = os::clock::now();
         let mut now = started;
         loop {
-            let cause = match lock(&self.session).offer(message, now)? {
+            let cause = match offer(&mut lock(&self.session), now)? {
                 Ok(()) => return Ok(()),
                 Err(error @ OfferError::MessageTooLong { .. }) => {
                     return Err(ClusterSessionError::Message(error));
@@ -134,14 +156,22 @@ impl ClusterSession {
     /// # Errors
     /// The session has ended.
     pub fn receive(&mut self, timeout: Nanos) -> Result<Option<Vec<u8>>, ClusterSessionError> {
+        self.wait_for(timeout, KeptSession::take)
+    }
+
+    fn wait_for<T>(
+        &mut self,
+        timeout: Nanos,
+        take: impl Fn(&mut KeptSession) -> Option<T>,
+    ) -> Result<Option<T>, ClusterSessionError> {
         let deadline = os::clock::now().mono + timeout;
         loop {
-            if let Some(message) = lock(&self.session).take() {
-                return Ok(Some(message));
+            if let Some(value) = take(&mut lock(&self.session)) {
+                return Ok(Some(value));
             }
             self.step()?;
             if os::clock::now().mono >= deadline {
-                return Ok(lock(&self.session).take());
+                return Ok(take(&mut lock(&self.session)));
             }
         }
     }
@@ -172,6 +202,13 @@ impl ClusterSession {
     #[must_use]
     pub fn leader_member_id(&self) -> Option<i32> {
         lock(&self.session).cluster().leader_member_id()
+    }
+
+    /// The current leadership term, as far as the client knows; `None` while no session is open. If
+    /// the term has changed since a message was sent, that message or its answer may be lost.
+    #[must_use]
+    pub fn leadership_term_id(&self) -> Option<i64> {
+        lock(&self.session).cluster().leadership_term_id()
     }
 
     /// Closes the session, and the client of the media driver.
