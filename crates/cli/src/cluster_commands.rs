@@ -161,7 +161,7 @@ impl Command {
             Self::InvalidateLatestSnapshot { member } => {
                 files::invalidate_latest_snapshot(&LockedMember::new(&member.find()?, now)?, report)
             }
-            Self::IsLeader { member } => live::is_leader(&member.find()?, now, report),
+            Self::IsLeader { member } => live::is_leader(member, now, report),
             Self::Snapshot(arguments) => live::control(arguments, Toggle::Snapshot, report),
             Self::Suspend(arguments) => live::control(arguments, Toggle::Suspend, report),
             Self::Resume(arguments) => live::control(arguments, Toggle::Resume, report),

@@ -14,6 +14,7 @@ mod tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use coracle::NodeOptions;
 use coracle::archive::catalog::{CatalogEntry, CatalogReader, FILE_NAME};
 use coracle::archive::checksum::Checksum;
 use coracle::archive::directory::LOCK_FILE_NAME;
@@ -47,7 +48,7 @@ pub(crate) struct Arguments {
 /// Selects an archive by its files.
 #[derive(clap::Args)]
 struct ArchiveSelector {
-    /// Directory of the archive, or of its node.
+    /// Directory of the archive or of its node, or the node's configuration file (.toml).
     #[arg(value_name = "ARCHIVE")]
     path: PathBuf,
 }
@@ -243,6 +244,14 @@ struct LockedArchive {
 impl ArchiveSelector {
     /// Finds the archive's directory.
     fn find(&self) -> Result<PathBuf, Failure> {
+        if self.path.extension().is_some_and(|extension| extension == "toml") {
+            let config = NodeOptions::read(&self.path)?.settings()?.config()?;
+            return Self { path: config.archive.storage.directory }.find_directory();
+        }
+        self.find_directory()
+    }
+
+    fn find_directory(&self) -> Result<PathBuf, Failure> {
         // In a node's directory, the archive's directory is called `archive`.
         for directory in [self.path.join("archive"), self.path.clone()] {
             if OsFiles.entry(&directory.join(FILE_NAME))?.is_some() {

@@ -20,12 +20,16 @@ use coracle::wire::position::StreamId;
 use coracle::{Client, Wait as _};
 use serde_json::{Value, json};
 
-use crate::member::Member;
+use crate::member::{Member, MemberSelector};
 use crate::output::{No, Report, printable};
 use crate::{Failure, control, describe};
 
 /// How often to check for an answer.
 const INTERVAL: Nanos = Nanos::from_millis(1);
+/// Time within which a running member writes its next heartbeat: members write one every second.
+const HEARTBEAT_TIMEOUT: Nanos = Nanos::from_secs(3);
+/// How often to check for that heartbeat.
+const HEARTBEAT_POLL_INTERVAL: Nanos = Nanos::from_millis(50);
 /// Type of the counter with the time of a backup's next query.
 const BACKUP_QUERY_TYPE: CounterTypeId = CounterTypeId(210);
 /// Value of the node control toggle while it holds no command.
@@ -66,9 +70,14 @@ pub(super) fn describe(member: &Member, now: Now, report: &mut Report<'_>) -> Re
 ///
 /// # Errors
 /// [`No`] if the member does not lead the cluster, or is not running.
-pub(super) fn is_leader(member: &Member, now: Now, report: &mut Report<'_>) -> Result<(), Failure> {
+pub(super) fn is_leader(
+    selector: &MemberSelector,
+    now: Now,
+    report: &mut Report<'_>,
+) -> Result<(), Failure> {
+    let member = selector.find()?;
     let control = ClusterControl::open(&member.aeron_directory, member.cluster_id).ok();
-    let control = control.filter(|control| control.is_alive(now));
+    let control = control.filter(|control| control.is_alive(now) && !has_died(&member, selector));
     let role = control.as_ref().and_then(ClusterControl::role);
     let election = control.as_ref().and_then(|control| control.value(Gauge::ElectionState));
     let is_leader = role == Some(Role::Leader) && election == Some(ElectionState::Closed as i64);
@@ -81,6 +90,27 @@ pub(super) fn is_leader(member: &Member, now: Now, report: &mut Report<'_>) -> R
     };
     report.write(&json!({"is_leader": is_leader, "role": role}), &text)?;
     if is_leader { Ok(()) } else { Err(No.into()) }
+}
+
+/// Whether the process of the consensus module has ended. Its counters do not show that at once if
+/// it ran in Aeron, or apart from its driver.
+fn has_died(member: &Member, selector: &MemberSelector) -> bool {
+    let Some(mark) = &member.mark else { return false };
+    let status = std::fs::read_to_string(format!("/proc/{}/stat", mark.process_id));
+    // State Z: the process has ended, but its parent has not noticed that yet.
+    if status.is_ok_and(|status| !status.contains(") Z ")) {
+        return false;
+    }
+    // The member may run in a container with other process ids. Its heartbeat then continues.
+    let deadline = os::clock::now().mono + HEARTBEAT_TIMEOUT;
+    while os::clock::now().mono < deadline {
+        match selector.find().ok().and_then(|member| member.mark) {
+            Some(new) if new.activity_ms == mark.activity_ms && new.activity_ms != -1 => {}
+            new => return new.is_none_or(|new| new.activity_ms == -1),
+        }
+        os::thread::sleep(HEARTBEAT_POLL_INTERVAL);
+    }
+    true
 }
 
 /// Sends a request to the leader, as `coracle snapshot` and similar commands do.

@@ -276,3 +276,18 @@ fn files_of_a_running_archive_are_not_changed() {
     }
     assert_eq!(fixture.json("verify DIR").1, 0);
 }
+
+#[test]
+fn the_configuration_file_of_a_node_selects_its_archive() {
+    let fixture = Fixture::new("configuration");
+    let (file, directory) = (fixture.0.join("node.toml"), fixture.0.display());
+    let text = format!(
+        "directory = '{directory}/node'\nmember_id = 0\nhosts = ['127.0.0.1']\n\
+         [properties]\n'aeron.archive.dir' = '{directory}'\n"
+    );
+    fs::write(&file, text).unwrap();
+    assert_eq!(
+        fixture.json(&format!("count-entries {}", file.display())),
+        (json!({"count": 2}), 0)
+    );
+}
