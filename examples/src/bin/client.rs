@@ -21,7 +21,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     // This program has its own driver. Several programs on a host can share one.
     let name = format!("coracle-client-{}", std::process::id());
     let directory = PathBuf::from("/dev/shm").join(name);
-    let driver = Driver::launch(driver::Config::at(directory.clone()))?;
+    let mut config = driver::Config::at(&directory);
+    // The driver removes its directory when it is closed or dropped, so after an error too.
+    config.directory.delete_on_shutdown = true;
+    let driver = Driver::launch(config)?;
 
     let config = cluster_client::Config {
         ingress_endpoints: endpoints,
@@ -30,7 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         egress_channel: "aeron:udp?endpoint=127.0.0.1:0".to_string(),
         ..cluster_client::Config::default()
     };
-    let aeron = client::Config { directory: directory.clone(), ..client::Config::default() };
+    let aeron = client::Config { directory, ..client::Config::default() };
     let mut session = ClusterSession::connect(config, aeron)?;
     println!("session {:?}, leader {:?}", session.session_id(), session.leader_member_id());
 
@@ -44,6 +47,5 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     session.close();
     driver.close()?;
-    std::fs::remove_dir_all(directory)?;
     Ok(())
 }
