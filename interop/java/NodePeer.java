@@ -6,9 +6,11 @@ import io.aeron.archive.ArchiveThreadingMode;
 import io.aeron.archive.client.AeronArchive;
 import io.aeron.cluster.ClusterBackup;
 import io.aeron.cluster.ConsensusModule;
+import io.aeron.cluster.NanosecondClusterClock;
 import io.aeron.cluster.service.ClusteredServiceContainer;
 import io.aeron.driver.MediaDriver;
 import io.aeron.driver.ThreadingMode;
+import io.aeron.security.SimpleAuthenticator;
 import java.io.File;
 import java.io.IOException;
 import java.io.OutputStream;
@@ -113,7 +115,15 @@ final class NodePeer {
     }
 
     private ConsensusModule.Context module() {
-        return new ConsensusModule.Context()
+        final ConsensusModule.Context context = new ConsensusModule.Context();
+        final byte[] secret = ClusterRequests.bytes(peer.text("secret", ""));
+        if (secret.length > 0) {
+            context.authenticatorSupplier(new SimpleAuthenticator.Builder().principal(secret, secret)::newInstance);
+        }
+        if (peer.text("time-unit", "").equals("nanoseconds")) {
+            context.clusterClock(new NanosecondClusterClock());
+        }
+        return context
             .aeronDirectoryName(peer.text("aeron"))
             .clusterDir(new File(peer.text("home"), "cluster"))
             .idleStrategySupplier(NodePeer::idle)

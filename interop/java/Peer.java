@@ -92,6 +92,10 @@ public final class Peer {
                 case "replicate" -> ArchiveOperations.replicate(peer);
                 case "source" -> ArchiveOperations.source(peer);
                 case "secured" -> ArchiveOperations.secured(peer);
+                case "persistent" -> RecordedStreams.persistent(peer);
+                case "recording-events" -> RecordedStreams.events(peer);
+                case "credentials" -> ClusterRequests.credentials(peer);
+                case "heartbeat" -> ClusterRequests.heartbeat(peer);
                 case "node" -> NodePeer.node(peer);
                 case "cluster-client" -> ClusterPeer.client(peer);
                 default -> throw new IllegalArgumentException("unknown role " + arguments[0]);

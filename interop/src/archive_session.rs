@@ -50,9 +50,23 @@ impl Node {
         control: &str,
         authenticator: Box<dyn Authenticator>,
     ) -> Result<Self, String> {
+        let config = archive::Config::default();
+        Self::start_with(driver_directory, archive, control, config, authenticator)
+    }
+
+    /// Like [`Node::start_with_authenticator`], with further options in `config`.
+    ///
+    /// # Errors
+    /// The driver or the archive cannot be started.
+    pub(crate) fn start_with(
+        driver_directory: &Path,
+        archive: &Path,
+        control: &str,
+        mut config: archive::Config,
+        authenticator: Box<dyn Authenticator>,
+    ) -> Result<Self, String> {
         let loss = 0.0;
         let driver = coracle_side::start_driver(driver_directory, loss)?;
-        let mut config = archive::Config::default();
         config.storage.directory = archive.to_path_buf();
         config.storage.segment_file_length = 1 << 20;
         config.storage.record_checksum = Some(Checksum::Crc32);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use coracle::cluster_client::{self, ClusterClient, EgressEvent, NoCredentials, OfferError};
+use coracle::cluster_client::{self, ClusterClient, EgressEvent, FixedCredentials, OfferError};
 use coracle::os;
 use coracle::prelude::*;
 use coracle::runtime::Nanos;
@@ -29,6 +29,7 @@ pub(crate) struct Session {
     unacknowledged: BTreeSet<u64>,
     leader_changes: u64,
     sent_again: u64,
+    last_timestamp: i64,
 }
 
 impl Session {
@@ -54,6 +55,19 @@ impl Session {
         endpoints: String,
         content: Content,
     ) -> Result<Self, String> {
+        Self::open_as(driver_directory, endpoints, content, "")
+    }
+
+    /// Like [`Session::open_on_driver`], with credentials.
+    ///
+    /// # Errors
+    /// The session cannot be opened.
+    pub(crate) fn open_as(
+        driver_directory: &Path,
+        endpoints: String,
+        content: Content,
+        credentials: &str,
+    ) -> Result<Self, String> {
         let client = coracle_side::connect(driver_directory)?;
         let config = cluster_client::Config {
             ingress_endpoints: endpoints,
@@ -62,7 +76,8 @@ impl Session {
         };
         let handle = (*client).clone();
         let now = os::clock::now();
-        let cluster = ClusterClient::connect(config, Box::new(NoCredentials), handle, now);
+        let credentials = Box::new(FixedCredentials(credentials.into()));
+        let cluster = ClusterClient::connect(config, credentials, handle, now);
         let mut session = Self {
             cluster,
             _client: client,
@@ -71,6 +86,7 @@ impl Session {
             unacknowledged: BTreeSet::new(),
             leader_changes: 0,
             sent_again: 0,
+            last_timestamp: 0,
         };
         let deadline = Deadline::new();
         while !session.cluster.is_connected() {
@@ -93,6 +109,11 @@ impl Session {
     /// Number of messages that were sent again.
     pub(crate) const fn sent_again(&self) -> u64 {
         self.sent_again
+    }
+
+    /// The cluster's time in the last echo.
+    pub(crate) const fn last_timestamp(&self) -> i64 {
+        self.last_timestamp
     }
 
     /// Sends the next `count` messages and receives their echoes. Calls `at_half` once, after half
@@ -192,11 +213,12 @@ impl Session {
     fn step(&mut self) -> Result<(), String> {
         let now = os::clock::now();
         let _ = self.cluster.do_work(now).map_err(|error| error.to_string())?;
-        let Self { cluster, content, unacknowledged, leader_changes, .. } = self;
+        let Self { cluster, content, unacknowledged, leader_changes, last_timestamp, .. } = self;
         let mut result = Ok(());
         let mut expected = Vec::new();
         cluster.poll(100, now, |event| match event {
-            EgressEvent::Message { payload, .. } => {
+            EgressEvent::Message { payload, timestamp } => {
+                *last_timestamp = timestamp;
                 let Some((number, echo)) = payload.split_first_chunk::<8>() else {
                     result = Err("an echo has no message number".to_string());
                     return;

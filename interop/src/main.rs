@@ -14,6 +14,7 @@ mod archive_tools;
 mod backups;
 mod channel_parameters;
 mod cluster;
+mod cluster_options;
 mod cluster_session;
 mod cluster_tools;
 mod content;
@@ -30,6 +31,7 @@ mod namespace;
 mod operations;
 mod pacing;
 mod probes;
+mod recorded_streams;
 mod replication;
 mod restores;
 mod streams;
@@ -89,8 +91,10 @@ fn all() -> impl Iterator<Item = &'static Test> {
     let transport = transport.chain(addresses::NAMESPACE_TESTS);
     let archive = archive::TESTS.iter().chain(operations::TESTS).chain(replication::TESTS);
     let archive = archive.chain(archive_tools::TESTS);
+    let archive = archive.chain(recorded_streams::TESTS);
     let cluster = cluster::TESTS.iter().chain(cluster_tools::TESTS).chain(mixed_clusters::TESTS);
     let cluster = cluster.chain(backups::TESTS).chain(restores::TESTS).chain(probes::TESTS);
+    let cluster = cluster.chain(cluster_options::TESTS);
     transport.chain(archive).chain(cluster)
 }
 

@@ -9,9 +9,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use coracle::cluster::authentication::AcceptAll;
+use coracle::cluster::authentication::{AcceptAll, AccessConfig, Authenticator};
 use coracle::cluster::cluster_backup;
 use coracle::cluster_service::Container;
+use coracle::consensus::TimeUnit;
 use coracle::node::{Members, Settings};
 use coracle::runtime::agent::Together;
 use coracle::runtime::idle::IdleStrategy;
@@ -118,7 +119,20 @@ impl Options {
         for (name, value) in self.0.iter().filter(|(name, _)| name.starts_with("aeron.")) {
             config.set(name, value).map_err(|error| error.to_string())?;
         }
+        if self.text("time-unit") == Ok("nanoseconds") {
+            config.time_unit = TimeUnit::Nanos;
+        }
         Ok(config)
+    }
+
+    /// Demands the secret in the argument `secret`, if there is one, except from the members in
+    /// `exempt`.
+    fn authenticator(&self) -> Result<Box<dyn Authenticator>, String> {
+        let secret = archive_client::Secret::new(self.text("secret").unwrap_or_default());
+        let mut access = AccessConfig { secret, ..AccessConfig::default() };
+        let exempt = self.text("exempt").unwrap_or_default();
+        access.set("coracle.cluster.secret.exempt.members", exempt).map_err(|it| it.to_string())?;
+        Ok(access.authenticator())
     }
 
     /// Options of a backup of the cluster whose members have the endpoints in `consensus`.
@@ -193,10 +207,10 @@ impl Options {
                 archive.map(|it| Box::new(it) as _).map_err(|it| it.to_string())
             }
             "module" => {
-                let accept = Box::new(AcceptAll);
+                let authenticator = self.authenticator()?;
                 let archive = archive_client::Config::default();
                 let config = self.module()?;
-                let module = cluster::launch(config, client, archive, accept, ports, now);
+                let module = cluster::launch(config, client, archive, authenticator, ports, now);
                 module.map(|it| Box::new(it) as _).map_err(|it| it.to_string())
             }
             "container" => {

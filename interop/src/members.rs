@@ -24,6 +24,8 @@ pub(crate) mod counter {
     pub(crate) const ROLE: i32 = 201;
     /// Commit position.
     pub(crate) const COMMIT: i32 = 203;
+    /// Number of errors of the consensus module.
+    pub(crate) const ERRORS: i32 = 212;
     /// Number of snapshots taken.
     pub(crate) const SNAPSHOTS: i32 = 205;
     /// State of the election.

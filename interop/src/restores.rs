@@ -1,5 +1,5 @@
-//! Tests a cluster of Aeron and Coracle that loses one member, and then all. Backups of both sides
-//! copy it, and all members start again from the directory of one backup.
+//! Tests a cluster of Aeron and Coracle that loses members. Backups of both sides
+//! copy it. One member, or all of them, then start from the directory of a backup.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -28,6 +28,11 @@ pub(crate) const TESTS: &[Test] = &[
         "mixed_cluster_is_restored_from_aeron_backup",
         &[(Interface::Restores, CoracleWithAeron), (Interface::Services, AeronWithCoracle)],
         |context| lose_and_restore(context, 0, Aeron),
+    ),
+    test(
+        "backups_of_both_sides_replace_destroyed_members_of_a_running_mixed_cluster",
+        &[(Interface::Restores, CoracleWithAeron), (Interface::Restores, AeronWithCoracle)],
+        replace_by_backups,
     ),
 ];
 
@@ -70,12 +75,18 @@ impl<'a> Cluster<'a> {
     }
 
     /// Kills a member while the client sends messages, and deletes its directory. Starts it again
-    /// with an empty directory, as docs/repair.md says.
-    fn replace(&mut self, id: usize, session: &mut Session) -> Result<(), String> {
+    /// with a copy of the directory `backup`, or with an empty directory.
+    fn replace(
+        &mut self,
+        id: usize,
+        backup: Option<&Path>,
+        session: &mut Session,
+    ) -> Result<(), String> {
         session.echo(COUNT, || {
             self.nodes.remove(id).kill()?;
             delete_directories(self.plan, id)
         })?;
+        backup.map_or(Ok(()), |backup| copy_backup(backup, self.plan, id))?;
         self.nodes.insert(id, start_node(self.context, self.plan, id)?);
         session.echo(COUNT, || Ok(()))?;
         members::wait_for_leader(&self.nodes).map(drop)
@@ -128,6 +139,21 @@ fn start_backups(context: &TestContext, plan: &Plan) -> Result<[Member; 2], Stri
     Ok([aeron, coracle])
 }
 
+/// Waits until the backups have copied a snapshot and the log up to `position`, and stops them.
+/// Returns their directories.
+fn finish_backups(backups: [Member; 2], position: i64) -> Result<[PathBuf; 2], String> {
+    let wait = || {
+        let have_copied = || backups.iter().all(|backup| has_copied(backup, position));
+        members::wait_for(&backups, "the backups", have_copied)
+    };
+    // If its source is lost, `coracle backup` asks another member only after 40 s, which is also
+    // the longest time that `wait_for` waits.
+    wait().or_else(|_| wait())?;
+    let copies = backups.each_ref().map(|backup| backup.home().to_path_buf());
+    backups.into_iter().try_for_each(Member::finish)?;
+    Ok(copies)
+}
+
 /// Checks that the logs in these directories are equal up to `position`.
 fn compare_logs(homes: &[PathBuf], position: i64) -> Result<(), String> {
     let first = log::read(&homes[0], position)?;
@@ -148,8 +174,6 @@ fn copy_backup(backup: &Path, plan: &Plan, id: usize) -> Result<(), String> {
 
 /// Member `lost` loses its directory while backups of both sides copy the cluster. Then all members
 /// lose their directories, and start from the backup of `side`. All logs must be equal.
-///
-/// A backup never replaces the directory of a single member: docs/repair.md says why.
 fn lose_and_restore(context: &TestContext, lost: usize, side: Side) -> Result<String, String> {
     let plan = Plan::new(&context.work, 3).with("aeron.cluster.session.timeout", SESSION_TIMEOUT);
     let mut cluster = Cluster::start(context, &plan)?;
@@ -157,18 +181,10 @@ fn lose_and_restore(context: &TestContext, lost: usize, side: Side) -> Result<St
     let mut session = cluster.open_session()?;
     session.echo(COUNT, || Ok(()))?;
     cluster.take_snapshot()?;
-    cluster.replace(lost, &mut session)?;
+    cluster.replace(lost, None, &mut session)?;
     let copied = cluster.check_executed(3 * COUNT)?;
     session.close();
-    let wait = || {
-        let have_copied = || backups.iter().all(|backup| has_copied(backup, copied));
-        members::wait_for(&backups, "the backups", have_copied)
-    };
-    // If its source is lost, `coracle backup` asks another member only after 40 s, which is also
-    // the longest time that `wait_for` waits.
-    wait().or_else(|_| wait())?;
-    let copies = backups.each_ref().map(|backup| backup.home().to_path_buf());
-    backups.into_iter().try_for_each(Member::finish)?;
+    let copies = finish_backups(backups, copied)?;
     cluster.shut_down()?;
     let homes: Vec<_> = (0..SIDES.len()).map(|id| plan.home(id)).collect();
     let all = [homes.as_slice(), &copies].concat();
@@ -192,5 +208,41 @@ fn lose_and_restore(context: &TestContext, lost: usize, side: Side) -> Result<St
         "{} messages executed once; logs of members and backups equal up to {copied}, those of \
          the restored members up to {position}",
         4 * COUNT
+    ))
+}
+
+/// Backups of both sides copy the cluster. While the cluster continues, the directory of Aeron's
+/// backup replaces that of a member of Coracle, and the directory of `coracle backup` that of the
+/// member of Aeron. All logs must be equal.
+fn replace_by_backups(context: &TestContext) -> Result<String, String> {
+    let plan = Plan::new(&context.work, 3).with("aeron.cluster.session.timeout", SESSION_TIMEOUT);
+    let mut cluster = Cluster::start(context, &plan)?;
+    let backups = start_backups(context, &plan)?;
+    let mut session = cluster.open_session()?;
+    session.echo(COUNT, || Ok(()))?;
+    cluster.take_snapshot()?;
+    session.echo(COUNT, || Ok(()))?;
+    let copied = cluster.check_executed(2 * COUNT)?;
+    let copies = finish_backups(backups, copied)?;
+    for (id, copy) in [2, 0].into_iter().zip(&copies) {
+        cluster.replace(id, Some(copy), &mut session)?;
+        // With an empty directory, the member would have had no snapshot.
+        let restored = cluster.nodes[id].counter(echo::RESTORED);
+        if restored != i64::try_from(COUNT).ok() {
+            return Err(format!(
+                "member {id} has restored {restored:?} messages, expected {COUNT}"
+            ));
+        }
+    }
+    let position = cluster.check_executed(6 * COUNT)?;
+    session.close();
+    cluster.shut_down()?;
+    let homes: Vec<_> = (0..SIDES.len()).map(|id| plan.home(id)).collect();
+    compare_logs(&homes, position)?;
+    compare_logs(&[homes.as_slice(), &copies].concat(), copied)?;
+    Ok(format!(
+        "{} messages executed once; logs of members equal up to {position}, those of backups up \
+         to {copied}",
+        6 * COUNT
     ))
 }

@@ -49,8 +49,16 @@ pub(crate) enum Interface {
     Replication,
     /// Tools for archive directories.
     ArchiveTools,
+    /// Subscriptions that read a recording, and then the live stream.
+    PersistentSubscriptions,
+    /// The stream on which an archive announces its recordings.
+    RecordingEvents,
     /// Cluster clients.
     ClusterClient,
+    /// Authentication of cluster clients.
+    ClusterCredentials,
+    /// Clusters whose time is in nanoseconds.
+    Nanoseconds,
     /// Clusters with members of both sides.
     Members,
     /// Consensus modules with service containers of the other side.
@@ -98,7 +106,7 @@ const fn row(
     Row { interface, name, coracle_with_aeron, aeron_with_coracle }
 }
 
-const ROWS: [Row; 29] = [
+const ROWS: [Row; 33] = [
     row(Interface::Ipc, "IPC", "Coracle client, Aeron driver", "Aeron client, Coracle driver"),
     row(
         Interface::Udp,
@@ -196,10 +204,34 @@ const ROWS: [Row; 29] = [
         "Aeron tool, Coracle directory",
     ),
     row(
+        Interface::PersistentSubscriptions,
+        "persistent subscriptions",
+        "Coracle client, Aeron archive",
+        "Aeron client, Coracle archive",
+    ),
+    row(
+        Interface::RecordingEvents,
+        "recording events",
+        "Coracle client, Aeron archive",
+        "Aeron client, Coracle archive",
+    ),
+    row(
         Interface::ClusterClient,
         "cluster client",
         "Coracle client, Aeron cluster",
         "Aeron client, Coracle cluster",
+    ),
+    row(
+        Interface::ClusterCredentials,
+        "cluster credentials",
+        "Coracle client, Aeron cluster",
+        "Aeron client, Coracle cluster",
+    ),
+    row(
+        Interface::Nanoseconds,
+        "time in nanoseconds",
+        "Coracle continues a cluster of Aeron",
+        "Aeron continues a cluster of Coracle",
     ),
     row(
         Interface::Members,
