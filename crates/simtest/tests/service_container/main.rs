@@ -12,6 +12,7 @@
 mod fixture;
 mod module;
 
+use client::Action;
 use cluster_client::{EgressEvent, ExactlyOnce, ExactlyOnceOptions};
 use fixture::{Defect, Fixture};
 use runtime::Halt;
@@ -22,6 +23,25 @@ fn a_client_is_answered_by_the_service_of_the_leader() {
     let mut fixture = Fixture::with_log(1, Role::Leader);
     let mut client = fixture.connect_client();
     client.offer_parts(&[b"hel", b"lo"]).unwrap();
+    assert_eq!(fixture.next_answer(&mut client), b"echo hello");
+}
+
+#[test]
+fn a_client_claims_space_for_a_message_and_leaves_the_answer_for_a_later_poll() {
+    let mut fixture = Fixture::with_log(21, Role::Leader);
+    let mut client = fixture.connect_client();
+    let mut claim = client.try_claim(5).unwrap();
+    claim.write(0, b"hello");
+    claim.commit();
+    let mut deliveries = 0;
+    assert!(fixture.until(|fixture| {
+        let _ = client.do_work(fixture.now()).unwrap();
+        client.controlled_poll(10, fixture.now(), |_| {
+            deliveries += 1;
+            Action::Abort
+        });
+        deliveries == 2
+    }));
     assert_eq!(fixture.next_answer(&mut client), b"echo hello");
 }
 
