@@ -2,6 +2,7 @@
 //! counters.
 
 use std::fmt::{self, Write as _};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use coracle::cluster::counters::Gauge;
@@ -49,13 +50,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         os::thread::sleep(WAIT_INTERVAL);
         status = observer.status(os::clock::now());
     }
-    let place = Place::find(path)?;
-    let text = if arguments.json {
-        serde_json::to_string(&status)? + "\n"
-    } else if place.cluster_directory.is_none() && place.archive_directory.is_some() {
-        archive_description(&status)
-    } else {
-        description(&arguments.member.find()?, os::clock::now())?
+    let text = match Place::find(path) {
+        Ok(_) if arguments.json => serde_json::to_string(&status)? + "\n",
+        Ok(Place { cluster_directory: None, archive_directory: Some(_), .. }) => {
+            archive_description(&status)
+        }
+        Err(error) if arguments.json || error.kind() == ErrorKind::NotFound => {
+            return Err(error.into());
+        }
+        // A member can be described even if its archive's directory cannot be read.
+        _ => description(&arguments.member.find()?, os::clock::now())?,
     };
     let printed = output::print(format_args!("{text}"));
     match status.problem {

@@ -275,3 +275,18 @@ fn a_node_logs_its_events_by_default_and_opens_a_port_only_on_request() {
         "{metrics}"
     );
 }
+
+#[test]
+fn the_directory_of_a_node_is_not_ready_while_only_its_archive_runs() {
+    let mut host = Host::new("archive");
+    host.start(
+        "archive",
+        "archiving-driver --dir media --archive-dir node/archive \
+         -Daeron.archive.control.channel=aeron:udp?endpoint=127.0.0.1:0 \
+         -Daeron.archive.replication.channel=aeron:udp?endpoint=127.0.0.1:0",
+    );
+    assert!(host.text("describe node/archive --wait 30").contains("archive: running\n"));
+    assert_eq!(host.json("describe node")["is_ready"], false);
+    host.kill("archive");
+    assert_eq!(host.json("describe node/archive")["archive"]["is_running"], false);
+}

@@ -75,3 +75,20 @@ fn listen(address: &ListenAddress) -> io::Result<TcpListener> {
         io::Error::new(error.kind(), format!("the monitor cannot listen on {address}: {error}"))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_monitor_can_be_shared_by_threads_and_frees_its_port_when_dropped() {
+        let (listen, event_format) = ("0".parse().ok(), EventFormat::None);
+        let options = MonitorOptions { listen, event_format, event_file: None };
+        let monitor = Monitor::start(&Observer::new(Place::default()), &options).unwrap();
+        let address = std::thread::scope(|scope| scope.spawn(|| monitor.address()).join());
+        let address = address.unwrap().unwrap();
+        assert!(TcpListener::bind(address).is_err());
+        drop(monitor);
+        TcpListener::bind(address).unwrap();
+    }
+}

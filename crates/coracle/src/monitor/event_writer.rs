@@ -59,8 +59,9 @@ impl RecentEvents {
 /// Keeps the thread running until it is dropped.
 pub(super) struct EventWriter {
     stop: Sender<()>,
-    /// Nothing is sent: the thread closes this channel when it ends.
-    end: Receiver<()>,
+    /// Nothing is sent: the thread closes this channel when it ends. The mutex only makes this type
+    /// `Sync`.
+    end: Mutex<Receiver<()>>,
 }
 
 impl EventWriter {
@@ -89,14 +90,14 @@ impl EventWriter {
             watcher.run(&stop_request);
             drop(end_sender);
         })?;
-        Ok(Self { stop, end })
+        Ok(Self { stop, end: Mutex::new(end) })
     }
 }
 
 impl Drop for EventWriter {
     fn drop(&mut self) {
         let _ = self.stop.send(());
-        let _ = self.end.recv_timeout(END_TIMEOUT);
+        let _ = self.end.get_mut().map(|end| end.recv_timeout(END_TIMEOUT));
     }
 }
 

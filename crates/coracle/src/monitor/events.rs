@@ -170,10 +170,11 @@ impl MemberHistory {
         }
         if new == Phase::InService && (has_started || old != Phase::InService) {
             self.has_reported_no_quorum = false;
-            let (role, duration_ms) = (&present.role, now_ms - self.election_start_ms);
-            let text = format!(
-                "{role} in term {term} at commit position {position}, after {duration_ms} ms"
-            );
+            let mut text = format!("{} in term {term} at commit position {position}", present.role);
+            // The duration is not known if the whole election was between two readings.
+            if !has_started {
+                text += &format!(", after {} ms", now_ms - self.election_start_ms);
+            }
             changes.push((Level::Info, "ELECTION_ENDED", text));
         }
         let is_overdue = new == Phase::Voting && now_ms - self.phase_start_ms >= NO_QUORUM_MS;

@@ -30,6 +30,9 @@ const ARCHIVE_RECORDINGS: CounterTypeId = CounterTypeId(111);
 const ARCHIVE_REPLAYS: CounterTypeId = CounterTypeId(112);
 const ARCHIVE_CORRUPT_RECORDING: CounterTypeId = CounterTypeId(1140);
 
+/// Type of a counter that each running backup has.
+const BACKUP_STATE: CounterTypeId = CounterTypeId(208);
+
 /// Reads the state of a place. Keeps working when the parts of the place stop and start again.
 #[derive(Clone)]
 pub struct Observer {
@@ -83,6 +86,11 @@ impl Observer {
         let (driver, counters) = self.read_driver(now, &mut problems);
         let archive = self.read_archive(&counters, now, &mut problems);
         let member = self.read_member(&counters, now, &mut problems);
+        if member.is_none() && self.is_node() && counters.newest(BACKUP_STATE, &[]).is_none() {
+            let text = "no member has started in this directory: for an archive alone, give the \
+                        archive's own directory";
+            problems.push(text.to_string());
+        }
         let is_healthy = problems.is_empty();
         let problem = problems.into_iter().next().or_else(|| why_not_ready(member.as_ref()?));
         let (time_ms, is_ready) = (now.epoch_millis(), problem.is_none());
@@ -100,6 +108,13 @@ impl Observer {
         let ids =
             counters.ids().filter(|&id| counters.type_id(id).is_some_and(|it| types.contains(&it)));
         ids.filter_map(|id| Some(counters.reader(id).ok()?.get())).collect()
+    }
+
+    /// Whether the path is the directory of a node or a backup. At the first start, the archive
+    /// writes its mark file there before the consensus module does.
+    fn is_node(&self) -> bool {
+        let archive = self.path.as_ref().map(|path| path.join("archive"));
+        archive.is_some() && archive == self.place.archive_directory
     }
 
     fn update_place(&mut self) -> io::Result<()> {
