@@ -26,7 +26,7 @@ pub(crate) struct Arguments {
     /// The backup uses ports up to four above this one [default: 9000].
     #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
-    /// How often to look for a new snapshot. The log is copied all the time [default: 60s].
+    /// How often to look for a new snapshot [default: 60s]. The log is copied continuously.
     #[arg(long, value_parser = Nanos::parse)]
     interval: Option<Nanos>,
     /// Directory of the backup's media driver [default: in shared memory if there is enough].

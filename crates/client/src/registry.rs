@@ -190,8 +190,9 @@ impl Registry {
         Ok(())
     }
 
-    /// Called before a command is sent. Notes destinations with `tether=false`, because publishers
-    /// may overwrite their images while the subscriber reads them.
+    /// Called before a command is sent. If the command adds a destination with `tether=false`,
+    /// marks the subscription, because a publisher may then overwrite a log while the subscriber
+    /// reads it.
     pub(crate) fn before_command(&mut self, message: &EncodedCommand) {
         let request = Command::decode(message.type_id, &message.body).map(|it| it.request);
         if let Ok(Request::AddReceiveDestination { registration_id, channel }) = request

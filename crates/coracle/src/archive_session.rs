@@ -316,8 +316,8 @@ impl ArchiveSession {
     }
 
     /// Replays a recording, and subscribes to the replay. Dropping the subscription ends the
-    /// replay. A UDP channel has an endpoint on this host, in which port 0 stands for any free
-    /// port, or it is a response channel (`control-mode=response`).
+    /// replay. A UDP channel must either have an endpoint on this host or be a response channel
+    /// (`control-mode=response`). Port 0 in the endpoint selects any free port.
     ///
     /// # Errors
     /// The archive or the driver refuses.

@@ -21,7 +21,8 @@ const INTERVAL: &str = "aeron.cluster.backup.interval";
 /// How often a backup looks for a new snapshot by default.
 const INTERVAL_DEFAULT: Nanos = Nanos::from_secs(60);
 
-/// The options of a backup that have flags of their own. They override all properties.
+/// The options of a backup that have command-line flags. They override the environment and property
+/// files. `members` and `interval` also override properties on the command line.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct BackupFlags {
@@ -78,7 +79,8 @@ impl BackupConfiguration {
         }
         let mut checked = cluster_backup::Config::default();
         merged.apply(|name, text| checked.set(name, text))?;
-        // Options of the members, such as the appointed leader, may not fit the backup's own entry.
+        // Drops the options that only members have. Some, such as the appointed leader, could be
+        // invalid for a member list that contains only the backup.
         merged.options.properties.retain(|(name, _)| merged.given.has(name));
         let config = merged.config()?;
         let backup = agent_options(&config, &merged.given)?;
@@ -92,7 +94,7 @@ impl BackupConfiguration {
         for row in own.iter_mut().filter(|row| row.property == INTERVAL) {
             row.default = INTERVAL_DEFAULT.show();
         }
-        // The endpoints of the backup may be those of an entry in a list of members.
+        // A backup may take its endpoints from an entry in the member list.
         let mut entry = cluster::config::MemberConfig::options();
         entry.retain(|row| [MEMBERS, MEMBER_ID].contains(&row.property));
         let mut parts = Config::options();
@@ -136,8 +138,9 @@ fn keys_of(flags: &BackupFlags) -> NodeOptions {
     }
 }
 
-/// Describes the backup as the only member of a cluster, with the endpoints in its properties.
-/// Without these, the backup has the endpoints of an entry in `aeron.cluster.members`, as in Aeron.
+/// Adds a member list that contains only the backup, built from its catch-up endpoint and consensus
+/// channel. If no catch-up endpoint is given, adds nothing: as in Aeron, the backup then takes its
+/// endpoints from an entry in `aeron.cluster.members`.
 fn add_own_endpoints(given: &mut GivenOptions) -> Result<(), OptionsError> {
     let Some(catchup) = given.last(CATCHUP_ENDPOINT) else {
         return given.last(MEMBERS).map(drop).ok_or_else(|| missing("--host", CATCHUP_ENDPOINT));
@@ -155,8 +158,8 @@ fn add_own_endpoints(given: &mut GivenOptions) -> Result<(), OptionsError> {
     Ok(())
 }
 
-/// The options of the agent that makes the copies: those that follow from `config`, unless they are
-/// given.
+/// The options of the agent that makes the copies. Given properties override the values that are
+/// derived from `config`.
 fn agent_options(
     config: &Config,
     given: &GivenOptions,
@@ -171,7 +174,8 @@ fn agent_options(
             Err(error) => return Err(option.error(&error)),
         }
     }
-    // A file that the members use too has a channel without an endpoint.
+    // In a property file that is shared with the members, the consensus channel has no endpoint.
+    // Adds the backup's endpoint in that case.
     if let Ok(channel) = ChannelUri::parse(&backup.consensus_channel)
         && !channel.has(key::ENDPOINT)
         && let Some(endpoint) = own_channel.as_ref().and_then(|own| own.value(key::ENDPOINT))

@@ -201,7 +201,8 @@ fn check_property(name: &str, text: &str) -> Result<(), String> {
     }
 }
 
-/// Whether this is a valid property of Aeron that [`Config::set`] does not have.
+/// Whether a configuration file may contain this property although [`Config::set`] does not know
+/// it.
 fn is_outside_config(name: &str, text: &str) -> bool {
     let is_unknown = matches!(Config::default().set(name, text), Err(SettingError::Unknown(_)));
     is_unknown && check_property(name, text).is_ok()
@@ -331,8 +332,8 @@ impl NodeOptions {
     /// The names of the services that the node runs, in the order of their ids. A service without a
     /// name has an empty one. If `services` is set, `service` has no effect.
     ///
-    /// Without both keys the node runs one service, or none if its members come from the property
-    /// `aeron.cluster.members`.
+    /// If neither key is set, the node runs one service, or none if its members come from the
+    /// property `aeron.cluster.members`.
     #[must_use]
     pub fn service_names(&self) -> Vec<String> {
         let default = if self.has_aeron_defaults() { NO_SERVICE } else { "" };
@@ -350,8 +351,9 @@ impl NodeOptions {
         self.directory.is_some() && self.member_id.is_some() && self.has_members()
     }
 
-    /// Whether the node is configured like Aeron's `ClusteredMediaDriver`, whose defaults it then
-    /// has for directories, member id, profile and services.
+    /// Whether only `aeron.cluster.members` gives the members, as for Aeron's
+    /// `ClusteredMediaDriver`. The node then uses Aeron's defaults for directories, member id,
+    /// profile and services.
     pub(crate) fn has_aeron_defaults(&self) -> bool {
         !self.has_members() && self.property(MEMBERS).is_some()
     }
@@ -367,7 +369,7 @@ impl NodeOptions {
         last.map(|(_, text)| text.as_str())
     }
 
-    /// The id in this property, or else that in `key`.
+    /// Parses the id in the property `name`. Returns `key` if that property is not set.
     fn id(&self, name: &'static str, key: Option<i32>) -> Result<Option<i32>, SettingsError> {
         let parsed = self.property(name).map(|text| runtime::config::parse(name, text));
         Ok(parsed.transpose()?.or(key))
@@ -448,8 +450,9 @@ impl NodeOptions {
         })
     }
 
-    /// The properties for what [`Settings`] has no fields for. `directory` is that of the node, or
-    /// the working directory if the key is not given.
+    /// Expresses as properties the keys and defaults that have no field in [`Settings`].
+    /// `directory` is the node's directory, or the working directory if the key `directory` is not
+    /// given.
     fn properties_of_keys(&self, directory: &Path) -> Vec<(String, String)> {
         let mut properties = Vec::new();
         if self.directory.is_none() {

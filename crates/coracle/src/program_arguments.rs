@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use crate::properties::{GivenOptions, Sources};
 
-/// The arguments, for error messages.
+/// The syntax of the command line, for error messages.
 pub(crate) const USAGE: &str = "expected arguments: [FILE.toml] [FILE.properties ...] \
                                 [NAME=VALUE ...] [--strict] [--print-configuration]";
 
@@ -22,8 +22,8 @@ pub(crate) struct ProgramArguments {
 }
 
 impl ProgramArguments {
-    /// Adds the arguments to `sources`. The first file is the configuration file, unless its name
-    /// ends with `.properties`.
+    /// Adds the arguments to `sources`. A file is the configuration file if its name ends with
+    /// `.toml`, or if it is the first file and its name does not end with `.properties`.
     pub(crate) fn parse(
         arguments: impl IntoIterator<Item = String>,
         sources: Sources,

@@ -2,7 +2,8 @@
 //! line. All programs read their options with this module: see docs/options.md.
 //!
 //! [`Sources`] says where a program looks. [`GivenOptions`] is what the program has found there,
-//! with the origin of each value. [`aeron`] says what happens to the options that it does not have.
+//! with the origin of each value. [`aeron`] defines how a program treats the options of Aeron that
+//! it does not have.
 
 pub mod aeron;
 mod file;
@@ -159,7 +160,8 @@ impl GivenOptions {
     ) -> Result<Self, OptionsError> {
         let mut options = Vec::new();
         let names = rows.iter().map(|row| row.property).chain(program.missing_names());
-        // The table of missing options may name an option that this program has.
+        // A name may occur twice in `names`. Each variable is removed when it is found, so that it
+        // is added only once.
         let mut variables = sources.variables.clone();
         for name in names.chain([PRINT_CONFIGURATION]) {
             if let Some((variable, value)) = variables.remove_entry(&variable_name(name)) {
@@ -217,7 +219,8 @@ impl GivenOptions {
                 Err(SettingError::Unknown(_)) => {
                     others.insert(name, option);
                 }
-                // The value may name a function in a library that Aeron's driver loads.
+                // Only a warning, because the value may be valid for Aeron's driver, which can load
+                // interceptors from a library.
                 Err(error) if name == INTERCEPTORS => {
                     warnings.push(option.locate(&format!("ignored: {error}")));
                 }

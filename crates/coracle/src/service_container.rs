@@ -242,13 +242,14 @@ fn configure(
         MergedOptions::new(given, file, NodeOptions::default(), str::to_string)?;
     let mut options = ContainerOptions::default();
     if file.is_some() {
-        // With this property, the services have a directory other than `aeron.cluster.dir`.
+        // If `aeron.cluster.services.dir` is set, `aeron.cluster.dir` is the directory of the
+        // consensus module. So the service ignores it, unless it is on the command line.
         if given.last("aeron.cluster.services.dir").is_some() {
             given.options.retain(|option| {
                 option.name != "aeron.cluster.dir" || matches!(option.origin, Origin::Flag(_))
             });
         }
-        // The keys may be incomplete without these properties.
+        // `options_of_node` needs these properties in addition to the keys.
         let names = [MEMBERS, MEMBER_ID, "aeron.cluster.services.dir"];
         let properties = names.iter().filter_map(|name| given.last(name));
         keys.properties = properties.map(|it| (it.name.clone(), it.value.clone())).collect();

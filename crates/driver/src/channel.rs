@@ -252,8 +252,8 @@ impl<'a> Channel<'a> {
         })
     }
 
-    /// The channel tag and the entity tag, in this order. As in Aeron, further tags are ignored,
-    /// and the channel tag of IPC may be any text, because IPC has no endpoint that it could name.
+    /// The channel tag and the entity tag, in this order. As in Aeron, further tags are ignored. An
+    /// IPC channel has no endpoint to tag, so its channel tag may be any text.
     fn tags(&self) -> Result<(Option<i64>, Option<i64>), Refusal> {
         let Some(text) = self.get("tags") else { return Ok((None, None)) };
         let wrong = || Refusal::channel(format!("tags={text}: expected numbers, as in 1,2"));

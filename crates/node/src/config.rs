@@ -52,8 +52,8 @@ const ARCHIVE_ONLY: [&str; 3] = [
     "aeron.archive.control.response.channel",
 ];
 
-/// Each part that is a client of the archive adds the value of this property to its own stream id
-/// for responses.
+/// The value of this property is an offset: each part that is a client of the archive adds it to a
+/// base to get its response stream id.
 const RESPONSE_STREAM: &str = "aeron.archive.control.response.stream.id";
 
 /// Options that were renamed: the present name, then the former one. Both are accepted.
@@ -150,8 +150,8 @@ impl Config {
         self.archive_client.response_stream_id = first.saturating_add(option);
     }
 
-    /// The present values of the options that [`Settings`](crate::Settings) may change without a
-    /// property, and of the others in their groups, by property name.
+    /// The current values, by property name, of all option groups in which
+    /// [`Settings`](crate::Settings) derives at least one value.
     #[must_use]
     pub fn derived_values(&self) -> BTreeMap<&'static str, String> {
         let (driver, archive, cluster) = (&self.driver, &self.archive, &self.cluster);

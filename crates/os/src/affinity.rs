@@ -33,8 +33,8 @@ pub fn check(cpu: usize) -> io::Result<()> {
     thread.join().unwrap_or_else(|_| Err(io::Error::other("the check has panicked")))
 }
 
-/// Returns a function that a new thread calls first, so that it does not share the CPU of the
-/// pinned thread that starts it. The function does nothing if the calling thread is not pinned.
+/// Returns a function that undoes inherited pinning. A parent thread calls `unpinner`, and its new
+/// thread calls the result first. The result does nothing if the parent is not pinned.
 pub(crate) fn unpinner() -> impl FnOnce() + Send {
     let cpus = CPUS_BEFORE_PINNING.with_borrow(Clone::clone);
     move || {

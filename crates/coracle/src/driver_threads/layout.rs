@@ -26,7 +26,7 @@ pub(crate) struct ThreadLayout {
     mode: ThreadingMode,
     directory: PathBuf,
     agents: AgentConfig,
-    /// Its CPUs are those of the host, even if the options gave indices.
+    /// Holds the host's CPU numbers: [`ThreadLayout::new`] has already translated any indices.
     threads: ThreadConfig,
 }
 
@@ -83,7 +83,7 @@ impl ThreadLayout {
         }
     }
 
-    /// Makes an agent that runs a whole node pin its thread to the CPU of the conductor.
+    /// Wraps the agent that runs a whole node, so that its thread is pinned to the conductor's CPU.
     pub(crate) fn on_conductor_cpu(&self, agent: Box<dyn Agent>) -> Box<dyn Agent> {
         TunedAgent::wrap(agent, self.threads.conductor_cpu, None)
     }

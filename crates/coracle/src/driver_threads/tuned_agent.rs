@@ -21,7 +21,7 @@ pub(super) struct TunedAgent {
 }
 
 impl TunedAgent {
-    /// Returns the agent itself if it needs neither a CPU nor the counter of a driver.
+    /// Returns `agent` unwrapped if there is no CPU to pin it to and no controlling driver.
     pub(super) fn wrap(
         agent: Box<dyn Agent>,
         CpuAffinity(cpu): CpuAffinity,
@@ -64,7 +64,8 @@ impl Agent for TunedAgent {
         Ok(work)
     }
 
-    /// Unknown for an agent that idles by itself, so that its thread skips no passes.
+    /// Returns `None` with the idle strategy `controllable`, so that the thread skips no passes:
+    /// the idling happens in `do_work`.
     fn clients(&self) -> Option<usize> {
         self.agent.clients().filter(|_| self.control.is_none())
     }

@@ -1,4 +1,4 @@
-//! Which properties follow from each key of a node, and which variables a node ignores.
+//! Which properties follow from each key of a node, and which environment variables a node ignores.
 
 use crate::node_options::NodeOptions;
 
@@ -83,8 +83,8 @@ pub(super) static KEYS: [Key; 13] = [
     },
 ];
 
-/// Parts of the names of properties that say where a member is, how it keeps its data, and which
-/// clients may use it.
+/// Substrings of property names. The matching properties determine where a member is, how it keeps
+/// its data, and which clients may use it. `coracle.` matches all of Coracle's own properties.
 const IDENTITY_AND_SAFETY: [&str; 15] = [
     ".dir",
     ".channel",
@@ -103,9 +103,10 @@ const IDENTITY_AND_SAFETY: [&str; 15] = [
     "coracle.",
 ];
 
-/// Whether a node whose keys name its directory, its id and the members ignores the variable of
-/// this property. Such variables are often set for other programs on the host. With `AERON_DIR`,
-/// for example, all nodes on the host would try to use the same directory.
+/// Whether a node ignores the environment variable for this property. Applies only if keys give the
+/// node's directory, its member id and the members. Such variables are often set for other programs
+/// on the host. With `AERON_DIR`, for example, all nodes on the host would try to use the same
+/// directory.
 pub(crate) fn is_variable_ignored(property: &str) -> bool {
     let is_contained = |part: &&str| {
         // `.id` must not match `.idle`.

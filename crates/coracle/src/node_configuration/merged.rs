@@ -1,4 +1,5 @@
-//! [`MergedOptions`]: decides between the keys of a node and its properties.
+//! [`MergedOptions`]: merges the keys of a node with its properties. A key is a top-level entry of
+//! the configuration file, such as `member_id`, or the flag for that entry.
 //!
 //! A source overrides those before it in this list: environment, configuration file, property
 //! files, command line. Within the configuration file and the command line, properties override
@@ -21,7 +22,7 @@ const THREADING_MODE: &str = "aeron.threading.mode";
 /// The keys and properties of a node, without those that another source overrides.
 #[derive(Debug)]
 pub(crate) struct MergedOptions {
-    /// The keys. After [`MergedOptions::apply`] also the properties that the parts of a node have.
+    /// The values of the keys. [`MergedOptions::apply`] adds the properties for the node's parts.
     pub(crate) options: NodeOptions,
     pub(crate) given: GivenOptions,
     /// The keys that are given, in the order of [`KEYS`].
@@ -40,7 +41,7 @@ impl MergedOptions {
         let (mut options, lines) =
             file.map(NodeOptions::read_with_lines).transpose()?.unwrap_or_default();
         let line_of = |name: &str| {
-            // The table of keys has `service` for `services` too.
+            // In `KEYS`, the entry `service` also covers the key `services`.
             let line = lines.get(name).or_else(|| lines.get("services"));
             Origin::ConfigurationFile(line.cloned().unwrap_or_default())
         };
@@ -51,7 +52,8 @@ impl MergedOptions {
         for (name, text) in flags.properties.drain(..) {
             given.add(&name, &text, "-D");
         }
-        // The own endpoints of the member must follow from the list that is in effect.
+        // A member list in a property file replaces the keys `members` and `hosts` of the
+        // configuration file, so that this member's endpoints are derived from that list too.
         let listed = given.last(MEMBERS).filter(|it| matches!(it.origin, Origin::PropertyFile(_)));
         let listed = listed.filter(|_| options.has_members());
         let has_replaced_members = listed.is_some();
@@ -76,7 +78,8 @@ impl MergedOptions {
         for option in std::mem::take(&mut self.given.options) {
             let name = &option.name;
             let warning = if let Some((key, origin)) = self.overriding_key(&option) {
-                // Users expect that `--member-id` overrides `aeron.cluster.member.id` in a file.
+                // No warning if the key sets only this property: users expect, for example, that
+                // `--member-id` overrides `aeron.cluster.member.id` in a file.
                 let is_expected = key.properties.len() == 1 && !is_variable(&option);
                 (!is_expected).then(|| format!("{name} is not used, because {origin} overrides it"))
             } else if is_variable(&option)
@@ -101,15 +104,16 @@ impl MergedOptions {
                 && match option.origin {
                     Origin::Variable(_) => true,
                     Origin::PropertyFile(_) => is_flag,
-                    // These properties override flags too, unless they are another name of the key.
+                    // A property in the configuration file overrides a flag, unless the property is
+                    // just Aeron's name for that flag.
                     Origin::ConfigurationFile(_) => is_flag && is_name_of_key(&option.name),
                     Origin::Flag(_) => false,
                 }
         })
     }
 
-    /// Checks the properties, and keeps those of the node's parts. `set_other` sets the options
-    /// that the program has besides these.
+    /// Checks all given properties, and copies those for the node's parts to `self.options`. Also
+    /// passes each property to `set_other`, which sets the program's other options.
     pub(crate) fn apply(
         &mut self,
         mut set_other: impl FnMut(&str, &str) -> Result<(), SettingError>,
@@ -124,15 +128,17 @@ impl MergedOptions {
         })
     }
 
-    /// The value of an option for the threads of Aeron's driver, if it applies to the threads of
-    /// the node too. Otherwise the keys `threads` and `idle` decide.
+    /// Returns a threading option of the driver if it also applies to the whole node: that is, if
+    /// it comes from a property file or the node has Aeron's defaults. Otherwise the keys `threads`
+    /// and `idle` decide.
     pub(super) fn threading_option(&self, name: &str) -> Option<&GivenOption> {
         self.given.last(name).filter(|option| {
             matches!(option.origin, Origin::PropertyFile(_)) || self.options.has_aeron_defaults()
         })
     }
 
-    /// Gives the parts of the node threads of their own if the driver is to have several.
+    /// If `aeron.threading.mode` asks for several threads, selects dedicated threads for the node,
+    /// or warns that the option has no effect.
     pub(super) fn choose_threads(&mut self) {
         let has_one_thread = |mode: &str| ["SHARED", "INVOKER"].contains(&&*mode.to_uppercase());
         let Some(mode) = self.given.last(THREADING_MODE).filter(|it| !has_one_thread(&it.value))
@@ -170,7 +176,7 @@ impl MergedOptions {
             config.cluster.check().err().map(|error| error.to_string()),
         ];
         let Some(text) = errors.into_iter().flatten().next() else { return Ok(()) };
-        // The texts name the properties that are involved.
+        // Looks for a given property in the error text, to report where that property was set.
         let mut words = text.split([' ', '=', ':', ',']);
         Err(match words.find_map(|word| self.given.last(word)) {
             Some(option) => option.error(&text),
@@ -178,7 +184,8 @@ impl MergedOptions {
         })
     }
 
-    /// Adds the place of the option to an error, or the properties that can replace a missing key.
+    /// Adds to an error where the offending option was set. If a key is missing, adds that
+    /// `aeron.cluster.members` can be given instead.
     fn explain(&self, error: NodeOptionsError) -> OptionsError {
         let option = match &error {
             NodeOptionsError::Settings(SettingsError::Stranger(_)) => {

@@ -77,7 +77,7 @@ impl Conductor {
             Err(ResolveError::Refused(refusal)) => return Err(refusal),
             Err(ResolveError::UnknownName(host)) => match self.look_up_for_command(&host) {
                 Some(progress) => return Ok(ControlFlow::Break(progress)),
-                // Only IPv6 addresses are in brackets, so later lookups would fail too.
+                // Brackets enclose an IPv6 address, never a host name, so no lookup can succeed.
                 None if endpoint.starts_with('[') => return Err(unknown_host(&host)),
                 None => Target { address: None, name: Some(endpoint) },
             },

@@ -66,8 +66,9 @@ impl Conductor {
     }
 
     fn on_publication_error(&mut self, error: &ReceivedError) {
-        // Refused datagrams are not logged, because they follow each end of a receiver's process.
-        // The text has no ids and no port, so that repeated rejections share one entry.
+        // Logs only rejected images. Refused datagrams are normal whenever a receiver's process
+        // ends. The text omits session id and port, so that repeated rejections share one entry in
+        // the error log.
         if error.code == ErrorCode::IMAGE_REJECTED.0 {
             let (host, stream) = (error.source.ip(), error.stream.0);
             let text = format!("a receiver at {host} has rejected stream {stream}: {}", error.text);

@@ -99,8 +99,9 @@ impl Conductor {
         // newest endpoints are checked first.
         for (id, record) in self.send_endpoints.iter().rev().filter(|(_, r)| !r.is_closing) {
             let by_tag = udp.tag.is_some() && udp.tag == record.udp.tag;
-            // As in Aeron, each tag has an endpoint of its own, so that a channel with only this
-            // tag finds it. That is impossible if both sockets would need the same local port.
+            // As in Aeron, channels with different tags get separate endpoints, so that a later
+            // channel can refer to each endpoint by its tag alone. The channels still share an
+            // endpoint if both sockets would need the same local port.
             let has_other_tag = udp.tag.is_some() && record.udp.tag.is_some() && !by_tag;
             let needs_own = has_other_tag && udp.control.is_none() && udp.local.port() == 0;
             let by_form =

@@ -39,8 +39,8 @@ pub(crate) enum Origin {
     Network(EndpointId),
 }
 
-/// An IPC or spy destination of a subscription. For each parameter that the channel of the
-/// destination does not give, that of the subscription applies.
+/// An IPC or spy destination of a subscription. If a parameter is `None`, the subscription's value
+/// applies.
 pub(crate) struct LocalDestination {
     pub(crate) channel: String,
     pub(crate) origin: Origin,
@@ -87,7 +87,7 @@ impl SubscriptionRecord {
             && (is_own() || self.destination_of(publication).is_some())
     }
 
-    /// The first local destination that selects this publication, if the streams are the same.
+    /// The first local destination that matches this publication. Does not compare stream ids.
     fn destination_of(&self, publication: &PublicationRecord) -> Option<&LocalDestination> {
         let session = publication.shape.session;
         self.local_destinations.iter().find(|destination| {

@@ -1,4 +1,4 @@
-//! Options of Aeron's C driver for single threads: their CPUs, and the parameters of their idle
+//! Options of Aeron's C driver for individual threads: their CPUs, and the parameters of their idle
 //! strategies.
 
 use runtime::config::Setting;
@@ -10,26 +10,27 @@ use super::AgentConfig;
 config! {
     /// The CPU of each thread, and the parameters of its idle strategy.
     pub struct ThreadConfig {
-        /// CPU of the conductor's thread, also if it runs all agents; -1 for any.
+        /// CPU of the conductor's thread, or of the only thread in mode `SHARED`; -1 for any.
         conductor_cpu: CpuAffinity = CpuAffinity(None), "aeron.conductor.cpu.affinity";
-        /// CPU of the sender's thread, also if it runs sender and receiver; -1 for any.
+        /// CPU of the sender's thread, or of the network thread in mode `SHARED_NETWORK`; -1 for
+        /// any.
         sender_cpu: CpuAffinity = CpuAffinity(None), "aeron.sender.cpu.affinity";
-        /// CPU of the receiver's own thread; -1 for any.
+        /// CPU of the receiver's thread in mode `DEDICATED`; -1 for any.
         receiver_cpu: CpuAffinity = CpuAffinity(None), "aeron.receiver.cpu.affinity";
-        /// Whether the three numbers above are indices into the CPUs that the process may use. For
-        /// containers, whose CPUs are not known in advance.
+        /// Whether the values of `aeron.*.cpu.affinity` are indices into the CPUs that the process
+        /// may use. For containers, whose CPUs are not known in advance.
         cpus_are_indices: bool = false, "aeron.driver.cpuset.affinity";
         /// Parameters of `aeron.shared.idle.strategy`: how long to sleep, as in `50us`, or spins,
         /// yields, first and longest sleep of a backoff, as in `10-20-1us-1ms`.
         shared_idle: Option<IdleParameters> = None, "aeron.shared.idle.strategy.init.args";
-        /// The same for `aeron.sharednetwork.idle.strategy`.
+        /// Parameters of `aeron.sharednetwork.idle.strategy`, as in `50us` or `10-20-1us-1ms`.
         shared_network_idle: Option<IdleParameters> = None,
             "aeron.sharednetwork.idle.strategy.init.args";
-        /// The same for `aeron.conductor.idle.strategy`.
+        /// Parameters of `aeron.conductor.idle.strategy`, as in `50us` or `10-20-1us-1ms`.
         conductor_idle: Option<IdleParameters> = None, "aeron.conductor.idle.strategy.init.args";
-        /// The same for `aeron.sender.idle.strategy`.
+        /// Parameters of `aeron.sender.idle.strategy`, as in `50us` or `10-20-1us-1ms`.
         sender_idle: Option<IdleParameters> = None, "aeron.sender.idle.strategy.init.args";
-        /// The same for `aeron.receiver.idle.strategy`.
+        /// Parameters of `aeron.receiver.idle.strategy`, as in `50us` or `10-20-1us-1ms`.
         receiver_idle: Option<IdleParameters> = None, "aeron.receiver.idle.strategy.init.args";
     }
 }
