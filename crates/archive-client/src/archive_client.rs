@@ -130,8 +130,9 @@ impl ArchiveClient {
         Some(answer.and_then(|answer| T::from_answer(AnswerValue(answer)).ok_or(unexpected)))
     }
 
-    /// Like [`ArchiveClient::take`], but a request that is not open is an error: the caller has
-    /// made it in an earlier session. `name` is the name of the request for that error.
+    /// Like [`ArchiveClient::take`], but fails if the request has no result and is not open either,
+    /// which means that the caller made it in an earlier session. The error calls the request
+    /// `name`.
     pub(crate) fn take_open<T: FromAnswer>(
         &mut self,
         request: Request<T>,

@@ -63,7 +63,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let printed = output::print(format_args!("{text}"));
     match status.problem {
-        // This result counts even if the reader of the output, such as `head`, has ended.
+        // A failed check takes precedence over a failure to print, for example to `head`.
         Some(problem) if arguments.check || arguments.wait.is_some() => {
             Err(format!("not ready: {}", output::printable(&problem)).into())
         }
@@ -212,8 +212,8 @@ fn counters(control: &ClusterControl) -> String {
     )
 }
 
-/// Names the leader, and on the leader lists what the followers have reported. Avoids the words
-/// "leader" and "follower", because scripts search the output for them to find the role.
+/// Names the leader, and on the leader lists what the followers have reported. The text avoids the
+/// words "leader" and "follower", because scripts search the output for them to find the role.
 fn leadership(consensus: &ConsensusStatus) -> String {
     let mut text = match consensus.leader_member_id {
         Some(id) if consensus.is_leader => format!("led by     member {id} (this member)\n"),

@@ -158,18 +158,17 @@ impl ClusterClient {
         self.session()?.offer_one(payload)
     }
 
-    /// Sends many short messages in less time than single offers take. Returns how many were sent,
-    /// from the first one on: at least one, unless `payloads` is empty. Offer the others again. The
-    /// service receives the messages one by one, as usual.
+    /// Sends many short messages in less time than single offers take. Sends them in order, and
+    /// returns how many were sent: at least one, unless `payloads` is empty. The caller must offer
+    /// the rest again. The service receives the messages one by one, as usual.
     ///
-    /// A batch ends before a message that is too long. The call that begins with this message
-    /// fails.
+    /// The call stops before a message that is too long, and fails if that is the first message.
     ///
     /// # Errors
     /// No message was sent: see [`OfferError`].
     ///
     /// # Panics
-    /// When a payload changes its length during the call.
+    /// If `as_ref` returns slices of different lengths for the same payload.
     #[inline]
     pub fn offer_batch<M: AsRef<[u8]>>(&mut self, payloads: &[M]) -> Result<usize, OfferError> {
         self.session()?.offer_batch(payloads)

@@ -267,7 +267,7 @@ impl Session {
         self.publish(|publication, header| publication.offer_vectored(&[header, payload]).map(drop))
     }
 
-    /// Offers each payload as a message. Returns how many were published, from the first one on.
+    /// Offers the payloads in order, each as a message. Returns how many were published.
     pub(crate) fn offer_batch<M: AsRef<[u8]>>(
         &mut self,
         payloads: &[M],

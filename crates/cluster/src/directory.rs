@@ -315,13 +315,14 @@ fn renew_incarnation_if_log_is_missing(
     Ok(had_membership.then(|| text.to_string()))
 }
 
-/// Gives the copy of a backup a new incarnation (docs/membership.md). Such a directory has terms,
-/// but neither votes nor the mark file of a member. The member whose directory it replaces may have
-/// voted, and may have acknowledged messages that the backup lacks. So the other members must treat
-/// this member like one with a new disk.
+/// Gives the copy of a backup a new incarnation (docs/membership.md), unless `membership.dat`
+/// exists already. Such a directory has terms, but neither votes nor the mark file of a member. The
+/// member whose directory it replaces may have voted, and may have acknowledged messages that the
+/// backup lacks. So the other members must treat this member like one with a new disk.
 ///
-/// Call it before `node-state.dat` and the mark file are created. After a start that fails in
-/// between, the directory would otherwise look like that of a member of Aeron.
+/// Call it before `node-state.dat` and the mark file are created. In the other order, a start that
+/// fails between the two steps would leave these files without `membership.dat`, and the next start
+/// would take the directory for that of a member of Aeron.
 fn adopt_backup(ports: &Ports, path: &Path, now: Now) -> io::Result<()> {
     let mut file = MembershipFile::new(&ports.files, path);
     if file.exists()? { Ok(()) } else { file.create(&new_membership_record(ports, now)) }

@@ -56,8 +56,8 @@ pub trait LogConsumer {
         None
     }
     /// Handles an event of the log ([`Input::Log`]), or a position up to which the log was read
-    /// although no event for the core ends there ([`Input::Consumed`]). Of consecutive messages of
-    /// one client, the consumer may get only the last one.
+    /// although no event for the core ends there ([`Input::Consumed`]). If one client has several
+    /// consecutive messages in the log, [`LogFollower`] may skip all but the last one.
     fn take(&mut self, input: Input<'_>);
     /// Handles the end of a message whose beginning was not read. The message ends at `position`.
     /// This happens if this member appended the message as the leader, and lost its leadership when

@@ -150,7 +150,7 @@ impl Peers {
         }
     }
 
-    /// Authenticates the messages between members as `access` says.
+    /// Authenticates the messages between members according to `access`.
     #[must_use]
     pub fn with_access(mut self, access: &MemberAccess) -> Self {
         self.proofs.set_access(access);

@@ -198,7 +198,7 @@ impl LogKind {
 }
 
 /// Buffer lengths of the socket of a log, in bytes. Only people read them, to tune the sockets.
-/// Drivers of Coracle write 0 for the largest lengths.
+/// Drivers of Coracle write 0 in `os_max_sndbuf` and `os_max_rcvbuf`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SocketLengths {
     /// Send buffer as configured.

@@ -130,7 +130,7 @@ const PORTS: u32 = 5;
 /// Length of the messages that are sent at a fixed rate, if the user gives none.
 const FIXED_RATE_LENGTH: u32 = 100;
 
-/// From this number of sessions on, their share of the messages in flight fits into short terms.
+/// With at least this many sessions, each has so few messages in flight that short terms suffice.
 const MANY_SESSIONS: u32 = 100;
 
 /// Limits on the messages that a member processes in a pass, from its clients and from the log.

@@ -92,8 +92,9 @@ pub(super) fn is_leader(
     if is_leader { Ok(()) } else { Err(No.into()) }
 }
 
-/// Whether the process of the consensus module has ended. Its counters do not show that at once if
-/// it ran in Aeron, or apart from its driver.
+/// Whether the process of the consensus module has ended. The counters do not show that at once if
+/// the module is Aeron's, or if its driver runs in another process. May wait up to
+/// [`HEARTBEAT_TIMEOUT`].
 fn has_died(member: &Member, selector: &MemberSelector) -> bool {
     let Some(mark) = &member.mark else { return false };
     let status = std::fs::read_to_string(format!("/proc/{}/stat", mark.process_id));

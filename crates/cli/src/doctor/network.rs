@@ -73,7 +73,7 @@ pub(super) fn check_socket_buffers(config: &Config) -> Verdict {
     ])
 }
 
-/// Each buffer is the name of the kernel's limit, that limit, and the length that is configured.
+/// Each element of `buffers` has the name of a kernel limit, its value, and the configured length.
 fn judge_buffers(buffers: [(&str, Option<usize>, usize); 2]) -> Verdict {
     for (name, limit, length) in buffers {
         if let Some(limit) = limit.filter(|&limit| limit < length) {

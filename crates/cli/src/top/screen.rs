@@ -10,7 +10,7 @@ use crate::stat::group_digits;
 use crate::table::Align::{Left, Right};
 use crate::table::{UNKNOWN, bytes, table};
 
-/// A follower that the leader has not heard for this long, in milliseconds, is shown as silent.
+/// A follower that has sent the leader nothing for this many milliseconds is shown as silent.
 const SILENCE_MS: i64 = 3_000;
 
 /// The last two statuses of a place, from which rates are computed.
@@ -80,7 +80,7 @@ fn members_table(readings: &[Reading]) -> String {
     let mut rows = Vec::new();
     for (reading, member) in members() {
         let ids = (member.cluster_id, member.member_id);
-        // The leader knows more about a member whose monitor does not answer.
+        // If a member's monitor does not answer, the leader's report about it is shown instead.
         if reading.is_reachable || !followers.contains_key(&ids) {
             rows.push((ids, member_row(ids, Some(reading), followers.remove(&ids))));
         }

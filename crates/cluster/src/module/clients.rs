@@ -38,7 +38,8 @@ pub(super) struct ClientMessageHandler<'a> {
     /// Why the module must end: the log does not accept messages any more.
     pub(super) failure: Option<Halt>,
     pub(super) now: Now,
-    /// `None` before the first message. After the last one, the caller calls [`Self::end_run`].
+    /// Messages that were appended to the log, but not reported to the core yet. The caller must
+    /// call [`Self::end_run`] after the last message of a pass.
     pub(super) run: Option<Run>,
 }
 

@@ -7,7 +7,8 @@ use consensus::{MemberId, Timeouts};
 use runtime::Nanos;
 
 /// Number of successive long pauses after which the leader is reported. A busy host or a lost
-/// datagram causes fewer, because the delayed heartbeats then arrive together.
+/// datagram does not cause so many: the delayed heartbeats then arrive together, which resets the
+/// count.
 const LONG_PAUSES_MIN: u32 = 20;
 
 /// Measures the pauses between the leader's commit positions, which are its heartbeats.

@@ -5,8 +5,9 @@
 //! as a network partition, so its rules stay as they are.
 //!
 //! A proof is valid only for one message to one receiver. It does not reveal the secret, and a
-//! receiver cannot use it to pose as the sender towards a third member. It does not prevent that a
-//! captured message is sent to the same receiver again.
+//! receiver that lacks the secret cannot use it to pose as the sender towards a third member. Any
+//! process that knows the secret can pose as any member. A proof does not prevent the replay of a
+//! captured message to the same receiver.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,14 +30,15 @@ pub(super) struct Proofs {
     exempt: Vec<MemberId>,
     /// Members whose last message had a valid proof.
     proven: BTreeSet<MemberId>,
-    /// For each sender, the session id of the publication whose missing or invalid proof was
-    /// reported last. So each start of a member causes one error, not each message. The key is
-    /// `None` for senders that are not among `others`.
+    /// For each sender, the session id of its publication when this member last reported a missing
+    /// or invalid proof. So this member reports a sender once per start of that sender, not once
+    /// per message. The key is `None` for senders that are not among `others`.
     reported: BTreeMap<Option<MemberId>, SessionId>,
 }
 
 impl Proofs {
-    /// Without a secret: creates no proofs, and accepts every message.
+    /// Until [`Proofs::set_access`] is called, this member creates no proofs and accepts every
+    /// message.
     pub(super) const fn new(cluster_id: i32, own_id: MemberId, others: Vec<MemberId>) -> Self {
         Self {
             cluster_id,
@@ -57,10 +59,10 @@ impl Proofs {
         self.exempt.clone_from(&access.exempt);
     }
 
-    /// Whether `message` may be sent to a member. Until a member has proven that it knows the
-    /// secret, it gets only the messages that begin an election, and so learns of no leader to
-    /// follow. No other message is needed before that: each member sends canvass positions when it
-    /// starts, and whenever it has no leader.
+    /// Whether `message` may be sent to the member `to`. If `to` needs a proof and its last message
+    /// had no valid one, it gets only the messages that begin an election, and so learns of no
+    /// leader to follow. No other message is needed before that: each member sends canvass
+    /// positions when it starts, and whenever it has no leader.
     pub(super) fn may_send(&self, to: MemberId, message: &PeerMessage) -> bool {
         !self.needs_proof(Some(to))
             || self.proven.contains(&to)
@@ -106,8 +108,9 @@ impl Proofs {
         !is_refused
     }
 
-    /// `member` is `None` for a message that does not name its sender. Any exempt member may have
-    /// sent such a message.
+    /// Whether this member refuses messages of `member` that lack a valid proof. `member` is `None`
+    /// for a message that does not name its sender. Such a message needs a proof only if no member
+    /// is exempt, because an exempt member may have sent it.
     fn needs_proof(&self, member: Option<MemberId>) -> bool {
         self.is_required && member.map_or(self.exempt.is_empty(), |id| !self.exempt.contains(&id))
     }
@@ -142,8 +145,8 @@ const fn sender(message: &PeerMessage) -> Option<MemberId> {
     }
 }
 
-/// The error for a message without a valid proof. If this member does not refuse the message, its
-/// sender refuses this member.
+/// The error for a message without a valid proof. `is_refused` is true if this member refuses the
+/// message, and false if the sender refuses this member.
 fn describe(from: Option<MemberId>, is_refused: bool, has_proof: bool) -> String {
     let sender =
         from.map_or_else(|| "an unknown member".to_string(), |id| format!("member {}", id.0));

@@ -20,11 +20,11 @@ use super::status::{Phase, Status};
 
 /// How often the thread checks a few counters for a change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The same during an election, whose phases can be short.
+/// Replaces [`CHECK_INTERVAL`] during an election, whose phases can be short.
 const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// How often the thread reads the whole status if these counters do not change.
 const STATUS_INTERVAL: Nanos = Nanos::from_secs(1);
-/// The same while a part is starting, or a follower does not know its leader yet.
+/// Replaces [`STATUS_INTERVAL`] while a part does not run, or the member knows no leader.
 const SHORT_STATUS_INTERVAL: Nanos = Nanos::from_millis(100);
 /// How long the process waits for the thread when it ends. The thread may be blocked, for example
 /// if the reader of a pipe has stopped.

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use super::status::{ConsensusStatus, Phase, Status};
 use crate::cluster_control::state_name;
 
-/// A member that knows no leader for this long, in milliseconds, reports that there is no quorum.
+/// The monitor reports a missing quorum if the member knows no leader for this many milliseconds.
 const NO_QUORUM_MS: i64 = 3_000;
-/// The leader reports a follower that is silent for this long, in milliseconds.
+/// The leader's monitor reports a follower that has sent nothing for this many milliseconds.
 const SILENCE_MS: i64 = 3_000;
 
 /// Something that an operator wants to find in the log.

@@ -14,7 +14,7 @@ use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token, Waker};
 use runtime::{Nanos, Now};
 
-/// When another client connects, the oldest connection is closed.
+/// At this limit, the server closes the oldest connection when another client connects.
 const CONNECTION_COUNT_MAX: usize = 64;
 /// Length limit in bytes for the request line and the headers together.
 const REQUEST_LENGTH_MAX: usize = 16 << 10;

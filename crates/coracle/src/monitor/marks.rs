@@ -18,8 +18,8 @@ const LINK_LENGTH_MAX: u64 = 4096;
 /// A process whose last heartbeat is older than this, in milliseconds, counts as dead. This is the
 /// default of Aeron.
 pub(super) const LIVENESS_MS: i64 = 10_000;
-/// The same limit for a directory whose lock is free. The owner may still be a process of Aeron,
-/// which takes no lock, but such a process writes a heartbeat every second.
+/// Replaces [`LIVENESS_MS`] if the lock of the directory is free. A free lock does not prove that
+/// the owner is dead, because Aeron takes no lock. But Aeron writes a heartbeat every second.
 const UNLOCKED_LIVENESS_MS: i64 = 2_500;
 
 /// The header of the mark file of a consensus module, a backup or an archive.

@@ -34,7 +34,8 @@ pub(super) struct MemberCounters<'a> {
 }
 
 impl<'a> MemberCounters<'a> {
-    /// Finds the module of this cluster, or without an id the module that has started last.
+    /// Finds the module of this cluster. If `cluster_id` is `None`, finds the module that started
+    /// last.
     pub(super) fn find(counters: &'a Counters, cluster_id: Option<i32>) -> Option<Self> {
         let key = cluster_id.map(i32::to_le_bytes);
         let key = key.as_ref().map_or(&[][..], |key| key);

@@ -29,7 +29,8 @@ const CORACLE_TYPES: [i32; 2] = [1140, 1141];
 /// The names and values of the labels of a series.
 type Labels<'a> = &'a [(&'a str, &'a dyn Display)];
 
-/// The metrics of a place. A part that does not run has only its metric `up`.
+/// The metrics of a place. A part that does not run has only its metric `up`, and an archive also
+/// its free space.
 pub(super) fn render(sample: &Sample, losses: &[LossRecord]) -> String {
     let (Sample { status, counters }, mut metrics) = (sample, Metrics::default());
     metrics.add("healthy", "1 if all parts run.", &[], u8::from(status.is_healthy));
@@ -102,7 +103,8 @@ fn add_application_counters(metrics: &mut Metrics, counters: &Counters) {
     let mut records = counters.0.iter().filter(|record| {
         record.type_id.0 >= APPLICATION_TYPE_MIN && !CORACLE_TYPES.contains(&record.type_id.0)
     });
-    // Prometheus refuses two series with the same labels, so equal counters are numbered.
+    // Prometheus refuses two series with the same labels, so the label `index` distinguishes
+    // counters with the same type and label.
     let mut next_indexes = BTreeMap::new();
     for record in records.by_ref().take(APPLICATION_COUNTER_COUNT_MAX) {
         let index = next_indexes.entry((record.type_id, &record.label)).or_insert(0);

@@ -61,7 +61,8 @@ impl Observer {
     }
 
     /// Observes the place that [`Place::find`] finds at `path`. The path need not exist yet, and
-    /// the driver may use another directory after a restart. See [`Place::cluster_id`].
+    /// the driver may use another directory after a restart. For `cluster_id`, see
+    /// [`Place::cluster_id`].
     #[must_use]
     pub fn at_path(path: &Path, cluster_id: Option<i32>) -> Self {
         let place = Place { cluster_id, ..Place::default() };
@@ -74,7 +75,8 @@ impl Observer {
         &self.place
     }
 
-    /// Reads the present state. If files cannot be read, the status is not healthy, and says why.
+    /// Reads the present state. If files cannot be read, the status is not healthy, and
+    /// [`Status::problem`] has the reason.
     pub fn status(&mut self, now: Now) -> Status {
         self.sample(now).status
     }
@@ -110,8 +112,9 @@ impl Observer {
         ids.filter_map(|id| Some(counters.reader(id).ok()?.get())).collect()
     }
 
-    /// Whether the path is the directory of a node or a backup. At the first start, the archive
-    /// writes its mark file there before the consensus module does.
+    /// Whether the path is the directory of a node or a backup, which has its archive in `archive`.
+    /// The cluster directory cannot show this: at the first start, the archive writes its mark file
+    /// before the consensus module does.
     fn is_node(&self) -> bool {
         let archive = self.path.as_ref().map(|path| path.join("archive"));
         archive.is_some() && archive == self.place.archive_directory

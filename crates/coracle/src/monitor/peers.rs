@@ -19,9 +19,11 @@ use wire::position::is_term_length;
 use super::counters::Counters;
 use super::status::Follower;
 
-/// How many bytes at the end of an image are searched. A position message takes 64.
+/// How many bytes at the end of an image are searched. A `CommitPosition` takes 64 bytes, or 96
+/// with a proof of the secret.
 const TAIL_LENGTH: u64 = 1024;
-/// Further members are ignored. The limit is needed because their ids come from the network.
+/// Members beyond this number are ignored. The limit is needed because their ids come from the
+/// network.
 const PEER_COUNT_MAX: usize = 64;
 
 /// What the other members have sent to one consensus module.
@@ -102,7 +104,7 @@ fn consensus_images(counters: &Counters, client_id: i64) -> BTreeMap<i64, i64> {
         .filter(|key| sent.contains(&key.stream_id.0))
         .map(|key| key.registration_id)
         .collect();
-    // The reference of a subscriber's position is the correlation id of the image.
+    // The reference id of a subscriber's position counter is the correlation id of the image.
     counters
         .of_type(CounterTypeId::SUBSCRIBER_POSITION)
         .filter(|record| record.owner_id == client_id && images.contains(&record.reference_id))

@@ -43,7 +43,8 @@ impl Place {
             Self::of_directory(path)?
         };
         match place.update_aeron_directory() {
-            // A configuration file names a driver's directory even before the first start.
+            // The error matters only if the driver's directory is still unknown. A configuration
+            // file names that directory even before the first start has written a mark file.
             Err(error) if place.aeron_directory.as_os_str().is_empty() => Err(error),
             _ => Ok(place),
         }
@@ -71,7 +72,8 @@ impl Place {
         }
     }
 
-    /// Leaves `aeron_directory` empty if a mark file names it.
+    /// Finds the directories at `path`. Sets `aeron_directory` only if `path` is a driver's
+    /// directory. Otherwise the caller reads it from a mark file.
     fn of_directory(path: &Path) -> io::Result<Self> {
         // A node's directory contains the directories `cluster` and `archive`.
         let candidates = [path.join("cluster"), path.to_path_buf()];

@@ -36,7 +36,7 @@ impl StreamKind {
 /// A publication or an image, with its positions in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
-#[allow(missing_docs)] // The other fields have their usual meaning in Aeron.
+#[allow(missing_docs)] // Fields without a comment have their usual meaning in Aeron.
 pub struct Stream {
     pub kind: StreamKind,
     pub stream_id: i32,
@@ -82,7 +82,7 @@ pub(super) fn streams_of(counters: &Counters) -> Vec<Stream> {
     let received = by_registration(CounterTypeId::RECEIVER_POSITION);
     let mut subscribers: BTreeMap<i64, Vec<Subscriber>> = BTreeMap::new();
     for record in counters.of_type(CounterTypeId::SUBSCRIBER_POSITION) {
-        // The reference is the registration id of the publication or image.
+        // The reference id is the registration id of the publication or image.
         let subscriber = Subscriber { client_id: record.owner_id, position: record.value };
         subscribers.entry(record.reference_id).or_default().push(subscriber);
     }

@@ -10,7 +10,7 @@
 //! +------------+-------+----------------+
 //! ```
 //!
-//! docs/cluster-protocol.md ("Extensions of Coracle") says how the code is computed.
+//! docs/cluster-protocol.md ("Extensions of Coracle") describes how the code is computed.
 
 /// Length of a proof in bytes.
 pub const PROOF_LENGTH: usize = MAGIC.len() + 1 + CODE_LENGTH;
@@ -41,7 +41,8 @@ impl Proof {
         bytes
     }
 
-    /// Splits received bytes into the message and its proof; `None` if they end with no proof.
+    /// Splits received bytes into the message and its proof; `None` if they do not end with a
+    /// proof.
     #[must_use]
     pub fn split(bytes: &[u8]) -> Option<(&[u8], Self)> {
         let (rest, &code) = bytes.split_last_chunk()?;

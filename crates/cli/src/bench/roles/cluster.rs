@@ -96,7 +96,7 @@ struct Sessions {
     _thread: Option<AgentThread>,
     /// The first session owns the client of the driver. The other sessions use this client too.
     clusters: Vec<ClusterClient>,
-    /// What the sessions that have not begun to connect need for that.
+    /// The options and the driver's client for each session that has not begun to connect.
     unstarted: Vec<(cluster_client::Config, client::Handle)>,
     /// Index in `clusters` of the session that sends the next message.
     next: usize,
