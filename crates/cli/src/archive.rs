@@ -3,22 +3,23 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use coracle::Archive;
 use coracle::archive::Config;
 use coracle::properties::{GivenOptions, aeron, set_in_all};
 use coracle::runtime::Nanos;
 use coracle::runtime::event_log::EventOptions;
+use coracle::{Archive, ArchiveThreadOptions};
 
 use crate::properties::{self, Properties};
-use crate::{Directory, Failure, output};
+use crate::{Failure, output};
 
 /// How often to check whether a signal has asked the program to end, or the archive has failed.
 const INTERVAL: Nanos = Nanos::from_millis(20);
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    #[command(flatten)]
-    directory: Directory,
+    /// Directory of the driver. Overrides `aeron.dir` and the variable AERON_DIR.
+    #[arg(long = "dir", value_name = "DIRECTORY")]
+    directory: Option<PathBuf>,
     /// Directory of the recordings; the same as --property aeron.archive.dir=DIRECTORY.
     #[arg(long, value_name = "DIRECTORY")]
     archive_dir: Option<PathBuf>,
@@ -27,22 +28,31 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let parts = [Config::options(), coracle::client::Config::options(), EventOptions::options()];
+    let parts = [
+        Config::options(),
+        ArchiveThreadOptions::options(),
+        coracle::client::Config::options(),
+        EventOptions::options(),
+    ];
     let rows = parts.concat();
     if arguments.properties.options {
         return properties::list(&rows);
     }
     let (mut config, mut client_config) = (Config::default(), coracle::client::Config::default());
-    let mut events = EventOptions::default();
+    let (mut thread, mut events) = (ArchiveThreadOptions::default(), EventOptions::default());
     let mut given = GivenOptions::read(&arguments.properties.sources(), &aeron::ARCHIVE, rows)?;
     given.apply(|name, text| {
-        let results =
-            [config.set(name, text), client_config.set(name, text), events.set(name, text)];
+        let results = [
+            config.set(name, text),
+            thread.set(name, text),
+            client_config.set(name, text),
+            events.set(name, text),
+        ];
         set_in_all(name, results)
     })?;
-    if let Some(path) = &arguments.directory.path {
+    if let Some(path) = &arguments.directory {
         client_config.directory.clone_from(path);
-        given.add("aeron.dir", &path.display(), "--dir or AERON_DIR");
+        given.add("aeron.dir", &path.display(), "--dir");
     }
     if let Some(path) = &arguments.archive_dir {
         config.storage.directory.clone_from(path);
@@ -54,7 +64,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let stop = coracle::os::signal::termination()?;
     let _event_log = coracle::os::event_log::start(&events)?;
-    let archive = Archive::launch(config, client_config)?;
+    let archive = Archive::launch_with(config, client_config, &thread)?;
     output::report(format_args!("archive in {}", archive.directory().display()));
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && archive.is_running() {

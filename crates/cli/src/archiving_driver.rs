@@ -8,18 +8,19 @@ use coracle::properties::{GivenOptions, aeron, options_of_all, set_in_all};
 use coracle::runtime::Nanos;
 use coracle::runtime::config::{OptionRow, SettingError};
 use coracle::runtime::event_log::EventOptions;
-use coracle::{Archive, Driver, archive, client, driver};
+use coracle::{Archive, ArchiveThreadOptions, Driver, archive, client, driver};
 
 use crate::properties::{self, Properties};
-use crate::{Directory, Failure, output};
+use crate::{Failure, output};
 
 /// How often to check whether the program has received a signal, or a part has ended.
 const INTERVAL: Nanos = Nanos::from_millis(20);
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    #[command(flatten)]
-    directory: Directory,
+    /// Directory of the driver. Overrides `aeron.dir` and the variable AERON_DIR.
+    #[arg(long = "dir", value_name = "DIRECTORY")]
+    directory: Option<PathBuf>,
     /// Directory of the recordings; the same as --property aeron.archive.dir=DIRECTORY.
     #[arg(long, value_name = "DIRECTORY")]
     archive_dir: Option<PathBuf>,
@@ -33,6 +34,7 @@ pub(crate) struct Arguments {
 struct Config {
     driver: driver::Config,
     archive: archive::Config,
+    archive_thread: ArchiveThreadOptions,
     client: client::Config,
     events: EventOptions,
 }
@@ -43,6 +45,7 @@ impl Config {
         let results = [
             self.driver.set(name, text),
             self.archive.set(name, text),
+            self.archive_thread.set(name, text),
             self.client.set(name, text),
             self.events.set(name, text),
         ];
@@ -54,6 +57,7 @@ impl Config {
         options_of_all([
             driver::Config::options(),
             archive::Config::options(),
+            ArchiveThreadOptions::options(),
             client::Config::options(),
             EventOptions::options(),
         ])
@@ -69,9 +73,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let sources = arguments.properties.sources();
     let mut given = GivenOptions::read(&sources, &aeron::ARCHIVING_DRIVER, rows)?;
     given.apply(|name, text| config.set(name, text))?;
-    if let Some(path) = &arguments.directory.path {
+    if let Some(path) = &arguments.directory {
         config.driver.directory.path.clone_from(path);
-        given.add("aeron.dir", &path.display(), "--dir or AERON_DIR");
+        given.add("aeron.dir", &path.display(), "--dir");
     }
     if let Some(path) = &arguments.archive_dir {
         config.archive.storage.directory.clone_from(path);
@@ -86,7 +90,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let stop = coracle::os::signal::termination()?;
     let _event_log = coracle::os::event_log::start(&config.events)?;
     let driver = Driver::launch(config.driver)?;
-    let archive = Archive::launch(config.archive, config.client)?;
+    let archive = Archive::launch_with(config.archive, config.client, &config.archive_thread)?;
     let (memory, disk) = (driver.directory().display(), archive.directory().display());
     output::report(format_args!("driver in {memory}, archive in {disk}"));
     // Acquire: pairs with the store of the signal handler.
@@ -111,6 +115,8 @@ mod tests {
         config.set("aeron.driver.timeout", "7s").unwrap();
         config.set("aeron.term.buffer.length", "64k").unwrap();
         config.set("aeron.archive.segment.file.length", "1m").unwrap();
+        config.set("aeron.archive.idle.strategy", "yield").unwrap();
+        assert_eq!(config.archive_thread.idle, coracle::runtime::idle::IdleStrategy::Yield);
         assert_eq!(config.client.driver_timeout, Nanos::from_secs(7));
         assert_eq!(config.driver.terms.term_length, 64 << 10);
         assert_eq!(config.archive.storage.segment_file_length, 1 << 20);

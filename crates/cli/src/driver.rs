@@ -1,5 +1,6 @@
 //! `coracle driver`: runs a media driver in the foreground.
 
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use coracle::Driver;
@@ -9,15 +10,16 @@ use coracle::runtime::Nanos;
 use coracle::runtime::event_log::EventOptions;
 
 use crate::properties::{self, Properties};
-use crate::{Directory, Failure, output};
+use crate::{Failure, output};
 
 /// How often to check whether the program has received a signal, or the driver has ended.
 const INTERVAL: Nanos = Nanos::from_millis(20);
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    #[command(flatten)]
-    directory: Directory,
+    /// Directory of the driver. Overrides `aeron.dir` and the variable AERON_DIR.
+    #[arg(long = "dir", value_name = "DIRECTORY")]
+    directory: Option<PathBuf>,
     #[command(flatten)]
     properties: Properties,
 }
@@ -30,9 +32,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (mut config, mut events) = (Config::default(), EventOptions::default());
     let mut given = GivenOptions::read(&arguments.properties.sources(), &aeron::DRIVER, rows)?;
     given.apply(|name, text| set_in_all(name, [config.set(name, text), events.set(name, text)]))?;
-    if let Some(path) = &arguments.directory.path {
+    if let Some(path) = &arguments.directory {
         config.directory.path.clone_from(path);
-        given.add("aeron.dir", &path.display(), "--dir or AERON_DIR");
+        given.add("aeron.dir", &path.display(), "--dir");
     }
     given.check_driver(&mut config)?;
     arguments.properties.report(&given.configuration(), &mut given)?;

@@ -282,3 +282,19 @@ fn a_node_without_a_service_starts_with_each_kind_of_file_for_drivers_and_archiv
         std::fs::remove_dir_all(&base).unwrap();
     }
 }
+
+#[test]
+fn an_option_on_the_command_line_overrides_the_variable_with_the_directory() {
+    for program in ["driver", "archive", "archiving-driver"] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_coracle"));
+        command.args([program, "--print-configuration"]).env("AERON_DIR", "/from/variable");
+        let mut printed =
+            |more: &[&str]| String::from_utf8(command.args(more).output().unwrap().stdout);
+        assert!(printed(&[]).unwrap().contains("/from/variable"), "{program}");
+        let printed = printed(&["-Daeron.dir=/from/option"]).unwrap();
+        assert!(
+            printed.contains("/from/option") && !printed.contains("/from/variable"),
+            "{printed}"
+        );
+    }
+}

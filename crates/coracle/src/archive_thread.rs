@@ -21,6 +21,14 @@ pub enum ArchiveStartError {
     Launch(#[from] LaunchError),
 }
 
+runtime::config! {
+    /// Options of the thread that runs an archive.
+    pub struct ArchiveThreadOptions {
+        /// Idle strategy of the archive's thread.
+        idle: IdleStrategy = IdleStrategy::BACKOFF, "aeron.archive.idle.strategy";
+    }
+}
+
 /// An archive on its own thread, without a driver. Closing or dropping the archive ends the thread.
 pub struct Archive {
     directory: PathBuf,
@@ -37,11 +45,23 @@ impl Archive {
     ///
     /// # Errors
     /// See [`ArchiveStartError`].
-    pub fn launch(mut config: Config, aeron: client::Config) -> Result<Self, ArchiveStartError> {
+    pub fn launch(config: Config, aeron: client::Config) -> Result<Self, ArchiveStartError> {
+        Self::launch_with(config, aeron, &ArchiveThreadOptions::default())
+    }
+
+    /// Like [`Archive::launch`], with options for the archive's thread.
+    ///
+    /// # Errors
+    /// As [`Archive::launch`].
+    pub fn launch_with(
+        mut config: Config,
+        aeron: client::Config,
+        thread: &ArchiveThreadOptions,
+    ) -> Result<Self, ArchiveStartError> {
         // The authenticator compares the credentials of clients with the secret.
         config.access.secret.read(&os::read_only::read)?;
         let authenticator = config.access.authenticator();
-        Self::launch_on(config, aeron, authenticator, &os::ports(None)?)
+        Self::spawn(config, aeron, authenticator, &os::ports(None)?, thread.idle)
     }
 
     /// Like [`Archive::launch`], with the caller's [`Ports`] and an authenticator for sessions. The
@@ -56,10 +76,20 @@ impl Archive {
         ports: &Ports,
     ) -> Result<Self, ArchiveStartError> {
         config.access.secret.read(&os::read_only::read)?;
+        Self::spawn(config, aeron, authenticator, ports, IdleStrategy::BACKOFF)
+    }
+
+    fn spawn(
+        config: Config,
+        aeron: client::Config,
+        authenticator: Box<dyn Authenticator>,
+        ports: &Ports,
+        idle: IdleStrategy,
+    ) -> Result<Self, ArchiveStartError> {
         let directory = config.storage.directory.clone();
         let archive = archive::launch(config, aeron, authenticator, ports, os::clock::now())?;
         let network = Arc::clone(&ports.network);
-        let thread = AgentThread::spawn(Box::new(archive), IdleStrategy::BACKOFF, network)?;
+        let thread = AgentThread::spawn(Box::new(archive), idle, network)?;
         Ok(Self { directory, thread: Some(thread) })
     }
 

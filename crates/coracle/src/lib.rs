@@ -72,7 +72,7 @@ pub use runtime;
 pub use wire;
 
 pub use archive_session::{ArchiveSession, ArchiveSessionError};
-pub use archive_thread::{Archive, ArchiveStartError};
+pub use archive_thread::{Archive, ArchiveStartError, ArchiveThreadOptions};
 pub use backup_configuration::{BackupConfiguration, BackupFlags};
 pub use client_thread::{Client, ClientStartError};
 pub use cluster_session::{ClusterSession, ClusterSessionError};

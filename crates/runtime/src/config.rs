@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 use wire::time::Nanos;
 
-/// The default directory of the media driver, the same for driver and clients. Aeron uses the same
-/// directory if the variable `USER` contains the real name of the user. If not, the directories may
-/// differ, because Aeron may ask the system for the name.
+/// The default directory of the media driver, the same for driver and clients. As in Aeron's C
+/// driver, it ends with the variable `USER` or, without that, with the name of the process's user.
 #[must_use]
 pub fn default_directory() -> PathBuf {
-    let user = std::env::var("USER").unwrap_or_else(|_| "root".to_string());
+    let user = std::env::var("USER").ok().or_else(process_user);
+    let user = user.unwrap_or_else(|| "root".to_string());
     // Aeron uses the temporary directory of Java, which ignores TMPDIR on Linux.
     let temporary =
         if cfg!(target_os = "linux") { PathBuf::from("/tmp") } else { std::env::temp_dir() };
@@ -22,6 +22,20 @@ pub fn default_directory() -> PathBuf {
     let has_shared_memory = cfg!(target_os = "linux") && shared.is_dir();
     let parent = if has_shared_memory { shared } else { &temporary };
     parent.join(format!("aeron-{user}"))
+}
+
+/// The name of this process's user in `/etc/passwd`. Containers often have no variable `USER`.
+fn process_user() -> Option<String> {
+    let read = |path| std::fs::read_to_string(path).ok();
+    user_name(&read("/proc/self/status")?, &read("/etc/passwd")?)
+}
+
+/// Looks up the real user id from the `status` of a process in the lines of `passwd`.
+fn user_name(status: &str, passwd: &str) -> Option<String> {
+    let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
+    let id = ids.split_whitespace().next()?;
+    let entry = passwd.lines().find(|line| line.split(':').nth(2) == Some(id))?;
+    entry.split(':').next().map(str::to_string)
 }
 
 /// A type that the value of an option can have.
@@ -384,5 +398,12 @@ mod tests {
         write_table(&Sample::options(), &mut table).unwrap();
         assert!(table.contains("| `sample.term.length` | 65536 | Length of a term, in bytes. |"));
         assert_eq!(variable_name("sample.timeout"), "SAMPLE_TIMEOUT");
+    }
+
+    #[test]
+    fn the_user_of_a_process_is_found_by_its_id() {
+        let passwd = "root:x:0:0::/root:/bin/sh\napp:x:1000:7::/:/bin/sh\n";
+        let name = |id| user_name(&format!("Name:\tcoracle\nUid:\t{id}\t0\t0\t0\n"), passwd);
+        assert_eq!([name(0), name(1000), name(7)], [Some("root".into()), Some("app".into()), None]);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Two crates implement the traits: `os` with the files of the operating system, and `sim` in
 //! memory. In `sim` a power cut can lose everything that was not synced. In `os` new directories
-//! have mode 0700 and new files 0600.
+//! have mode 0700 and new files 0600, unless `os::permissions` lets them follow the umask.
 
 use std::io;
 use std::ops::Range;

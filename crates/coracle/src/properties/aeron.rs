@@ -114,13 +114,9 @@ pub static DRIVER: Program = Program {
 pub static ARCHIVE: Program = Program {
     without_effect: &[
         (
-            &[
-                "aeron.archive.idle.strategy",
-                "aeron.archive.recorder.idle.strategy",
-                "aeron.archive.replayer.idle.strategy",
-            ],
+            &["aeron.archive.recorder.idle.strategy", "aeron.archive.replayer.idle.strategy"],
             &["backoff", "org.agrona.concurrent.BackoffIdleStrategy"],
-            "an archive always uses backoff",
+            "an archive has one thread: set aeron.archive.idle.strategy",
         ),
         (
             &["aeron.archive.threading.mode"],
@@ -460,7 +456,7 @@ mod tests {
     fn a_program_treats_missing_options_as_the_programs_that_it_contains_do() {
         let treatment = |name| ARCHIVING_DRIVER.treatment(name, "x");
         assert!(matches!(treatment("aeron.driver.dynamic.libraries"), Treatment::Warn(_)));
-        assert!(matches!(treatment("aeron.archive.idle.strategy"), Treatment::Warn(_)));
+        assert!(matches!(treatment("aeron.archive.recorder.idle.strategy"), Treatment::Warn(_)));
         let authenticator = "aeron.archive.authenticator.supplier";
         assert!(matches!(treatment(authenticator), Treatment::Refuse(_)));
         assert!(ARCHIVING_DRIVER.missing_names().contains(&authenticator));
