@@ -12,6 +12,7 @@ use coracle::os::files::OsFiles;
 use coracle::os::read_only;
 use coracle::runtime::Now;
 use coracle::runtime::files::Files as _;
+use coracle::runtime::lock_owners::LockOwners;
 use coracle::wire::cluster::mark::{ERROR_LOG_OFFSET, MARK_FILE_NAME, MarkFileHeader};
 use coracle::wire::cnc;
 use coracle::wire::message::Message as _;
@@ -73,13 +74,11 @@ pub(crate) struct Mark {
 impl Member {
     /// Whether the member has a mark file, and does not run.
     pub(crate) fn is_stopped(&self, now: Now) -> bool {
-        // A member of Coracle holds this lock as long as its process lives. A member of Aeron has
-        // no such lock: if it was killed, only its old heartbeat shows this.
-        let is_unlocked = self
-            .cluster_directory
-            .as_ref()
-            .is_some_and(|path| read_only::is_unlocked(&path.join(LOCK_FILE_NAME)));
-        self.mark.as_ref().is_some_and(|mark| is_unlocked || !mark.is_active(now))
+        let (Some(directory), Some(mark)) = (&self.cluster_directory, &self.mark) else {
+            return false;
+        };
+        let lock = directory.join(LOCK_FILE_NAME);
+        !mark.is_active(now) || has_released(&lock, mark.process_id, mark.start_ms)
     }
 
     /// The mark files of the consensus module and of the services.
@@ -190,4 +189,30 @@ fn read_mark(cluster: &Path) -> Result<Mark, Failure> {
         aeron_directory: PathBuf::from(String::from_utf8(header.aeron_directory.to_vec())?),
         services_directory: String::from_utf8(header.services_cluster_dir.to_vec())?.into(),
     })
+}
+
+/// Whether a process had this lock, and has released it. A member of Coracle holds the lock as long
+/// as its process lives. A member of Aeron takes no lock, but may run in a directory that has the
+/// lock file of an earlier member of Coracle.
+fn has_released(lock: &Path, process_id: i64, start_ms: i64) -> bool {
+    let is_owner = |owners: LockOwners| process_id < 0 || owners.includes(process_id, start_ms);
+    read_only::is_unlocked(lock) && LockOwners::read(&OsFiles, lock).map_or(true, is_owner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_free_lock_shows_the_end_only_of_a_process_that_had_it() {
+        let path = std::env::temp_dir().join(format!("coracle-lock-{}", std::process::id()));
+        let now = coracle::os::clock::now();
+        let lock = OsFiles.lock(&path).unwrap().unwrap();
+        LockOwners::replace(&OsFiles, &*lock, &path, 700, now).unwrap();
+        assert!(!has_released(&path, 700, now.epoch_millis()));
+        drop(lock);
+        assert!(has_released(&path, 700, now.epoch_millis()));
+        assert!(!has_released(&path, 800, now.epoch_millis() + 5_000));
+        std::fs::remove_file(&path).unwrap();
+    }
 }
