@@ -35,12 +35,16 @@ const DROP_DISTANCE: i64 = 64 << 20;
 const MEASURED_WRITE_MIN: usize = 16 << 10;
 /// The speed of writes is averaged over this many bytes.
 const SAMPLE_LENGTH: i64 = 16 << 20;
-/// Writes are slow if a sample takes longer than this, which is a speed of 1 GB/s. Writes reach 3
-/// to 6 GB/s if the kernel has free pages, and 0.4 GB/s if a hypervisor has to provide each page.
-const SLOW_SAMPLE: Nanos = Nanos(SAMPLE_LENGTH);
-/// How many bytes of each recording stay cached after slow writes.
+/// A sample is slow if it takes longer than this, which is about one nanosecond per byte. Writes
+/// reach 3 to 6 GB/s if the kernel has free pages, and 0.4 GB/s if a hypervisor has to provide
+/// them.
+const SLOW_SAMPLE: Nanos = Nanos::from_millis(16);
+/// Writes are slow after this many slow samples in a row. A single one may only show that the
+/// thread was interrupted.
+const SLOW_SAMPLES_MIN: u32 = 2;
+/// The limit after slow writes, in bytes. Another [`DROP_DISTANCE`] stays cached beyond any limit.
 const SHORT_LIMIT: i64 = 4 << 20;
-/// The short limit applies until this many bytes were written without a slow sample.
+/// The short limit applies until this many bytes were written since writes were last slow.
 const SHORT_LIMIT_SPAN: i64 = 16 << 30;
 
 /// Decides how many bytes of each recording stay cached, from the speed of writes.
@@ -53,13 +57,15 @@ pub(crate) struct CacheLimit {
     configured: i64,
     /// Length and duration of the writes in the current sample.
     sample: (i64, Nanos),
+    /// Number of slow samples since the last fast one.
+    slow_samples: u32,
     /// The short limit applies for this many more bytes.
     short_for: i64,
 }
 
 impl CacheLimit {
     pub(crate) const fn new(configured: i64) -> Self {
-        Self { configured, sample: (0, Nanos(0)), short_for: 0 }
+        Self { configured, sample: (0, Nanos(0)), slow_samples: 0, short_for: 0 }
     }
 
     /// Number of bytes at the end of each recording that stay cached. `None` if only the kernel
@@ -79,7 +85,8 @@ impl CacheLimit {
         self.sample = (bytes, time);
         if bytes >= SAMPLE_LENGTH {
             self.sample = (0, Nanos(0));
-            if time > SLOW_SAMPLE {
+            self.slow_samples = if time > SLOW_SAMPLE { self.slow_samples + 1 } else { 0 };
+            if self.slow_samples >= SLOW_SAMPLES_MIN {
                 self.short_for = SHORT_LIMIT_SPAN;
             }
         }
@@ -126,8 +133,8 @@ impl PageCacheTracker {
         }
         let end = end - (self.layout.offset(end) % ALIGNMENT).cast_signed();
         self.add(self.write_requested, end, directory, &mut advice.to_write);
-        self.write_requested = end;
-        let end = end - DROP_DISTANCE;
+        // Pages of this request are not dropped yet, even if it is long: they are still dirty.
+        let end = std::mem::replace(&mut self.write_requested, end).min(end - DROP_DISTANCE);
         if end > self.drop_requested {
             self.add(self.drop_requested, end, directory, &mut advice.to_drop);
             self.drop_requested = end;
@@ -164,7 +171,9 @@ mod tests {
     #[test]
     fn little_stays_cached_from_slow_writes_until_writes_have_long_been_fast() {
         let mut limit = CacheLimit::new(2_048 * MIB);
+        write(&mut limit, 16, 2_500);
         write(&mut limit, 160, 300);
+        write(&mut limit, 16, 2_500);
         assert_eq!(limit.length(), Some(2_048 * MIB));
         write(&mut limit, 16, 2_500);
         assert_eq!(limit.length(), Some(4 * MIB));
@@ -185,7 +194,7 @@ mod tests {
     fn slow_writes_neither_raise_a_lower_limit_nor_introduce_one() {
         for (configured, expected) in [(0, None), (MIB, Some(MIB))] {
             let mut limit = CacheLimit::new(configured);
-            write(&mut limit, 16, 2_500);
+            write(&mut limit, 32, 2_500);
             assert_eq!(limit.length(), expected);
         }
     }
@@ -228,6 +237,13 @@ mod tests {
         assert_eq!(advice.to_write[0].range, 0..5 << 20);
         tracker.advise(18 * MIB + 32, 8 * MIB, Path::new("/archive"), &mut advice);
         assert_eq!(advice.to_write[1].range, 5 << 20..10 << 20);
+    }
+
+    #[test]
+    fn pages_are_not_dropped_by_the_request_that_writes_them() {
+        let mut tracker = tracker(0);
+        assert_eq!(advice(&mut tracker, 104)[1], []);
+        assert_eq!(advice(&mut tracker, 108)[1], [(0, 0..32), (32, 0..4)]);
     }
 
     #[test]

@@ -13,14 +13,14 @@ compile_error!(
      little-endian target"
 );
 
-/// Longer copies are cut into pieces of this many bytes.
+/// A long copy is cut into pieces of this many bytes, unless it has a [`FAST_DISTANCE`].
 ///
 /// From about 2 KiB up the C library may copy with a single x86 string instruction (`rep movsb`).
 /// For some distances between source and target, this instruction copies at a twentieth of the
 /// usual speed (measured on Zen 3).
 const COPY_PIECE_LENGTH: usize = 1024;
-/// A copy into a buffer is not cut if the distance between source and target is a multiple of this.
-/// `rep movsb` is then the fastest way, because it does not read the old content of the target.
+/// If the distance between source and target is a multiple of this, `rep movsb` is the fastest way
+/// to copy into a buffer, because it does not read the old content of the target.
 const FAST_DISTANCE: usize = 32;
 
 /// Length of the header of a frame in bytes: four words.
@@ -421,7 +421,8 @@ impl AtomicBuffer {
     ///
     /// # Safety
     /// Condition 4: the caller is the only publisher of a log, and the range lies in the active
-    /// term, after a frame that is not published yet. So no reader reaches it.
+    /// term, after a frame that is not published yet. So tethered readers do not reach it. An
+    /// untethered reader that the publisher has overtaken may copy from it: condition 5.
     pub(crate) unsafe fn with_unreachable<R>(
         &self,
         offset: usize,

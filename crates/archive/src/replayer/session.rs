@@ -56,7 +56,7 @@ pub(crate) struct ReplayRequest {
     pub(crate) bound: Option<Bound>,
     pub(crate) channel: String,
     pub(crate) stream_id: i32,
-    /// Maximum number of bytes in one read.
+    /// Maximum number of bytes that one pass reads.
     pub(crate) buffer_length: usize,
     /// Algorithm of the replay checksum; `None` if payloads are not checked.
     pub(crate) checksum: Option<Checksum>,
@@ -88,6 +88,9 @@ pub(crate) struct Replay {
     /// Length in bytes of a block in the reader's buffer that the publication has refused, and that
     /// is offered again. 0 if there is none.
     refused_length: usize,
+    /// The end of the last direct read that failed. Up to there, frames are read only into the
+    /// buffer, so that the replay gets to the damage without reading it in each pass.
+    buffered_until: i64,
 }
 
 impl Replay {
@@ -109,6 +112,7 @@ impl Replay {
             deadline,
             reader,
             refused_length: 0,
+            buffered_until: 0,
         }
     }
 
@@ -392,27 +396,46 @@ impl Replay {
         end: i64,
     ) -> Result<i64, OfferError> {
         let after = self.position + length as i64;
-        // A shorter block is followed by padding, or is the last one that can be read now.
-        let space_length = if length >= self.frame_length_max() && after < end {
-            self.readable_length().saturating_sub(length).min(DIRECT_READ_MAX)
-        } else {
-            0
-        };
+        let space_length = self.direct_length_max(publication, length, end);
         let (session_id, stream_id) = (publication.session_id(), publication.stream_id());
         let block = std::mem::take(&mut self.reader.buffer);
         let mut direct_length = 0;
         let offered = publication.offer_extended_block(&block[..length], space_length, |space| {
-            // Padding and errors are left to the next read into the buffer.
-            if !space.is_empty()
-                && let Ok(Part::Block(length)) = self.reader.read_into(store, after, space, end)
-            {
-                set_ids(&mut space[..length], session_id, stream_id);
-                direct_length = length;
+            if space.is_empty() {
+                return 0;
+            }
+            // Padding and errors are left to later reads into the buffer.
+            match self.reader.read_into(store, after, space, end) {
+                Ok(Part::Block(length)) => {
+                    set_ids(&mut space[..length], session_id, stream_id);
+                    direct_length = length;
+                }
+                Ok(Part::Padding(_)) => {}
+                Err(_) => self.buffered_until = after + space.len() as i64,
             }
             direct_length
         });
         self.reader.buffer = block;
         offered.map(|_| (length + direct_length) as i64)
+    }
+
+    /// How many bytes to read directly into the log, after a block of `length` bytes.
+    fn direct_length_max(
+        &self,
+        publication: &ExclusivePublication,
+        length: usize,
+        end: i64,
+    ) -> usize {
+        let (after, frame_max) = (self.position + length as i64, self.frame_length_max());
+        // After a shorter block there is padding, or nothing more that this pass may read.
+        if length < frame_max || after >= end || after < self.buffered_until {
+            return 0;
+        }
+        // Beyond the publisher limit, the driver may not have reserved disk space for the log.
+        let limit = publication.position_limit().0.min(end.saturating_add(frame_max as i64));
+        let room = usize::try_from(limit - after).unwrap_or(0);
+        let length_max = room.min(self.readable_length().saturating_sub(length));
+        if length_max < frame_max { 0 } else { length_max.min(DIRECT_READ_MAX) }
     }
 
     /// No data frame of the recording is longer than this.

@@ -328,7 +328,7 @@ impl ExclusiveAppender {
             length
         };
         let space_length = space_length.min(self.term.length() - at);
-        // SAFETY: this is the only publisher, and readers stop before the block.
+        // SAFETY: this is the only publisher, and the block before the space is not published.
         let length = unsafe { self.term.with_unreachable(at, space_length, extend_and_erase) };
         let length = i32::try_from(length).expect("the length is at most that of a term");
         assert!(length % FRAME_ALIGNMENT == 0, "{length} bytes are not whole frames");
