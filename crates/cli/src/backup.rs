@@ -54,6 +54,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let strategy = config.idle.strategy(true);
     let stop = coracle::os::signal::termination()?;
     let _event_log = coracle::os::event_log::start(&config.events)?;
+    let follows_umask = config.driver.directory.follows_umask.unwrap_or(false);
+    coracle::os::permissions::follow_umask(&config.driver.directory.path, follows_umask);
     let (ports, now) = (coracle::os::ports(None)?, coracle::os::clock::now());
     let directory = arguments.directory.as_ref().unwrap_or(&backup.directory).display();
     let started = format!("backup of {} in {directory}", backup.consensus_endpoints);

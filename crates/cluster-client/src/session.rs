@@ -35,6 +35,9 @@ const LEADER_HEARTBEAT_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// the cluster closes the session after its session timeout.
 const CLOSE_ATTEMPTS: usize = 3;
 
+/// Maximum number of messages that one batch publishes, so that each call checks few lengths.
+const BATCH_MAX: usize = 1_024;
+
 /// Maximum number of parts in which a caller can pass a message to [`Session::offer`]. The limit
 /// lets an offer collect header and parts without an allocation.
 pub(crate) const PARTS_MAX: usize = 7;
@@ -274,6 +277,7 @@ impl Session {
     ) -> Result<usize, OfferError> {
         let Some(first) = payloads.first() else { return Ok(0) };
         self.check_length(first.as_ref().len())?;
+        let payloads = &payloads[..payloads.len().min(BATCH_MAX)];
         let is_too_long = |payload: &M| payload.as_ref().len() > self.longest_message;
         let accepted = &payloads[..payloads.iter().position(is_too_long).unwrap_or(payloads.len())];
         self.publish(|publication, header| publication.offer_prefixed_batch(header, accepted))

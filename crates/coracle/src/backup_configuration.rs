@@ -72,7 +72,9 @@ impl BackupConfiguration {
             "hosts" | "member_id" => "--host".to_string(),
             _ => format!("--{}", key.replace('_', "-")),
         })?;
-        if flags.host.is_none() {
+        if flags.host.is_none() && flags.base_port.is_some() {
+            return Err(OptionsError::Invalid("--base-port needs --host".to_string()));
+        } else if flags.host.is_none() {
             add_own_endpoints(&mut merged.given)?;
         } else if flags.directory.is_none() {
             return Err(OptionsError::Invalid("--host needs --directory".to_string()));

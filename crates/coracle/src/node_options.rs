@@ -386,7 +386,8 @@ impl NodeOptions {
     /// only [`NodeConfiguration`](crate::NodeConfiguration) can apply that.
     pub fn config(&self) -> Result<(Config, Option<String>), NodeOptionsError> {
         if let Some(text) = self.property(AUTHORISATION).filter(|text| !text.is_empty()) {
-            let cause = "this program cannot apply it: use coracle.cluster.access".to_string();
+            let cause = "this program does not support this property: use coracle.cluster.access"
+                .to_string();
             let error = SettingError::Invalid { property: AUTHORISATION, text: text.into(), cause };
             return Err(SettingsError::from(error).into());
         }
@@ -604,7 +605,7 @@ mod tests {
     #[test]
     fn an_authorisation_service_is_not_dropped_silently() {
         let options = parse(&format!("{ALL_OPTIONS}\n'{AUTHORISATION}' = 'DENY_ALL'")).unwrap();
-        assert!(options.config().unwrap_err().to_string().contains("cannot apply it"));
+        assert!(options.config().unwrap_err().to_string().contains("does not support"));
     }
 
     #[test]

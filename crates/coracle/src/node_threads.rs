@@ -21,7 +21,6 @@ use crate::node_configuration::run_options::RunOptions;
 use crate::node_options::{MEMBERS, NodeOptions};
 use crate::own_name::with_reachable_names;
 use crate::program_arguments::{ProgramArguments, USAGE, exit_code};
-use crate::properties::Sources;
 use crate::relief_thread::ReliefThread;
 
 /// Interval at which [`Node::wait_unless`] checks whether the node has ended or must stop.
@@ -253,10 +252,10 @@ pub fn run_services<const COUNT: usize>(
     services: impl FnOnce() -> [Box<dyn ClusteredService>; COUNT],
 ) -> ExitCode {
     exit_code(|| {
-        let arguments = ProgramArguments::parse(std::env::args().skip(1), Sources::environment())?;
+        let arguments = ProgramArguments::of_process()?;
         let (file, flags) = (arguments.file.as_deref(), NodeOptions::default());
         let mut merged = NodeConfiguration::merge(file, flags, &arguments.sources)?;
-        if std::env::args().len() <= 1 && merged.given.last(MEMBERS).is_none() {
+        if std::env::args_os().len() <= 1 && merged.given.last(MEMBERS).is_none() {
             return Err(USAGE.into());
         }
         // The number of names is the number of services. A service without a name has an empty one.

@@ -22,6 +22,17 @@ pub(crate) struct ProgramArguments {
 }
 
 impl ProgramArguments {
+    /// The arguments and the environment of this process.
+    pub(crate) fn of_process() -> Result<Self, Box<dyn std::error::Error>> {
+        let text = |argument: std::ffi::OsString| {
+            argument
+                .into_string()
+                .map_err(|it| format!("argument {}: expected UTF-8", it.display()))
+        };
+        let arguments = std::env::args_os().skip(1).map(text).collect::<Result<Vec<_>, _>>()?;
+        Ok(Self::parse(arguments, Sources::environment())?)
+    }
+
     /// Adds the arguments to `sources`. A file is the configuration file if its name ends with
     /// `.toml`, or if it is the first file and its name does not end with `.properties`.
     pub(crate) fn parse(

@@ -359,7 +359,7 @@ const FILES_IN_JAR: [&str; 5] = [
 fn hint_for_file(path: &Path, error: &io::Error) -> &'static str {
     let is_in_jar = FILES_IN_JAR.iter().any(|name| path == Path::new(name));
     if is_in_jar && error.kind() == io::ErrorKind::NotFound {
-        ": extract this file from the jar of Aeron, as with unzip"
+        ": extract this file from Aeron's jar, for example with unzip"
     } else {
         ""
     }

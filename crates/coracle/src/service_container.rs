@@ -18,7 +18,6 @@ use crate::node_configuration::merged::MergedOptions;
 use crate::node_configuration::run_options::RunOptions;
 use crate::node_options::{MEMBER_ID, MEMBERS, NodeOptions, NodeOptionsError};
 use crate::program_arguments::{ProgramArguments, exit_code};
-use crate::properties::Sources;
 use crate::properties::{
     DerivedValues, GivenOptions, OptionsError, Origin, aeron, options_of_all, set_in_all,
 };
@@ -176,7 +175,7 @@ impl Drop for ClientThread {
 /// program to end ([`os::signal::termination`]). It writes errors to standard error.
 pub fn run_service_container(service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitCode {
     exit_code(|| {
-        let arguments = ProgramArguments::parse(std::env::args().skip(1), Sources::environment())?;
+        let arguments = ProgramArguments::of_process()?;
         let (options, mut given) = configure(&arguments)?;
         let configuration = given.configuration_with(&options.derived_values(&arguments));
         arguments.report(&mut given, &configuration);

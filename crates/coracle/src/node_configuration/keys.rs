@@ -113,5 +113,7 @@ pub(crate) fn is_variable_ignored(property: &str) -> bool {
         if *part == ".id" { property.ends_with(part) } else { property.contains(part) }
     };
     // Services that share the file of their node each need their own id.
-    property != "aeron.cluster.service.id" && IDENTITY_AND_SAFETY.iter().any(is_contained)
+    let is_exempt =
+        property == "aeron.cluster.service.id" || property.starts_with("coracle.monitor.");
+    !is_exempt && IDENTITY_AND_SAFETY.iter().any(is_contained)
 }

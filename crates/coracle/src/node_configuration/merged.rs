@@ -148,7 +148,7 @@ impl MergedOptions {
         if self.options.threads.is_none() && self.threading_option(THREADING_MODE).is_some() {
             self.options.threads = Some(Threads::Dedicated);
         } else if self.options.threads != Some(Threads::Dedicated) {
-            let text = format!("{THREADING_MODE}={} has no effect: threads is shared", mode.value);
+            let text = format!("{THREADING_MODE}={} has no effect with threads=shared", mode.value);
             let warning = mode.warning(&text);
             self.given.warnings.push(warning);
         }

@@ -147,7 +147,7 @@ fn the_members_in_a_property_file_replace_the_hosts_of_the_configuration_file() 
 fn the_threads_of_a_node_with_keys_follow_only_property_files() {
     let toml = &format!("{KEYS}[properties]\n'aeron.threading.mode' = 'DEDICATED'");
     let (node, warnings, _) = Input { toml, ..Input::default() }.read().unwrap();
-    let warning = "node.toml:6: aeron.threading.mode=DEDICATED has no effect: threads is shared";
+    let warning = "node.toml:6: aeron.threading.mode=DEDICATED has no effect with threads=shared";
     assert_eq!(
         (node.config.threads, warnings),
         (Threads::Shared, vec![format!("warning: {warning}")])

@@ -68,7 +68,7 @@ fn the_error_for_an_unreadable_file_has_the_cause() {
     let error = |file: &str| {
         apply(&Sources { files: vec![PathBuf::from(file)], ..Sources::default() }).unwrap_err()
     };
-    let hint = ": extract this file from the jar of Aeron, as with unzip";
+    let hint = ": extract this file from Aeron's jar, for example with unzip";
     let in_jar = error("low-latency.properties");
     assert!(in_jar.starts_with("low-latency.properties: ") && in_jar.ends_with(hint), "{in_jar}");
     assert!(!error("no-such.properties").ends_with(hint));
