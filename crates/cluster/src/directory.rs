@@ -315,17 +315,16 @@ fn renew_incarnation_if_log_is_missing(
     Ok(had_membership.then(|| text.to_string()))
 }
 
-/// Gives the copy of a backup a new incarnation (docs/membership.md), unless `membership.dat`
-/// exists already. Such a directory has terms, but neither votes nor the mark file of a member. The
-/// member whose directory it replaces may have voted, and may have acknowledged messages that the
-/// backup lacks. So the other members must treat this member like one with a new disk.
+/// Gives the copy of a backup a new incarnation (docs/membership.md). Such a directory has terms,
+/// but neither votes nor the mark file of a member. The member whose directory it replaces may have
+/// voted, and may have acknowledged messages that the backup lacks. So the other members must treat
+/// this member like one with a new disk, even if its old `membership.dat` is still there.
 ///
 /// Call it before `node-state.dat` and the mark file are created. In the other order, a start that
 /// fails between the two steps would leave these files without `membership.dat`, and the next start
 /// would take the directory for that of a member of Aeron.
 fn adopt_backup(ports: &Ports, path: &Path, now: Now) -> io::Result<()> {
-    let mut file = MembershipFile::new(&ports.files, path);
-    if file.exists()? { Ok(()) } else { file.create(&new_membership_record(ports, now)) }
+    MembershipFile::new(&ports.files, path).create(&new_membership_record(ports, now))
 }
 
 /// Reads `membership.dat`, or creates it. If the file was corrupt, also returns a text for the
@@ -558,5 +557,18 @@ mod tests {
         assert!(backup.incarnation > Incarnation::FIRST && backup.terms.len() == 1);
         assert_eq!(backup.known, Some(KnownMemberships::default()));
         assert_eq!(recovery_of(true).incarnation, Incarnation::FIRST);
+    }
+
+    #[test]
+    fn a_directory_with_terms_but_without_votes_does_not_keep_its_incarnation() {
+        let ((_world, ports), path) = (ports(), Path::new("/cluster"));
+        let mut directory = open(&ports, &config()).unwrap();
+        let (before, term) = (directory.recovery(1, None).0.incarnation, LeadershipTermId(0));
+        directory.recording_log.append_term(RecordingId(0), term, Position(0), term, 8).unwrap();
+        drop(directory);
+        for name in [NODE_STATE_FILE, MARK_FILE_NAME] {
+            ports.files.remove(&path.join(name)).unwrap();
+        }
+        assert_ne!(open(&ports, &config()).unwrap().recovery(1, None).0.incarnation, before);
     }
 }

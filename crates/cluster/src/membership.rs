@@ -24,8 +24,7 @@
 //! A directory counts as new, and gets a random incarnation, in each of these cases:
 //!
 //! - It has neither this file nor any term or vote.
-//! - It is the copy of a backup: it has terms, but not this file, no vote and no member's mark
-//!   file.
+//! - It is the copy of a backup: it has terms, but no vote and no member's mark file.
 //! - This file has no valid slot.
 //! - `recording.log` is missing.
 
