@@ -278,6 +278,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+    use crate::properties::Sources;
 
     fn read(line: &[&str], variables: &[(&str, &str)]) -> Result<ContainerOptions, String> {
         let variables = variables.iter().map(|(name, text)| (name.to_string(), text.to_string()));

@@ -18,11 +18,11 @@ pub(super) fn check_clock(directory: &Path) -> Verdict {
     let now_s = os::clock::now().epoch_millis() / 1000;
     let behind_s = modified.map_or(0, |time| time.as_secs().cast_signed().saturating_sub(now_s));
     let path = "/sys/devices/system/clocksource/clocksource0/current_clocksource";
-    judge_clock(read_kernel_file(path).as_deref(), behind_s)
+    assess_clock(read_kernel_file(path).as_deref(), behind_s)
 }
 
 /// `behind_s` is how many seconds the wall clock is behind the member's last heartbeat.
-fn judge_clock(source: Option<&str>, behind_s: i64) -> Verdict {
+fn assess_clock(source: Option<&str>, behind_s: i64) -> Verdict {
     match source {
         _ if behind_s > 1 => Verdict::Warning(format!(
             "the clock is {behind_s} s behind the last heartbeat of this member: set the clock"
@@ -60,11 +60,11 @@ pub(super) fn check_cpu(config: &Config) -> Verdict {
         (Idle::Spin | Idle::Yield, Threads::Dedicated) => 3,
         _ => 0,
     };
-    judge_cpu(processors, spinning_count)
+    assess_cpu(processors, spinning_count)
 }
 
 /// `spinning_count` is the number of the node's threads that never sleep.
-fn judge_cpu(processors: Processors, spinning_count: usize) -> Verdict {
+fn assess_cpu(processors: Processors, spinning_count: usize) -> Verdict {
     let Processors { core_count, has_quota, load } = processors;
     let text = format!("cores: {core_count}, load: {load:.1}");
     let advice = if spinning_count >= core_count {
@@ -86,18 +86,18 @@ mod tests {
     #[test]
     fn a_slow_clock_and_a_clock_that_was_set_back_are_warnings() {
         let cases = [("tsc", -9), ("hpet", 0), ("tsc", 60)];
-        let results = cases.map(|(source, behind_s)| judge_clock(Some(source), behind_s));
+        let results = cases.map(|(source, behind_s)| assess_clock(Some(source), behind_s));
         assert_eq!(results.each_ref().map(|it| it.name_and_text().0), ["ok", "warning", "warning"]);
     }
 
     #[test]
     fn too_few_cores_a_quota_and_a_high_load_are_warnings() {
         let idle = Processors { core_count: 2, ..Processors::default() };
-        assert!(matches!(judge_cpu(idle, 1), Verdict::Ok(_)));
+        assert!(matches!(assess_cpu(idle, 1), Verdict::Ok(_)));
         let (limited, busy) =
             (Processors { has_quota: true, ..idle }, Processors { load: 2.5, ..idle });
         for (processors, spinning_count) in [(idle, 3), (limited, 0), (busy, 0)] {
-            assert!(matches!(judge_cpu(processors, spinning_count), Verdict::Warning(_)));
+            assert!(matches!(assess_cpu(processors, spinning_count), Verdict::Warning(_)));
         }
     }
 }

@@ -67,14 +67,14 @@ fn as_warning(text: &str) -> Verdict {
 pub(super) fn check_socket_buffers(config: &Config) -> Verdict {
     let limit = |name| read_kernel_file(&format!("/proc/sys/net/core/{name}"))?.parse().ok();
     let sockets = &config.driver.sockets;
-    judge_buffers([
+    assess_buffers([
         ("rmem_max", limit("rmem_max"), sockets.receive_buffer_length),
         ("wmem_max", limit("wmem_max"), sockets.send_buffer_length),
     ])
 }
 
 /// Each element of `buffers` has the name of a kernel limit, its value, and the configured length.
-fn judge_buffers(buffers: [(&str, Option<usize>, usize); 2]) -> Verdict {
+fn assess_buffers(buffers: [(&str, Option<usize>, usize); 2]) -> Verdict {
     for (name, limit, length) in buffers {
         if let Some(limit) = limit.filter(|&limit| limit < length) {
             return Verdict::Warning(format!(
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn a_buffer_above_the_limit_of_the_kernel_is_a_warning() {
         let judge =
-            |length| judge_buffers([("rmem_max", Some(100), length), ("wmem_max", Some(1), 0)]);
+            |length| assess_buffers([("rmem_max", Some(100), length), ("wmem_max", Some(1), 0)]);
         assert!(matches!(judge(100), Verdict::Ok(_)));
         assert!(matches!(judge(101), Verdict::Warning(text) if text.contains("rmem_max=101")));
     }

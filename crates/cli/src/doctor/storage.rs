@@ -78,13 +78,13 @@ pub(super) fn check_file_system(directory: &Path) -> Verdict {
 pub(super) fn check_free_space(directory: &Path, threshold: u64) -> Verdict {
     let path = existing(directory);
     match OsFiles.usable_space(path) {
-        Ok(free) => judge_free_space(free, threshold),
+        Ok(free) => assess_free_space(free, threshold),
         Err(error) => Verdict::Failure(format!("{}: {error}", path.display())),
     }
 }
 
 /// The limits are those in docs/node.md, "When the disk fills up".
-fn judge_free_space(free: u64, threshold: u64) -> Verdict {
+fn assess_free_space(free: u64, threshold: u64) -> Verdict {
     let text = format!("{} MiB free", free >> 20);
     let advice = format!(
         "{text}, and aeron.archive.low.storage.space.threshold is {} MiB: make room",
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn little_free_space_is_a_warning_and_then_a_failure() {
-        let results = [201, 200, 26, 25].map(|free| judge_free_space(free, 100).name_and_text().0);
+        let results = [201, 200, 26, 25].map(|free| assess_free_space(free, 100).name_and_text().0);
         assert_eq!(results, ["ok", "warning", "warning", "failure"]);
     }
 }

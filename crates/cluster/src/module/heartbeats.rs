@@ -44,7 +44,7 @@ impl HeartbeatWatch {
             format!(
                 "member {}, the leader, sends heartbeats at least {} ms apart, but this member \
                  expects one every {} ms and may begin an election after {} ms: give all members \
-                 the same timeouts, with members of Aeron those of the profile aeron-defaults",
+                 the same timeouts; if some run Aeron, use the profile aeron-defaults",
                 leader.0,
                 shortest.as_millis(),
                 interval.as_millis(),
