@@ -286,7 +286,7 @@ impl Connecting {
         }))
     }
 
-    /// The credentials that the program gives or, if these are empty, the secret of the options.
+    /// Returns `credentials`, or the configured secret if `credentials` is empty.
     fn or_secret(&self, credentials: Vec<u8>) -> Vec<u8> {
         if credentials.is_empty() { self.config.secret.bytes().to_vec() } else { credentials }
     }

@@ -23,7 +23,7 @@ use coracle::wire::cluster::recording_log::{ENTRY_ALIGNMENT, Entry, EntryKind};
 use crate::member::{Mark, Member, MemberSelector};
 use crate::{Failure, log_end, output};
 
-/// How often `--wait` checks whether the place is ready.
+/// How often `--wait` checks whether the member, archive or driver is ready.
 const WAIT_INTERVAL: Nanos = Nanos::from_millis(50);
 
 #[derive(clap::Args)]
@@ -247,7 +247,7 @@ fn entries(bytes: &[u8]) -> String {
     text
 }
 
-/// A place in `recording.log`.
+/// What `recording.log` holds at the offset of one entry.
 #[derive(Debug)]
 pub(crate) enum Slot<'a> {
     Entry(Entry<'a>),
@@ -258,7 +258,7 @@ pub(crate) enum Slot<'a> {
     Corrupt(String),
 }
 
-/// All places of a `recording.log`, in their order.
+/// All slots of a `recording.log`, in file order.
 pub(crate) fn slots(bytes: &[u8]) -> impl Iterator<Item = Slot<'_>> {
     let mut reader = Reader::new(bytes);
     let mut is_over = false;
@@ -316,7 +316,7 @@ fn entry_text(entry: &Entry<'_>) -> String {
     format!("{content}, recording {recording_id}, time {}{invalid}", entry.timestamp)
 }
 
-/// Who has written a snapshot. The consensus module has the service id -1.
+/// Names the writer of a snapshot: a service, or the consensus module (service id -1).
 fn snapshot_owner(service_id: i32) -> String {
     if service_id == -1 { "the module".to_string() } else { format!("service {service_id}") }
 }

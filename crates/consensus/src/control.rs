@@ -68,8 +68,8 @@ impl Termination {
     }
 
     /// Whether this termination can no longer be committed, because the next term begins before its
-    /// position. Once it has a deadline, it is committed: the deadline is set when the services are
-    /// asked to terminate, and they are asked only after the commit.
+    /// position. A termination with a deadline is already committed: the deadline is set when the
+    /// services are asked to terminate, and they are asked only after the commit.
     fn is_void(&self, terms: &TermTable) -> bool {
         self.deadline.is_none() && terms.end_of(self.term).is_some_and(|end| end < self.position)
     }

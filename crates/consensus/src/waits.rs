@@ -1,4 +1,4 @@
-//! The waits of elections, catch-ups and service, with their lengths in one table.
+//! A member's timeouts and intervals in elections, catch-ups and normal operation, in one table.
 
 use wire::time::Nanos;
 
@@ -187,9 +187,9 @@ impl FailedCopies {
     }
 }
 
-/// Whether to send a heartbeat, if the last one was sent at `last`. Ticks are requested for the end
-/// of `interval`. If there is another tick in the last quarter of `interval`, it already sends the
-/// heartbeat, so that idle members wake up less often.
+/// Whether to send a heartbeat, if the last one was sent at `last`. True after three quarters of
+/// `interval`. A member asks for a tick at the end of `interval`. If it wakes up in the last
+/// quarter for another reason, it sends the heartbeat early and so saves that tick.
 pub(crate) fn is_heartbeat_due(last: Option<Nanos>, interval: Nanos, now: Nanos) -> bool {
     is_due(last, Nanos(interval.0 / 4 * 3), now)
 }

@@ -86,8 +86,9 @@ impl Client {
         Ok((Self { handle, events, thread: Some(thread) }, value))
     }
 
-    /// Passes new events to `on_event`, and returns their number. An event is not the answer to a
-    /// request. For example, it reports that a client, perhaps this one, has added a counter.
+    /// Passes new events to `on_event`, and returns their number. Events are notifications, not
+    /// answers to requests. For example, an event reports that a client, perhaps this one, has
+    /// added a counter.
     ///
     /// Between two calls, up to 256 events are kept; further ones are dropped.
     pub fn poll_events(&self, on_event: impl FnMut(ClientEvent)) -> usize {

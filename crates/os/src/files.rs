@@ -22,7 +22,7 @@ use crate::file_system;
 use crate::permissions::{PRIVATE_FILE_MODE, directory_mode, file_mode};
 use crate::{check, mmap};
 
-/// How often to try to remove a directory in which files are created at the same time.
+/// Maximum number of attempts to remove a directory while files are still being created in it.
 const REMOVAL_ATTEMPTS: usize = 16;
 
 /// Directories that were passed to [`Files::note_durable`], each with its identity at that time.

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use wire::time::Nanos;
 
 /// The default directory of the media driver, the same for driver and clients. As in Aeron's C
-/// driver, it ends with the variable `USER` or, without that, with the name of the process's user.
+/// driver, its name is `aeron-<user>`. The user is the environment variable `USER` or, if that is
+/// not set, the name of the process's user.
 #[must_use]
 pub fn default_directory() -> PathBuf {
     let user = std::env::var("USER").ok().or_else(process_user);
@@ -149,8 +150,9 @@ macro_rules! config {
 /// durations without a unit in nanoseconds.
 const IN_MILLISECONDS: [&str; 1] = ["aeron.driver.timeout"];
 
-/// From this number on, a value of [`IN_MILLISECONDS`] without a unit is in nanoseconds. In
-/// milliseconds it would be 11 days or more, and there are programs that pass nanoseconds.
+/// If an option in [`IN_MILLISECONDS`] has no unit and is at least this large, it is read as
+/// nanoseconds. Some programs pass nanoseconds, and as milliseconds the value would be 11 days or
+/// more.
 const NANOSECONDS_MIN: u64 = 1_000_000_000;
 
 /// Reads a value for a named option. Words and units may be in upper or lower case.
@@ -234,7 +236,7 @@ fn size(text: &str) -> Option<i128> {
         (at, 'g' | 'G') => (&text[..at], 1 << 30),
         _ => (text, 1),
     };
-    // Java reads properties that are numbers in hexadecimal too.
+    // Java also accepts hexadecimal numbers in properties.
     let number = match digits.strip_prefix("0x") {
         Some(digits) => i128::from(u64::from_str_radix(digits, 16).ok()?),
         None => digits.parse().ok()?,

@@ -1,4 +1,4 @@
-//! The content of one simulated file, and the part of it that a power cut leaves.
+//! The content of one simulated file, and the part of it that survives a power cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -242,7 +242,7 @@ impl Inode {
         let mut state = lock(&self.state);
         state.capture();
         let is_all = range.start == 0 && range.end as u64 >= state.content.length();
-        // The journal gets a sync only if it makes the whole file durable.
+        // Only a sync that makes the whole file durable is added to the journal.
         if is_all && state.durable.lost.is_empty() {
             state.log_event(|file| Event::Synced { file });
         }

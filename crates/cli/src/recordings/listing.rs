@@ -143,7 +143,8 @@ pub(crate) fn add_driver_errors(directory: &Path, report: &mut Report<'_>) -> Re
     report.end_list("")
 }
 
-/// Adds an error to a list. `source` is the part that has recorded it.
+/// Adds an error to a list. `source` is "archive", "driver", or the name of the mark file that
+/// holds the error.
 pub(crate) fn add_error(
     source: &str,
     error: &ErrorRecord,

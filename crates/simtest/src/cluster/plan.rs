@@ -58,9 +58,9 @@ named! {
         Cut: "cut",
         /// Some members are separated from all other hosts.
         Partition: "partition",
-        /// Each member reaches only its neighbours in a row.
+        /// The members form a chain: each reaches only its neighbours.
         Chain: "chain",
-        /// Each member reaches only its two neighbours in a circle.
+        /// The members form a ring: each reaches only its two neighbours.
         Ring: "ring",
         /// The members form two halves that have one member in common.
         Bridge: "bridge",
@@ -123,8 +123,8 @@ named! {
         /// A member gets an empty disk, even if another member is down or lacks committed entries.
         /// Often the leader is killed too.
         ReplaceDisk: "replace-disk",
-        /// For a while, messages of clients and services, answers and records of snapshots have any
-        /// length up to the limit.
+        /// For a while, the following have any length up to the limit: messages of clients and
+        /// services, answers to clients, and snapshot records.
         MessageLengths: "message-lengths",
         /// For a while, clients and services also send messages above the limit.
         TooLong: "too-long-message",
