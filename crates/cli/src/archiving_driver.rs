@@ -13,7 +13,8 @@ use coracle::{Archive, ArchiveThreadOptions, Driver, archive, client, driver};
 use crate::properties::{self, Properties};
 use crate::{Failure, output};
 
-/// How often to check whether the program has received a signal, or a part has ended.
+/// How often to check whether the program has received a signal, or the driver or the archive has
+/// ended.
 const INTERVAL: Nanos = Nanos::from_millis(20);
 
 #[derive(clap::Args)]
@@ -28,7 +29,7 @@ pub(crate) struct Arguments {
     properties: Properties,
 }
 
-/// The options of both parts, of the client with which the archive uses the driver, and of the
+/// The options of all parts: the driver, the archive, the archive's client of the driver, and the
 /// event log.
 #[derive(Default)]
 struct Config {
@@ -91,8 +92,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let _event_log = coracle::os::event_log::start(&config.events)?;
     let driver = Driver::launch(config.driver)?;
     let archive = Archive::launch_with(config.archive, config.client, &config.archive_thread)?;
-    let (memory, disk) = (driver.directory().display(), archive.directory().display());
-    output::report(format_args!("driver in {memory}, archive in {disk}"));
+    let (driver_path, archive_path) = (driver.directory().display(), archive.directory().display());
+    output::report(format_args!("driver in {driver_path}, archive in {archive_path}"));
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && driver.is_running() && archive.is_running() {
         coracle::os::thread::sleep(INTERVAL);

@@ -86,8 +86,8 @@ pub struct Deduplication {
     marked: BTreeMap<i64, Window>,
     /// The epoch that was opened last, for any client.
     last_epoch: i64,
-    /// Whether the message that was admitted last has an epoch. Usually the service is executing
-    /// this message.
+    /// Whether the message that was admitted last has an epoch. [`Deduplication::answer`] uses this
+    /// to decide whether to search `marked` or `plain` first.
     is_executing_marked: bool,
     /// See [`Deduplication::forgotten`].
     forgotten: Option<i64>,
@@ -112,8 +112,9 @@ impl Deduplication {
     /// Creates an empty state for a service that also accepts other messages, which may begin with
     /// any bytes.
     ///
-    /// Messages of clients of the first version are ignored. They have no mark, so any other
-    /// message looks the same if two small numbers follow its first 8 bytes.
+    /// Messages of clients of the first version are ignored. They have no mark, so the service's
+    /// other messages could be mistaken for them: any message is decoded as one of the first
+    /// version if its bytes 8..24 happen to be valid values for `number` and `acknowledged`.
     #[must_use]
     pub fn marked_only(limits: DeduplicationLimits) -> Self {
         Self { limits, is_marked_only: true, ..Self::default() }

@@ -142,7 +142,7 @@ impl Directory {
         let is_dead = |process, start_ms| owner.is_dead(&mark_file::KIND, process, start_ms, now);
         let mark_file_vote =
             LeadershipTermId(mark_file::take_over(files, mark_directory, is_dead, now)?);
-        // The option `coracle.cluster.wal`, by its former name.
+        // `guards` is the former name of the option `coracle.cluster.wal`, the write-ahead log.
         let has_wal = config.member.guards;
         let mut findings = Vec::new();
         findings.extend(
@@ -302,8 +302,8 @@ fn renew_incarnation_if_log_is_missing(
     now: Now,
 ) -> io::Result<Option<String>> {
     let log = path.join(recording_log::FILE_NAME);
-    // If only the write-ahead log of the file exists, the start fails later, so that an operator
-    // can put the file back.
+    // If `recording.log` is missing but its write-ahead log exists, the incarnation is kept: the
+    // start fails later, so that an operator can put the file back.
     let is_refused = has_wal && WalFile::has_log(&*ports.files, &log)?;
     if is_refused || ports.files.entry(&log)?.is_some() {
         return Ok(None);
@@ -315,14 +315,15 @@ fn renew_incarnation_if_log_is_missing(
     Ok(had_membership.then(|| text.to_string()))
 }
 
-/// Gives the copy of a backup a new incarnation (docs/membership.md). Such a directory has terms,
-/// but neither votes nor the mark file of a member. The member whose directory it replaces may have
-/// voted, and may have acknowledged messages that the backup lacks. So the other members must treat
-/// this member like one with a new disk, even if its old `membership.dat` is still there.
+/// Gives a new incarnation to a directory that was copied from a backup (docs/membership.md). Such
+/// a directory has terms, but neither votes nor the mark file of a member. The member whose
+/// directory it replaces may have voted, and may have acknowledged messages that the backup lacks.
+/// So the other members must treat this member like one with a new disk, even if its old
+/// `membership.dat` is still there.
 ///
 /// Call it before `node-state.dat` and the mark file are created. In the other order, a start that
 /// fails between the two steps would leave these files without `membership.dat`, and the next start
-/// would take the directory for that of a member of Aeron.
+/// would wrongly assume that Aeron had written the directory.
 fn adopt_backup(ports: &Ports, path: &Path, now: Now) -> io::Result<()> {
     MembershipFile::new(&ports.files, path).create(&new_membership_record(ports, now))
 }
@@ -540,7 +541,7 @@ mod tests {
     }
 
     #[test]
-    fn the_copy_of_a_backup_counts_as_a_new_directory_unlike_that_of_a_member_of_aeron() {
+    fn a_directory_copied_from_a_backup_counts_as_new_but_an_aeron_directory_does_not() {
         let recovery_of = |has_vote: bool| {
             let ((_world, ports), path) = (ports(), Path::new("/cluster"));
             ports.files.create_directory(path).unwrap();

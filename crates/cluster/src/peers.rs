@@ -192,8 +192,8 @@ impl Peers {
     /// `on_message` gets [`Introduction::SILENT`].
     ///
     /// Both methods drop a message if its introduction shows that the sender belongs to another
-    /// cluster, or gives the members other ids. They also drop messages that lack a required proof
-    /// of the secret.
+    /// cluster, or lists the same hosts with different member ids. They also drop messages that
+    /// lack a required proof of the secret.
     pub fn receive_introduced(
         &mut self,
         mut on_message: impl FnMut(Option<(MemberId, Introduction)>, PeerMessage),
@@ -241,8 +241,8 @@ impl Peers {
         self.from_backups.pop_front()
     }
 
-    /// Returns a member if the event reports that no socket is bound to the member's port. Messages
-    /// to that member are then refused. Only drivers of Coracle report that.
+    /// If `event` reports that a member's host refuses messages because no socket is bound to the
+    /// member's port, returns that member. Only Coracle's driver reports this error.
     pub(crate) fn refused_member(&self, event: &ClientEvent) -> Option<MemberId> {
         let &ClientEvent::PublicationError {
             registration_id,

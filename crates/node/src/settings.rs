@@ -36,8 +36,8 @@ const NETWORK_TERM_LENGTH: i32 = 4 << 20;
 /// Durability of a node, and how fast a new leader is elected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
-    /// Data is synced before it is acknowledged, each recorded frame has a checksum, terms are
-    /// short, and a failed leader is replaced in well under a second.
+    /// Data is synced before it is acknowledged, each recorded frame has a checksum, term buffers
+    /// are short, and a failed leader is replaced in well under a second.
     #[default]
     Safe,
     /// `aeron-defaults` in configurations: nothing is synced, and a failed leader is replaced after
@@ -102,8 +102,8 @@ impl Idle {
     }
 }
 
-/// Parses the words of a configuration. Each type has the list of valid words for error messages,
-/// then the words of each variant.
+/// Implements `FromStr` for enums whose values are words in a configuration. Each entry consists of
+/// the type, the list of valid words to show in error messages, and the words for each variant.
 macro_rules! words {
     ($($Type:ident: $expected:literal { $($($word:literal)|+ => $variant:ident),* $(,)? })*) => {$(
         impl FromStr for $Type {

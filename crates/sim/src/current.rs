@@ -1,5 +1,5 @@
-//! The agent that is being stepped. It owns the sockets and job queues that it opens. So only this
-//! agent is woken when a datagram or the outcome of a job arrives there.
+//! The agent that is being stepped. An agent owns the sockets and job queues that it opens. When a
+//! datagram or the outcome of a job arrives at one of them, only the owner is woken.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -208,7 +208,7 @@ impl World {
             name: name.to_owned(),
             addresses: addresses.to_vec(),
             store,
-            // The monotonic clock begins at a random time of up to 18 minutes.
+            // The monotonic clock starts at a random value of up to about 18 minutes.
             clock: Clock::new(Nanos(1 + rng.below(1 << 40).cast_signed()), EPOCH_START),
             stalled_until: Nanos(0),
             change_count: 1,

@@ -20,8 +20,8 @@ struct CommandLine {
     arguments: Arguments,
 }
 
-/// The directory of a node that has ended. Its log is recording 0, and has snapshots of the module
-/// and one service at 64 and 128.
+/// The directory of a node that has ended. The recording of its log has id 0. There are snapshots
+/// of the module and of one service at positions 64 and 128.
 struct Fixture(PathBuf);
 
 impl Fixture {

@@ -12,7 +12,7 @@
 //! when its image is released, or when the image times out after the end of the stream.
 //!
 //! A session is ignored if all subscriptions to its stream name other sessions. An ignored session
-//! has no state, so that senders with ever new session ids take no memory.
+//! has no state, so that a sender that keeps changing its session id uses up no memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 

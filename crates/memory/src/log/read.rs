@@ -82,9 +82,9 @@ impl LogBuffer {
                 continue;
             }
             let length = usize::try_from(frame.length).unwrap_or(DATA_HEADER_LENGTH);
-            // SAFETY: the acquire load in `frame::at` returned a positive length. The driver
-            // reuses the bytes only after the caller's position has passed them (condition 4 of
-            // `AtomicBuffer`).
+            // SAFETY: the acquire load in `frame::at_with_prefetch` returned a positive length. The
+            // driver reuses the bytes only after the caller's position has passed them (condition 4
+            // of `AtomicBuffer`).
             let bytes = unsafe { term.published(offset - frame.aligned_length, length) };
             let Some((header, payload)) = bytes.split_first_chunk::<DATA_HEADER_LENGTH>() else {
                 break;
