@@ -18,13 +18,13 @@
 //! introduction in bytes. The checksum covers all other fields.
 //!
 //! A directory without this file comes from Aeron or from an earlier version of Coracle, if it has
-//! a `recording.log` and at least one term or vote, and is not the copy of a backup. It then gets
+//! a `recording.log` and at least one term or vote, and was not copied from a backup. It then gets
 //! incarnation 1.
 //!
 //! A directory counts as new, and gets a random incarnation, in each of these cases:
 //!
 //! - It has neither this file nor any term or vote.
-//! - It is the copy of a backup: it has terms, but no vote and no member's mark file.
+//! - It was copied from a backup: it has terms, but no vote and no member's mark file.
 //! - This file has no valid slot.
 //! - `recording.log` is missing.
 
@@ -186,10 +186,12 @@ pub fn from_rows(
             Seat { member: MemberId(row.member_id), incarnation: Incarnation(row.incarnation) };
         // The rows of one membership follow each other, with ascending member ids. A row belongs to
         // the next membership if its list, term or proposer differs, or if its member id does not
-        // ascend. Two successive memberships have the same term and proposer if the proposer got a
-        // new directory in between. Both then contain the proposer. So the last member id of the
-        // first one is at least the proposer's, the first member id of the second one is at most
-        // the proposer's, and the member id does not ascend.
+        // ascend.
+        //
+        // The last condition separates two memberships with the same term and proposer, which can
+        // occur if the proposer got a new directory between its proposals. Both contain the
+        // proposer, so the first one ends at or above the proposer's id, and the second one begins
+        // at or below that id.
         match lists.last_mut() {
             Some((list, membership))
                 if *list == row.list

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_or_falling_record_is_refused_and_the_same_one_is_not() {
+    fn a_record_with_a_lower_term_or_base_is_refused_and_a_repeated_one_is_ignored() {
         let records = [at(0, 0), at(3, 64)];
         let (mut table, _) = TermTable::load(&records, Position(64), true).unwrap();
         assert_eq!(table.record(at(3, 64)), Ok(false));

@@ -13,7 +13,7 @@ pub enum LogFault {
     /// The archive reported an error of an operation that had begun.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// The recording of the log failed while it was active, so its end is missing.
+    /// The recording of the log failed while it was active, so the log is not recorded to its end.
     #[error("recording failed: {0}")]
     Recording(ArchiveError),
     /// A request to the driver failed.

@@ -22,9 +22,10 @@ pub(crate) struct RecordedPosition {
 }
 
 impl RecordedPosition {
-    /// Finds the counter of a recording that was requested with the id `after`. Ignores older
-    /// counters, because one from an earlier run of the same recording may still exist. The driver
-    /// numbers counters and requests in one sequence, so that their ids can be compared.
+    /// Finds the counter of a recording. `after` is the id of the request that started or extended
+    /// the recording. Ignores counters older than that request, because one from an earlier run of
+    /// the same recording may still exist. The driver numbers counters and requests in one
+    /// sequence, so their ids can be compared.
     pub(crate) fn find(
         handle: &Handle,
         archive_id: Option<i64>,

@@ -84,7 +84,7 @@ pub(crate) fn become_candidate(ctx: &mut Context) -> Election {
     })
 }
 
-/// Forces a new election (rule V2). This member does not become candidate.
+/// Forces a new election (rule V2 in docs/election.md). This member does not become candidate.
 ///
 /// It requests votes in a higher term, because a leader that receives such a request begins an
 /// election. The request names an empty log, so no member with a log votes for this member. This
@@ -154,8 +154,8 @@ pub(crate) fn on_request(ctx: &mut Context, request: &RequestVote) -> Option<Ele
     if !ctx.is_plausible(term) {
         return None;
     }
-    // A member that lost a part of its log does not answer (H1). A vote against the candidate would
-    // end a ballot that the votes of the other members could decide.
+    // A member that lost a part of its log does not answer (rule H1 in docs/election.md). A vote
+    // against the candidate would end a ballot that the votes of the other members could decide.
     if ctx.is_non_voting() {
         return None;
     }

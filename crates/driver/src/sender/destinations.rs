@@ -67,8 +67,8 @@ impl Destination {
 pub(crate) enum Destinations {
     /// A single destination, to which the socket is connected. `address` is `None` only in tests.
     Connected { address: Option<SocketAddr> },
-    /// A response channel, where each publication has a requester of its own. `address` is the
-    /// requester of the publication that sends next; `None` if its address is unknown.
+    /// A response channel, where each publication sends to its own requester. Before a publication
+    /// sends, the endpoint sets `address` to that requester's address, or to `None` if unknown.
     Requester { address: Option<SocketAddr> },
     /// Added and removed by commands.
     Manual(Vec<Destination>),
@@ -181,8 +181,8 @@ impl Destinations {
 /// The index of the destination whose receiver sent a message from `source`.
 ///
 /// The address is compared first, because a subscription may receive on several interfaces with one
-/// receiver id and one port. Receiver id and port identify a receiver that sends from another IP
-/// address than that of its destination.
+/// receiver id and one port. If no address matches, receiver id and port are compared, because a
+/// receiver may send from a different IP address than the one at which it receives.
 fn index_of(list: &[Destination], receiver_id: i64, source: SocketAddr) -> Option<usize> {
     let by_address = list.iter().position(|destination| destination.address == Some(source));
     by_address.or_else(|| list.iter().position(|it| it.has_id_and_port(receiver_id, source)))

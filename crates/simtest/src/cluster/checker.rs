@@ -34,8 +34,8 @@ struct MemberRecord {
     commit_max: i64,
     /// Whether the log was checked since the last start of the member.
     is_checked: bool,
-    /// When the disk may have become corrupt, or when the member last started after that. `None` if
-    /// the disk is whole.
+    /// Since when the disk counts as corrupt; `None` if it is intact. A restart of the member moves
+    /// this time forward, because its archive must then read all files again.
     corrupt_since: Option<Nanos>,
     /// Whether the disk was ever corrupt.
     was_corrupt: bool,
@@ -213,25 +213,25 @@ impl MemberChecker {
     }
 
     /// Called when a member has started. If its disk may be corrupt, its archive must read all
-    /// files again before the disk counts as whole.
+    /// files again before the disk counts as intact.
     pub(super) fn on_started(&mut self, member: usize, now: Nanos) {
         let since = &mut self.members[member].corrupt_since;
         *since = since.map(|_| now);
     }
 
-    /// Clears `corrupt_since` of disks that are whole again. Returns the members whose disks may
-    /// still be corrupt. A disk counts as whole again when it has the whole committed log, the
+    /// Clears `corrupt_since` of disks that are intact again. Returns the members whose disks may
+    /// still be corrupt. A disk counts as intact again when it has the whole committed log, the
     /// member is in service, and its archive has had the time to read all files.
     pub(super) fn update_corrupt_members(&mut self, now: Nanos) -> Vec<usize> {
         let end = as_position(self.committed.len());
         let mut corrupt = Vec::new();
         for (member, record) in self.members.iter_mut().enumerate() {
             let Some(since) = record.corrupt_since else { continue };
-            let is_whole = since + SCRUB_SPAN <= now
+            let is_intact = since + SCRUB_SPAN <= now
                 && !record.last.is_lossy
                 && record.last.is_settled()
                 && record.disk.log(0, end).as_ref() == Some(&self.committed);
-            if is_whole {
+            if is_intact {
                 record.corrupt_since = None;
             } else {
                 corrupt.push(member);
@@ -396,8 +396,8 @@ impl MemberChecker {
     /// other members must not have committed different ones there (I-3, I-6). If no member has
     /// committed them before, more than half of the members must have them (I-5).
     ///
-    /// Disks that may be corrupt are not compared now, but at the end of the run. Until then they
-    /// count if their members may have acknowledged the entries.
+    /// Disks that may be corrupt are not compared now, but at the end of the run. For I-5, such a
+    /// disk counts as having the entries if its member may have acknowledged them.
     fn check_commit(&mut self, member: usize, term: i64, from: i64, to: i64) {
         let known = as_position(self.committed.len());
         if !self.is_corrupt(member) && !self.has_committed_log(member, from, to) {
@@ -413,8 +413,8 @@ impl MemberChecker {
         let (mut copies, mut copy_of_term, mut lost_copies) = (Vec::new(), None, 0);
         for record in self.members.iter_mut().filter(|record| record.corrupt_since.is_none()) {
             let copy = record.disk.log(known, to);
-            // Only members in this term surely have the bytes of its leader. A member that has just
-            // started, or that follows another leader, may have other bytes.
+            // Only a member that is in `term` is certain to have the bytes of that term's leader. A
+            // member that has just started, or that follows another leader, may have other bytes.
             if lock(&record.view).term == term {
                 copy_of_term = copy_of_term.or_else(|| copy.clone());
             }

@@ -43,8 +43,8 @@ totals! {
     client_kills: "clients killed",
     /// Drivers killed.
     driver_kills: "drivers killed",
-    /// Clients of the driver that failed, for example because the driver was killed. Their
-    /// processes connect again.
+    /// Clients that ended with an error, for example because their driver was killed. Their
+    /// processes then connect to the driver again.
     client_ends: "clients ended by an error",
     /// Publications and subscriptions that clients closed while they were in use.
     closes: "resources closed in mid-stream",

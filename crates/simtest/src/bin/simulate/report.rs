@@ -11,8 +11,8 @@ const SEEDS_TO_CHECK_TOTALS: u64 = 50;
 pub(crate) enum Expectation<'a> {
     /// A seed fails, because a bug was injected.
     Failure,
-    /// No seed fails, and every total is above zero. The list has the names of some totals, each
-    /// with the minimum of its average per seed.
+    /// No seed fails, and every total is above zero. Each pair in the list names a total and the
+    /// average per seed that this total must reach.
     TotalsAbove(&'a [(&'a str, u64)]),
 }
 
