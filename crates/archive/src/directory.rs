@@ -69,7 +69,8 @@ impl DirectoryError {
 pub struct Directory {
     /// Access to the segment files.
     pub store: Store,
-    /// The catalog. All its recordings in service have a stop position.
+    /// The catalog. Every recording has a stop position, unless it is out of service, that is,
+    /// marked [`RecordingState::Invalid`].
     pub catalog: Catalog,
     /// Shows other processes that the archive is running.
     pub mark_file: MarkFile,
@@ -284,8 +285,8 @@ impl EarlierRecordings<'_> {
                 }
             }
         }
-        // Recordings whose end could not be found still count as active. They are checked at each
-        // start, to report their corruption.
+        // A recording that was taken out of service above, or at an earlier start, has no stop
+        // position and so still counts as active. Each start reports its corruption again.
         let mut corruptions = Vec::new();
         for recording in catalog.retired().filter(|recording| recording.is_active()) {
             match self.find_corruption(recording, config, &mut buffer) {
@@ -303,11 +304,9 @@ impl EarlierRecordings<'_> {
     /// Finds the corruption of a recording that is out of service. Clients can truncate the
     /// recording only if its corruption is reported.
     ///
-    /// Returns the corruption if a power cut could have caused it. Otherwise the corruption is in
-    /// the error: see [`RecoveryError::corruption`].
-    ///
     /// # Errors
-    /// A power cut cannot explain the corruption, or a file cannot be read.
+    /// A file cannot be read, or the corruption is of a kind that a power cut cannot cause. In the
+    /// second case, [`RecoveryError::corruption`] returns the corruption.
     fn find_corruption(
         &self,
         recording: &Recording,
@@ -316,7 +315,7 @@ impl EarlierRecordings<'_> {
     ) -> Result<Corruption, RecoveryError> {
         let position = self.recover(recording, config, EndedBy::PowerCut, buffer)?.stop_position;
         // The valid frames end at `position`. A search with `EndedBy::Kill` also looks for valid
-        // frames after the invalid one there: they show how far the recording was written.
+        // frames beyond `position`: they show how far the recording was written.
         let end = match self.recover(recording, config, EndedBy::Kill, buffer) {
             Ok(recovered) => recovered.stop_position,
             Err(error) => error.corruption().ok_or(error)?.end,

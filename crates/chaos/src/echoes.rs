@@ -9,8 +9,8 @@ pub(crate) struct EchoWorkload {
     rng: Rng,
     /// The message that was created last.
     message: Vec<u8>,
-    /// The oldest unanswered message and all later ones. Each has the `origin` of its bytes (see
-    /// [`content`]), its length, and whether its answer has arrived.
+    /// The oldest unanswered message and all later ones. For each: the seed from which [`content`]
+    /// generates its bytes, its length, and whether its answer has arrived.
     waiting: VecDeque<(u64, usize, bool)>,
     /// Number of the first message in `waiting`. The first message of a client has number 1.
     first_number: i64,
@@ -83,7 +83,7 @@ impl EchoWorkload {
     }
 }
 
-/// Returns an endless sequence of pseudo-random bytes, always the same for the same `origin`.
+/// Returns an endless sequence of pseudo-random bytes, always the same for the same seed `origin`.
 fn content(origin: u64) -> impl Iterator<Item = u8> {
     let mut word = origin;
     std::iter::repeat_with(move || {

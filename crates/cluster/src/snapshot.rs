@@ -237,7 +237,7 @@ fn to_wire(item: SnapshotItem<'_>) -> (SnapshotRecord<'_>, &[u8]) {
             cluster_session_id: session.0,
             correlation_id: correlation_id.0,
             opened_log_position: opened_log_position.0,
-            // Left out: it differs between the members, and their snapshots must be equal.
+            // Not stored: this time differs between members, whose snapshots must be equal.
             time_of_last_activity: -1,
             close_reason: close_reason
                 .map_or(WireReason::NONE, |reason| WireReason::from_code(reason as i32)),
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn markers_out_of_order_and_items_without_them_are_refused() {
+    fn misplaced_markers_and_items_and_inconsistent_items_are_refused() {
         let take = |loader: &mut Loader, message: &[u8]| loader.take(message, |_| true);
         let end = marker(SnapshotMark::End);
         assert_eq!(take(&mut Loader::new(PROVENANCE), &end), Err(LoadError::Begin));

@@ -48,8 +48,8 @@ impl Renaming {
     /// The index in [`Self::all`] of the renaming that gives the members these new ids.
     #[must_use]
     pub fn index(names: &[usize]) -> usize {
-        // Counts the renamings before this one. For each place, these are the renamings that have
-        // the same ids before the place, a lower id at it, and the other ids after it in any order.
+        // Counts the renamings before this one. Each of them first differs from `names` at some
+        // index `at`, where it has a lower id. Its remaining ids may be in any order.
         let lower = |(at, name): (usize, &usize)| {
             names[at + 1..].iter().filter(|later| *later < name).count()
         };
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_is_new_once() {
+    fn only_the_first_insert_of_a_hash_returns_true() {
         let mut set = HashSet128::default();
         let hash = |n: u128| mix(7, n);
         assert!((0..200_000).all(|n| set.insert(hash(n))));

@@ -28,10 +28,10 @@ pub struct Setup {
     pub has_closes: bool,
     /// Members take snapshots at their commit position, and restart from them.
     pub has_snapshots: bool,
-    /// Maximum number of lost disks: the member gets an empty disk, and takes it for the old one.
+    /// Maximum number of lost disks: the member gets an empty disk, and does not notice the change.
     pub lost_disks: u32,
-    /// Maximum number of replaced disks: the member gets an empty disk, which counts as a new
-    /// directory.
+    /// Maximum number of replaced disks: the member gets an empty disk, which the members recognise
+    /// as a new directory (docs/membership.md).
     pub replaced_disks: u32,
     /// The configuration of member 0 names only itself at first. Later the member restarts with the
     /// list of all members.
@@ -49,7 +49,7 @@ pub struct Setup {
     /// to each event. For this check it keeps up to this number of additional member states for
     /// each fingerprint.
     pub kept_per_fingerprint: usize,
-    /// Time passes evenly for all members, as the liveness check needs it. Otherwise any timeout
+    /// Time passes evenly for all members, which the liveness check requires. Otherwise any timeout
     /// may expire at any time.
     pub is_paced: bool,
     /// The rules of consensus that all members follow.
@@ -109,14 +109,14 @@ impl Setup {
         Ok(())
     }
 
-    /// Whether a `StopCatchup`, with which a leader ends a replay, can arrive late: when the
-    /// follower already receives another replay.
+    /// Whether a leader's `StopCatchup` for one replay can arrive so late that the follower is
+    /// already receiving the next replay.
     ///
-    /// If this is false, the search does not store to which followers a leader replays its log
-    /// ([`Agent::replays`](crate::node::Agent::replays)). A leader sends `StopCatchup` to these
-    /// followers, and also to every follower that reports that it is catching up. Only a follower
-    /// that is catching up reacts to the message, and it gets the message in any case. So it makes
-    /// no difference to whom the leader replays.
+    /// A leader sends `StopCatchup` to the followers in
+    /// [`Agent::replays`](crate::node::Agent::replays), and to every follower that reports that it
+    /// is catching up. A follower that is not catching up ignores the message. So `replays` affects
+    /// the outcome only if the message can arrive late. Otherwise the search leaves `replays`
+    /// empty, which reduces the number of states.
     #[must_use]
     pub fn has_late_stop_catchup(&self) -> bool {
         !self.is_coarse || self.late_messages > 0

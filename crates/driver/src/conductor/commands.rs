@@ -103,7 +103,7 @@ impl Conductor {
         }
     }
 
-    /// Logs a command when it arrives. It may run several times, if it has to wait.
+    /// Logs a command on arrival, not in `run_command`: a command that waits runs several times.
     fn log_command(&self) {
         let CurrentCommand { type_id, body, .. } = &self.current_command;
         self.proxy.event_log.log_all(|| {
@@ -118,13 +118,14 @@ impl Conductor {
             Ok(command) => match self.execute(&command, now) {
                 Ok(Progress::Done) => None,
                 Ok(Progress::Waiting(reason)) => Some(reason),
-                // Only `Conductor::bind` refuses with this code.
+                // Only `Conductor::bind` refuses with this code, while the driver is still closing
+                // a socket on the same port.
                 Err(refusal) if refusal.code == ErrorCode::RESOURCE_TEMPORARILY_UNAVAILABLE => {
                     Some(WaitReason::Socket)
                 }
                 Err(refusal) => {
                     // The command may have bound a socket to a reserved port, and closed it again.
-                    // Then a placeholder has to hold the port again.
+                    // A placeholder socket then has to be bound, so that the port stays reserved.
                     self.hold_reserved_ports();
                     let refusal = with_channel(refusal, &command.request);
                     self.proxy.refuse(command.correlation_id.0, &refusal);

@@ -169,8 +169,8 @@ pub(crate) struct SenderPublication {
     has_initial_connection: bool,
     /// Whether spies alone can make the publication connected (`ssc=`).
     spies_simulate_connection: bool,
-    /// Whether data is waiting because of flow control. Counters include such a wait once, however
-    /// long it lasts.
+    /// Whether data is waiting because of flow control. The back pressure counters are incremented
+    /// once per wait, however long the wait lasts.
     is_stalled: bool,
     /// When limits and liveness are checked next if nothing is sent.
     next_idle_check: Nanos,
@@ -509,7 +509,8 @@ impl SenderPublication {
         let start = shape.position(range.term_id, range.offset);
         let sender_position = self.counters.position.get();
         let message_max = wire::log::message_length_max(shape.term_length);
-        // As in Aeron, only the last half term and one longest message can be sent again.
+        // As in Aeron, a retransmission begins at most half a term plus the maximum message length
+        // before the sender position.
         let oldest = sender_position - i64::from(shape.term_length / 2) - i64::from(message_max);
         if start < oldest.max(0) || start >= sender_position {
             return;
@@ -546,8 +547,8 @@ impl SenderPublication {
         }
     }
 
-    /// When the publication has to act without new input. A receiver times out 1 ns after the
-    /// timeout, because the timeout has to be exceeded.
+    /// When the publication has to act without new input. A receiver is removed only once its
+    /// silence exceeds the connection timeout, so its deadline is 1 ns later.
     pub(crate) fn next_deadline(&self) -> Nanos {
         let mut deadline = self.flow.next_deadline().min(self.retransmits.next_deadline());
         if !self.has_initial_connection || self.is_setup_elicited {

@@ -42,8 +42,8 @@ pub(super) fn open(ports: &Ports, now: Now) -> Result<ReadState, String> {
             Ok(content) => drop(contents.insert(recording.id, content)),
             Err(error) => errors.push(error),
         }
-        // The stop time of a recording of a killed archive is the time of recovery, so it may
-        // differ.
+        // Ignores the stop time. After a kill, the archive sets it to the time of the recovery,
+        // which differs from one start to another.
         let recording = Recording { stop_timestamp: 0, ..recording.clone() };
         recordings.insert(recording.id, recording);
     }
