@@ -289,7 +289,7 @@ mod tests {
         assert_eq!(
             MarkFileHeader::decode(taken_over.header()).unwrap().pid,
             -1,
-            "-1 stands for the process that began the take-over"
+            "the process id -1 means the owner of the lock"
         );
         // The take-over has written an activity time 60 s in the future, which expires 10 s after
         // that.

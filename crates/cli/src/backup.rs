@@ -23,13 +23,13 @@ pub(crate) struct Arguments {
     /// Address of this host, at which the members reach the backup.
     #[arg(long)]
     host: Option<String>,
-    /// The backup uses ports up to four above this one [default: 9000].
+    /// Base port: the backup uses the next four ports [default: 9000].
     #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
     /// How often to look for a new snapshot [default: 60s]. The log is copied continuously.
     #[arg(long, value_parser = Nanos::parse)]
     interval: Option<Nanos>,
-    /// Directory of the backup's media driver [default: in shared memory if there is enough].
+    /// Directory of the backup's media driver [default: in shared memory, if that has room].
     #[arg(long, value_name = "DIRECTORY")]
     aeron_directory: Option<PathBuf>,
     /// File with the secret of the cluster, if it demands one.

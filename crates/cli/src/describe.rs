@@ -33,7 +33,8 @@ pub(crate) struct Arguments {
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
-    /// Exit with 1 unless all parts run, and the member leads or follows a leader.
+    /// Exit with 1 unless all parts run, the member leads or follows, and the cluster is not
+    /// suspended.
     #[arg(long)]
     check: bool,
     /// Like --check, but first wait up to SECONDS for the check to pass.

@@ -24,7 +24,7 @@ pub(crate) struct Arguments {
     /// Directory of the node's files: its archive and its cluster directory.
     #[arg(long, value_name = "DIRECTORY")]
     directory: Option<PathBuf>,
-    /// Directory of the node's media driver [default: in shared memory if there is enough].
+    /// Directory of the node's media driver [default: in shared memory, if that has room].
     #[arg(long, value_name = "DIRECTORY")]
     aeron_directory: Option<PathBuf>,
     /// Id of the cluster. Needed if a host runs members of several clusters [default: 0].

@@ -198,6 +198,8 @@ pub(super) fn migrate(directory: &Path, report: &mut Report<'_>) -> Result<(), F
         .map_err(|error| format!("{error}: use Aeron's ArchiveTool to migrate the archive"))?
         .header()
         .version;
-    let text = format!("{version}: no migration is needed to {STORAGE_VERSION}");
+    let text = format!(
+        "catalog version {version} is compatible with {STORAGE_VERSION}: no migration is needed"
+    );
     report.write(&json!({"version": version.to_string()}), &text)
 }

@@ -31,13 +31,13 @@ pub(super) struct Snapshot {
 /// Why a member cannot be the source of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SourceError {
-    #[error("the reply of a member does not name it among the members: {0}")]
+    #[error("the member that replied is not in the member list of its own reply: {0}")]
     Unnamed(String),
     #[error("member {member} is in term {theirs}, and the backup has term {ours} already")]
     Behind { member: i32, theirs: i64, ours: i64 },
     #[error(
-        "the backup has another log: its term {term} begins at {ours}, that of the cluster at \
-         {theirs}: use an empty directory"
+        "the backup has another log: term {term} begins at {ours} in the backup, but at \
+         {theirs} in the cluster: use an empty directory"
     )]
     OtherLog { term: i64, ours: i64, theirs: i64 },
 }
