@@ -437,7 +437,7 @@ impl MemberChecker {
         let listed = self.members[self.leader().unwrap_or(member)].listed;
         if copies < listed / 2 + 1 {
             oracle.fail(format!(
-                "I-5: member {member} commits positions {known} to {to}, which only {copies} disks have"
+                "I-5: member {member} commits {known}..{to}, which only {copies} disks have"
             ));
         }
         oracle.committed = to;
@@ -455,7 +455,7 @@ impl MemberChecker {
             None => format!("I-6: member {member} commits {from} to {to}, not on its disk"),
             Some(_) if from > known => {
                 format!(
-                    "I-6: member {member} commits from {from}, but the log is committed up to {known}"
+                    "I-6: member {member} commits from {from}, not from the last commit {known}"
                 )
             }
             Some(log) if end > begin && log[..end - begin] != self.committed[begin..end] => {
