@@ -367,7 +367,7 @@ fn is_egress_unreachable(config: &Config) -> bool {
         && members.iter().any(|member| !is_loopback(&member.endpoint))
 }
 
-/// Describes the client in Aeron's format, with the product in place of a commit hash.
+/// Describes the client in Aeron's format, with `coracle` in place of a commit hash.
 fn client_info(name: &str) -> String {
     let name: String = name.chars().filter(char::is_ascii).take(NAME_LENGTH_MAX).collect();
     format!("name={name} version={} commit=coracle", env!("CARGO_PKG_VERSION"))

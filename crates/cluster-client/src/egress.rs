@@ -48,7 +48,7 @@ pub(crate) enum SessionUpdate<'a> {
 }
 
 /// Decodes a message for the session `session_id`. `leadership_term_id` is the term of the
-/// session's leader: a `NewLeaderEvent` of an older term was delayed, and is ignored.
+/// session's leader. A `NewLeaderEvent` of an older term is ignored, because it has arrived late.
 #[inline]
 pub(crate) fn decode_update(
     message: &[u8],

@@ -67,8 +67,8 @@ pub enum SessionError {
     /// error if it has sent no keep-alive for so long that the cluster may have closed the session.
     #[error("cluster closed the session: {detail}")]
     ClosedByCluster {
-        /// The reason. `election`: the session was opened shortly before a leader change, and the
-        /// new leader does not know the session.
+        /// The reason. The text `election` means that the session was opened shortly before a
+        /// leader change, and the new leader does not know the session.
         detail: String,
     },
     /// The ingress publication has reached its maximum position.

@@ -279,8 +279,8 @@ impl ExactlyOnce {
             Err(_) => false,
         });
         let Some((length, max)) = too_long else { return Ok(sent) };
-        // The message was accepted when the limit was higher, for example because the terms of an
-        // earlier driver were longer. It cannot be given up any more: it may have been executed, or
+        // The message was accepted when the limit was higher, for example because an earlier driver
+        // had longer term buffers. It cannot be given up any more: it may have been executed, or
         // the program may have stored the numbers of later messages.
         if self.cluster.lengthen_terms(length, now) {
             // The new session counts as work too, so that the next pass follows at once.
@@ -293,7 +293,8 @@ impl ExactlyOnce {
     ///
     /// Gives up none if [`ExactlyOnce::epoch`] may have returned a positive number. The program may
     /// have stored that epoch and the numbers of messages. The next process compares these numbers
-    /// with those of the service, and they would differ after a message was given up.
+    /// with those of the service, which does not count a message that was given up. So the numbers
+    /// of all later messages would differ.
     fn give_up_too_long(&mut self) {
         self.longest = longest_payload(&self.cluster);
         let Some(max) = self.longest else { return };
@@ -374,7 +375,7 @@ impl ExactlyOnce {
     /// necessary after a restart of the media driver, because the driver's clients end with the
     /// driver. Returns the old session.
     ///
-    /// The terms of the new driver may be too short for a message that was accepted before.
+    /// The term buffers of the new driver may be too short for a message that was accepted before.
     /// [`ExactlyOnce::do_work`] then sets `term-length` in the ingress channel of `cluster`, and
     /// opens the session again.
     ///

@@ -196,7 +196,7 @@ impl Numbered {
     /// To know after a crash which of its messages were executed, a program stores the epoch and
     /// the number of each message before submitting the message. [`Numbered::submit`] returns the
     /// number too late for this, so the program itself counts its messages, from 1. The next
-    /// process compares both with [`Numbered::earlier`].
+    /// process compares the stored epoch and numbers with [`Numbered::earlier`].
     ///
     /// The epoch is 0 after a message was given up. The numbers of later messages can then not be
     /// compared: whether a stored message was executed is unknown.
@@ -300,7 +300,7 @@ impl Numbered {
             let number = acknowledged + 1 + index as i64;
             let is_new = index >= self.sent;
             let is_late = !is_new && !entry.answered && now - entry.sent_at >= self.resend_after;
-            // This message was sent and answered before `self.sent` was reduced.
+            // `self.sent` was reduced to send messages again, but this one is answered already.
             if entry.answered && is_new {
                 self.sent += 1;
                 continue;
@@ -364,8 +364,8 @@ impl Numbered {
         Answer::Nothing
     }
 
-    /// Handles a message without the mark of [`wire::numbered`]: perhaps an answer in the first
-    /// version of the message format.
+    /// Handles a message that lacks the mark, a checksum that identifies headers with an epoch (see
+    /// [`wire::numbered`]). It may be an answer in the first version of the message format.
     fn on_plain<'a>(&mut self, message: &'a [u8]) -> Answer<'a> {
         let Some((header, payload)) = AnswerHeader::decode(message) else {
             return Answer::Foreign;
@@ -417,8 +417,8 @@ impl Numbered {
             }
             // A service that has forgotten old epochs no longer answers SUPERSEDED, but the number
             // in its earlier SUPERSEDED answer stays valid. A service that has forgotten the client
-            // returns 1. The subtraction of `number_offset` may have lowered this 1, and `max`
-            // restores it.
+            // answers with the number 1. Subtracting `number_offset` above may have made that
+            // number 0 or negative, so `max` raises it to 1 again.
             AnswerStatus::Forgotten => Answer::Forgotten {
                 expected: self.superseded.unwrap_or_else(|| self.number_of(header.number.max(1))),
             },

@@ -131,7 +131,8 @@ impl Active {
     }
 
     /// Reads the log, if one is joined, and does the service's background work. The container calls
-    /// this more often than [`Active::do_work`], because clients wait only for the log to be read.
+    /// this more often than [`Active::do_work`], because the latency for clients depends only on
+    /// how soon the log is read.
     ///
     /// Returns `None`, without reading, if something else has to be handled first: a snapshot, a
     /// command of the module, a request of the service, or the channel to a client.
@@ -278,10 +279,10 @@ impl Active {
 
     fn begin_snapshot(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Result<(), String> {
         let event = cycle.host.event;
-        // The mark returns false if an earlier container crashed or failed while the service wrote
-        // this snapshot: another attempt would probably end in the same way. A new container reads
-        // the log from the last complete snapshot, so it may reach several such snapshots again.
-        // The mark knows only the last of them, and therefore returns false for all before it too.
+        // A snapshot is skipped if an earlier container crashed or failed while the service wrote
+        // it: another attempt would probably end in the same way. A new container reads the log
+        // from the last complete snapshot, so it may reach several such snapshots again. The mark
+        // file stores the position of only the last one, so all earlier snapshots are skipped too.
         if cycle.mark.begin_snapshot(event.position) {
             let task = SnapshotTask::new(cycle.config, cycle.handle, cycle.host, now);
             self.snapshot = Some(Box::new(task));

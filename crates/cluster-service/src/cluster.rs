@@ -44,8 +44,9 @@ pub enum SendError {
     BackPressured,
     /// The message is longer than the client's channel allows. For [`Cluster::try_claim`], the
     /// limit is one frame. For [`Cluster::send`], it is at least [`Cluster::longest_message`],
-    /// unless the consensus module is Aeron's, or the channel has a `term-length` from the client
-    /// or from the cluster's option `aeron.cluster.egress.channel`.
+    /// with two exceptions. The limit may be lower if the consensus module is Aeron's. It may also
+    /// be lower if the channel has a `term-length`, which the client or the cluster's option
+    /// `aeron.cluster.egress.channel` can set.
     #[error("a message of {length} bytes exceeds the client's limit of {longest}")]
     TooLong {
         /// Length of the message in bytes.

@@ -9,7 +9,8 @@
 //! Ending       sends the last acknowledgements, then halts
 //! ```
 //!
-//! The first two are phases. The other four are stages of the phase `Running`.
+//! The first two are variants of `Phase`. The other four are variants of `Stage`, and follow each
+//! other within `Phase::Running`.
 
 use client::{Client, Connecting, Handle, Pending, Publication, Subscription};
 use runtime::duty_cycle::{FullPassTimer, StallTracker};
@@ -288,8 +289,9 @@ impl Container {
         }
     }
 
-    /// A short pass: reads the log and does nothing else, because clients wait only for that.
-    /// Returns `None` if a full pass has to do other work first.
+    /// A short pass: only reads the log and lets the service do its background work. The latency
+    /// for clients does not depend on the other work of a full pass. Returns `None` if a full pass
+    /// has to do other work first.
     fn try_read_log(&mut self, running: &mut Running, now: Now) -> Result<Option<Work>, Halt> {
         let Running { handle, counters, link, stage, .. } = running;
         let Stage::Active(active) = stage else { return Ok(None) };

@@ -145,7 +145,7 @@ impl PendingCounters {
             let label = format!("{name} - clusterId={cluster} serviceId={service}{suffix}");
             handle.add_counter(type_id, &key, &label)
         };
-        // Aeron's format, with the product in place of a commit hash.
+        // Aeron's format, with `coracle` in place of a commit hash.
         let version = format!(" version={} commit=coracle", env!("CARGO_PKG_VERSION"));
         let cycles = config.cycle_threshold.show();
         let snapshots = config.snapshot_threshold.show();

@@ -34,15 +34,15 @@ pub(crate) struct ModuleLink {
 
 /// The stream to the module.
 ///
-/// The configured channel has short terms, which are enough for most services. When the service
-/// sends a message that is too long for them, the container replaces the publication by one with
-/// the term length of the log.
+/// The configured channel has short term buffers, which are enough for most services. When the
+/// service sends a message that is too long for them, the container replaces the publication by one
+/// with the term length of the log.
 enum ModuleStream {
     Configured {
         publication: Publication,
         /// Term length of the log, and the client's handle. Set when the container joins a log.
         log: Option<(i32, Handle)>,
-        /// The publication with longer terms, while the driver creates it.
+        /// The publication with longer term buffers, while the driver creates it.
         pending_long: Option<Pending<ExclusivePublication>>,
     },
     Long(Box<ExclusivePublication>),

@@ -6,8 +6,8 @@
 //! Containers of Coracle also lock a file in the cluster's directory, and record their process in
 //! it. The operating system releases this lock when the process ends. So if the lock is free, and
 //! the lock file names the process of the mark file, that process has ended. A new container then
-//! starts at once. If the lock file does not name it, the process may be a container of Aeron,
-//! which does not use the lock: the time stamp decides.
+//! starts at once. If the lock file does not name that process, the process may be a container of
+//! Aeron, which does not use the lock. Then only the time stamp shows whether it is alive.
 //!
 //! Several containers and the consensus module may share the directory, so the name of the lock
 //! file contains the service id.

@@ -140,10 +140,10 @@ pub trait ClusteredService: Send {
     /// The messages stay in memory until they are sent to the archive, which happens only between
     /// calls. So write until [`SnapshotWriter::is_full`] is true, then return [`Step::More`].
     ///
-    /// Change nothing here except the cursor, do not move state out of `self` during a call, set no
-    /// timers, close no sessions and offer no messages. **If the service panics here, only the
-    /// snapshot fails**: the container records the cause in its error log, and the service
-    /// continues with the state that `self` then has.
+    /// Change nothing here except the cursor. Do not set timers, close sessions or offer messages.
+    /// Do not move state out of `self` during a call, because a panic would lose that state. **If
+    /// the service panics here, only the snapshot fails**: the container records the cause in its
+    /// error log, and the service continues with the state that `self` then has.
     fn take_snapshot(&mut self, cluster: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>)
     -> Step;
 

@@ -15,8 +15,8 @@ pub struct SnapshotWriter<'a> {
 }
 
 /// The messages of a snapshot that wait to be sent to the archive. All calls of
-/// [`take_snapshot`](crate::service::ClusteredService::take_snapshot) for one snapshot must get the
-/// same value, because [`SnapshotWriter::last`] reads the last message from it.
+/// [`take_snapshot`](crate::service::ClusteredService::take_snapshot) for one snapshot must use the
+/// same `PendingSnapshot`, because [`SnapshotWriter::last`] reads the last message from it.
 #[derive(Debug, Default)]
 pub struct PendingSnapshot {
     /// The messages, one after the other. Sent messages stay at least until the service writes the

@@ -425,9 +425,9 @@ impl SnapshotRecording {
     /// Called when the snapshot has failed. The caller then lets the service write the rest of its
     /// state, and drops the output: [`snapshot_task`](crate::snapshot_task) explains why.
     ///
-    /// The first value contains the last message that the service wrote, if there is one. The
-    /// service may need this message to continue after it. The second value deletes the recording,
-    /// if there is one.
+    /// The returned `PendingSnapshot` contains the last message that the service wrote, if there is
+    /// one. The service may need this message to know where to continue. The returned `Discard`
+    /// deletes the recording, if there is one.
     pub(crate) fn give_up(self, now: Now) -> (PendingSnapshot, Option<Discard>) {
         let pending = match self.step {
             RecordingStep::Write { writing, .. } if writing.has_begun => writing.pending,

@@ -11,7 +11,7 @@
 //! them. If the calls stopped in the middle of a failed snapshot, the next snapshot would begin at
 //! that cursor. So after a failure the container calls the service until it has written its whole
 //! state, and drops the output. This is the stage `Finishing`. If this stage fails or takes too
-//! long, the next snapshot begins with it. All other snapshots begin with `Recording`.
+//! long, the next snapshot begins with `Finishing`. All other snapshots begin with `Recording`.
 //!
 //! After `Finishing`, the recording of the failed snapshot is deleted (`Discarding`), so that
 //! failures do not fill the disk.

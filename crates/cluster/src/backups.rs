@@ -37,7 +37,7 @@ const SEND_ATTEMPTS: usize = 3;
 pub struct Backups {
     requesters: Vec<Requester>,
     /// Number of sessions since the start. Session `n` has the id `-n`, so that the authenticator
-    /// can distinguish them from those of clients.
+    /// can distinguish these sessions from those of clients.
     session_count: i64,
     buffer: Vec<u8>,
 }

@@ -29,8 +29,8 @@ pub struct Tags {
     pub stream: i64,
 }
 
-/// Channel on which a member receives messages of other members: at its own endpoint, unless the
-/// configured channel has one.
+/// Channel on which a member receives messages of other members. If the configured channel has no
+/// endpoint, adds the member's own consensus endpoint.
 #[must_use]
 pub fn consensus_subscription(channel: &ChannelUri, own: &ClusterMember) -> ChannelUri {
     with_endpoint(channel, &own.consensus)
@@ -62,7 +62,8 @@ pub fn is_ingress_shared(channel: &ChannelUri) -> bool {
     channel.has(key::ENDPOINT)
 }
 
-/// A destination of a channel: its media and interface, the endpoint, and no other parameter.
+/// Builds a destination from `endpoint`, and from the media and the interface of `channel`. The
+/// other parameters of `channel` are left out.
 #[must_use]
 pub fn destination(channel: &ChannelUri, endpoint: &str) -> ChannelUri {
     let uri = ChannelUri::new(channel.media()).with(key::ENDPOINT, endpoint);

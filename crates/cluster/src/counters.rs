@@ -10,7 +10,7 @@ pub const COMMIT_POSITION_TYPE: CounterTypeId = CounterTypeId(203);
 pub const RECOVERY_TYPE: CounterTypeId = CounterTypeId(204);
 /// Type of the counter for the result of the newest snapshot that this member requested as the
 /// leader. Aeron has no such counter. The value is the log position of the snapshot if a quorum has
-/// recorded it, otherwise the negative position. The value is 0 until there is a result.
+/// recorded it, otherwise that position with a minus sign. The value is 0 until there is a result.
 pub const SNAPSHOT_RESULT_TYPE: CounterTypeId = CounterTypeId(1141);
 /// Type of the counter of a client session.
 pub const SESSION_TYPE: CounterTypeId = CounterTypeId(241);
@@ -169,8 +169,9 @@ pub type Joining = PendingGauges;
 pub struct Gauges {
     counters: Vec<Counter>,
     /// The core's value that [`Gauges::show`] last stored in each counter; `None` if there is none,
-    /// or if it has to be stored again. `show` stores only values that have changed. So it does not
-    /// overwrite a command in the control toggle that [`Gauges::take_request`] has not read yet.
+    /// or if it has to be stored again. `show` stores only values that have changed. Otherwise it
+    /// could overwrite an operator's command in the control toggle before [`Gauges::take_request`]
+    /// has read the command.
     shown: [Option<i64>; Gauge::ALL.len()],
 }
 

@@ -151,8 +151,8 @@ impl Ingress {
     /// gone as [`ClientInput::IngressLost`].
     ///
     /// Returns the time of the next request for a refused subscription, or [`Nanos::MAX`] if there
-    /// is none. If a subscription is refused during this call, only later calls take it into
-    /// account.
+    /// is none. A subscription that is refused during this call affects only the time that later
+    /// calls return.
     pub fn advance(
         &mut self,
         now: Now,
@@ -203,7 +203,8 @@ impl Ingress {
         for stream in &mut self.streams {
             let State::Open(subscription) = &mut stream.state else { continue };
             let (assembler, images) = (&mut stream.assembler, &stream.images);
-            // Successive messages often belong to the same session, which is linked only once.
+            // Successive messages often belong to the same session. Remembering the last session
+            // saves a call of `link` for each of them.
             let mut linked = None;
             count += subscription.controlled_poll(limit, |fragment| {
                 assembler.on_fragment_controlled(fragment, |message| {

@@ -162,7 +162,8 @@ impl Agent for ConsensusModule {
     }
 
     fn on_close(&mut self, _now: Now) {
-        // Dropping the stage also ends the mark file, and releases the directory.
+        // Dropping the stage also records in the mark file that the module has ended, and releases
+        // the lock of the directory.
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Connecting(_) | Stage::Ended => {}
             Stage::Joining(mut joining) => joining.client.close(),

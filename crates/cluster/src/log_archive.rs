@@ -8,10 +8,10 @@
 //! At most one operation on the recording of the log runs at a time (`Task`). Besides, there may be
 //! a publication, an image that is read, and replays to followers.
 //!
-//! A member *leaves the log* when an election begins: [`ArchiveAction::LeaveLog`] ends everything
-//! named above, and [`ArchiveInput::LogLeft`] reports where the recording has ended. This report
-//! does not wait until the archive has ended the replays. A snapshot that is being recorded
-//! continues.
+//! A member *leaves the log* when an election begins: [`ArchiveAction::LeaveLog`] ends the
+//! publication, the image, the replays and the running `Task`. Then [`ArchiveInput::LogLeft`]
+//! reports where the recording has ended. This report does not wait until the archive has ended the
+//! replays. A snapshot that is being recorded continues.
 
 mod catchups;
 pub(crate) mod environment;
@@ -106,9 +106,9 @@ pub struct LogArchive {
     publication: Option<LogPublication>,
     source: Option<Source>,
     follower: LogFollower,
-    /// The subscription to the leader's log, if the driver has failed to add or remove one of its
-    /// destinations. This member has then given the subscription up, and the driver is closing its
-    /// sockets. To leave the log, this member waits until they are closed.
+    /// The subscription to the leader's log, after this member has given it up because the driver
+    /// failed to add or remove a destination. The driver is closing the subscription's sockets.
+    /// This member finishes leaving the log only once they are closed.
     closing: Option<Closing>,
     task: Task,
     /// Whether the task has failed. Then it is not polled again until the core leaves the log.

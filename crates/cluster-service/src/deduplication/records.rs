@@ -1,7 +1,7 @@
 //! Writes the state of a [`Deduplication`] as records of a snapshot, and restores it from them.
 //!
-//! Clients with epochs have MARKED records. Clients with the first version of the message format
-//! have PLAIN records. The parent module explains epochs and this version.
+//! Clients with epochs have MARKED records. Clients with the first version of the message format,
+//! which has no epochs, have PLAIN records. The parent module explains both formats.
 //!
 //! ```text
 //! EPOCHS        | last epoch |

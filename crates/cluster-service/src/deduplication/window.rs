@@ -131,8 +131,9 @@ impl Window {
     /// epoch in which a message was executed: this one or an earlier one. The next process is told
     /// how many messages were executed in it.
     ///
-    /// An epoch without executed messages is skipped. Its process was told about the same earlier
-    /// epoch, but may have ended before it received that answer. So the next process is told again.
+    /// An epoch without executed messages is skipped. The process that opened it may have ended
+    /// before it received the service's report about the earlier epoch. So the next process gets
+    /// the same report.
     pub(super) fn into_earlier(self) -> Option<EarlierEpoch> {
         let Self { epoch, first, next, answers, earlier, .. } = self;
         if next == first { earlier } else { Some(EarlierEpoch { epoch, first, next, answers }) }

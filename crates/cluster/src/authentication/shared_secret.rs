@@ -63,11 +63,12 @@ impl AccessConfig {
     }
 }
 
-/// Permits everything to clients that send a secret as their credentials. What other clients may do
-/// depends on [`Access`].
+/// Permits everything to clients that send the secret as their credentials. What other clients may
+/// do depends on [`Access`].
 ///
 /// With [`Access::Secret`], a client that connects without credentials gets a challenge, to which
-/// the secret is the response. The other members must then prove that they know the secret.
+/// the secret is the response. With that setting, the other members must also prove that they know
+/// the secret.
 #[derive(Debug)]
 pub struct SharedSecret {
     secret: Secret,

@@ -34,7 +34,7 @@ pub struct MemberStatus<'a> {
     pub commit_position_counter: i32,
     /// See [`consensus::Timeouts::announced_to_clients`].
     pub leader_heartbeat_timeout: Nanos,
-    /// The terms of the log, and its snapshots.
+    /// The leadership terms and the snapshots of this member.
     pub recording_log: &'a RecordingLog,
 }
 
@@ -148,7 +148,8 @@ fn snapshot_at_or_before(
 /// module.
 fn rows(set: &SnapshotSet, terms: &[TermRecord]) -> Vec<Snapshot> {
     // An operator can begin a new log from a snapshot (`RecordingLog::seed_from_snapshot`). The
-    // snapshot is then at position 0, and its term has no entry. The base of that term is 0 too.
+    // snapshot is then at position 0, and its term has no entry. That term's base position is 0
+    // too.
     let term = terms.iter().find(|record| record.term == set.term);
     let base = term.map_or(Position(0), |record| record.base);
     let row = |service_id, recording_id| Snapshot {

@@ -13,8 +13,8 @@ pub(super) enum Gauge {
     Snapshots,
 }
 
-/// Value of [`Gauge::State`], as in Aeron. Aeron's values 2, 3 and 7 are not used. 2 and 3 mean the
-/// start of the copy of the live log, and 7 means a closed backup.
+/// Value of [`Gauge::State`], as in Aeron. Coracle does not use the values 2, 3 and 7. In Aeron, 2
+/// and 3 mean that the backup begins to copy the live log, and 7 that the backup is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// Asks a member where its recordings are.

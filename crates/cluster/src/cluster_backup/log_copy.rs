@@ -1,7 +1,7 @@
 //! Copies the log: the archive of a member replays it, and the backup's archive records the replay.
 //!
-//! The replay stops at the commit position of the member and continues when that grows. So the copy
-//! never has messages that a later leader could replace.
+//! The replay pauses at the member's commit position, and continues when that position advances. So
+//! the copy never has messages that a later leader could replace.
 
 use archive_client::{
     ArchiveClient, Recording, RecordingSignalEvent, ReplayParameters, ReplaySession, Request,
@@ -36,7 +36,7 @@ enum State {
 
 struct Starting {
     recording: PendingRecording,
-    /// The request to the source; `None` once it was answered.
+    /// The request for the replay, sent to the member's archive; `None` once it was answered.
     replay: Option<Request<ReplaySession>>,
     channel: String,
     /// Where the earlier copy begins; `None` if there is none.
@@ -94,7 +94,7 @@ impl LogCopy {
     }
 
     /// Takes the next step until the copy is active. `own` is the client of the backup's archive,
-    /// and `remote` that of the source.
+    /// and `remote` the client of the member's archive.
     pub(super) fn poll(
         &mut self,
         (own, remote): (&mut ArchiveClient, &mut ArchiveClient),
@@ -145,7 +145,8 @@ fn find(archive: &mut ArchiveClient, config: &Config) -> Request<Vec<Recording>>
     archive.list_recordings_for_uri(0, 1, "", StreamId(config.log_stream_id))
 }
 
-/// Begins to record the replay, and then requests it. Continues an earlier copy at its end.
+/// Asks the backup's archive to record the replay, and then asks the member's archive to send the
+/// replay. Continues an earlier copy at its end.
 fn start(
     (own, remote): (&mut ArchiveClient, &mut ArchiveClient),
     earlier: Option<Recording>,

@@ -28,8 +28,9 @@ use super::{BackupError, Config, Report};
 use crate::log_archive::environment::{Cleanup, LOOK_INTERVAL};
 use crate::recording_log::RecordingLog;
 
-/// How often the terms in an incomplete copy are recorded. The cluster may be lost before the copy
-/// is complete. A member that starts from the copy needs the terms that the copied log has.
+/// How often the leadership terms in an incomplete copy of the log are written to recording.log.
+/// The cluster may be lost before the copy is complete. A member that then starts from the copy
+/// needs to know where each of these terms begins.
 const SCAN_INTERVAL: Nanos = Nanos::from_secs(10);
 
 /// State of the backup after its start.
@@ -53,7 +54,8 @@ pub(super) struct Running {
     pub(super) cleanup: Cleanup,
     /// Index of the member that is asked next.
     pub(super) next_member: usize,
-    /// Up to where the terms in the copied log are known; `None` before the first scan.
+    /// Position up to which the copied log was scanned for leadership terms; `None` before the
+    /// first scan.
     pub(super) scanned: Option<Position>,
 }
 
@@ -80,14 +82,14 @@ pub(super) struct Progress {
     next_scan: Nanos,
 }
 
-/// The source, and the copies of its recordings.
+/// The member from which the backup copies (the source), and the copies of its recordings.
 pub(super) struct Connected {
     source: Source,
     addresses: SourceArchive,
     archive: ArchiveClient,
     log: LogCopy,
     snapshots: SnapshotCopies,
-    /// Whether the operator knows that there is a complete copy of the log.
+    /// Whether a complete copy of the log has been reported to the operator.
     is_reported: bool,
 }
 
@@ -295,8 +297,9 @@ impl Running {
         let log = connected.log.copied(&self.client.handle())?.ok_or(BackupError::LogEnded)?;
         let terms = new_terms(&self.recording_log.terms(), found, &connected.source.snapshots, end);
         for &TermRecord { term, base } in &terms {
-            // Writes no entries for empty terms before this one. They are not needed: a term
-            // without an entry begins where the next one does.
+            // With `gap_from` equal to `term`, no entries are written for empty leadership terms
+            // before this one. They are not needed: a term without an entry begins where the next
+            // one does.
             let (gap_from, timestamp) = (term, now.epoch_millis());
             self.recording_log.append_term(log.recording_id, term, base, gap_from, timestamp)?;
         }

@@ -1,8 +1,8 @@
 //! Finds the leadership terms in the copied log.
 //!
 //! A member that starts from the backup needs to know where each term begins. The cluster's
-//! responses to the backup name only the newest term. So the backup reads its copy of the log
-//! again, and collects the first message of each term.
+//! responses to the backup name only the newest term. So the backup replays its own copy of the
+//! log, and collects the first message of each term.
 
 use archive_client::{ArchiveClient, ReplayLength, ReplayParameters, ReplaySession, Request};
 use client::{Handle, Pending, Subscription};
@@ -43,8 +43,8 @@ enum State {
 }
 
 impl TermScan {
-    /// Begins to read the recording between two positions. Both must lie between frames, and the
-    /// second one must be higher.
+    /// Begins to read the recording between two positions. Both must be frame boundaries, and `end`
+    /// must be higher than `start`.
     pub(super) fn begin(
         archive: &mut ArchiveClient,
         recording_id: RecordingId,

@@ -34,7 +34,7 @@ impl Catchups {
 
     /// Begins a registered catch-up: the archive replays the recording `recording_id` to
     /// `endpoint`. The replay has the session id of the live log, so that the follower receives
-    /// both in one image. It continues with new messages until it is stopped.
+    /// both in one image. The replay follows the growing recording until the catch-up is stopped.
     pub(super) fn start(
         &mut self,
         environment: &mut Environment,

@@ -1,5 +1,6 @@
-//! Leaves the log when an election begins: stops the recording or replication of the log, or waits
-//! for the end of its truncation. Then looks up where the recording ended.
+//! Leaves the log when an election begins. If the log is being recorded or replicated, stops that
+//! operation. If the log is being truncated, waits until the truncation is complete. Then looks up
+//! where the recording ended.
 
 use archive_client::{Recording, RecordingMatch, RecordingSignalEvent, Request, RequestError};
 use consensus::RecordingId;
@@ -119,15 +120,17 @@ impl Leave {
             State::Replication(replication) => {
                 let has_stopped = replication.poll_stop(environment)?;
                 let id = replication.recording_id().or(recording_id);
-                // Continues a running request for the description: the archive would refuse a
-                // second one of the same client.
+                // If the replication has already requested the description of the recording, waits
+                // for that answer. The archive would refuse a second such request of this client
+                // while the first one runs.
                 has_stopped.then(|| match (id, replication.take_description()) {
                     (Some(id), Some(description)) => State::Describe(id, description),
                     _ => describe(environment, id, now),
                 })
             }
-            // The description shows whether the recording was truncated, so the member can continue
-            // after an error too. If the archive is gone, the request for the description fails.
+            // The member can continue even if the truncation has failed, because the description of
+            // the recording shows where the recording ends now. If the archive is gone, the request
+            // for the description fails.
             State::Truncation(truncation) => match truncation.poll(environment, now) {
                 Ok(None) => None,
                 Ok(Some(_)) | Err(_) => Some(describe(environment, recording_id, now)),

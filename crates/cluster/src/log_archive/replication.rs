@@ -204,7 +204,7 @@ impl Replication {
                     Some(stop) => stop,
                     None => *running.stop.insert(environment.archive.stop_replication(running.id)),
                 };
-                // False: the archive has no such replication, so it ended before.
+                // The answer false means that the replication has already ended.
                 if environment.take_response(stop)? == Some(false) {
                     running.is_over = true;
                 }
@@ -227,8 +227,9 @@ impl Replication {
 }
 
 impl Progress {
-    /// Returns the recorded position if it has grown. `after` is the request of the replication:
-    /// older counters belong to earlier runs of the recording.
+    /// Returns the recorded position if it has grown. `after` is the correlation id of the request
+    /// for the replication. Position counters that were created before that request are ignored,
+    /// because they are left from earlier times when the recording was active.
     fn poll(
         &mut self,
         environment: &Environment,
