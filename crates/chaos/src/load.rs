@@ -25,10 +25,10 @@ const COMMAND_RATE: i64 = 700;
 /// Maximum number of echo messages that a client sends in a second. With their average length of
 /// 11 KB this is about 2 MB.
 const ECHO_RATE: i64 = 200;
-/// Term length of nodes and clients, in bytes.
+/// Length of the term buffers of nodes and clients, in bytes.
 const TERM_LENGTH: i32 = 1 << 20;
-/// Longest message in bytes: an eighth of a term, less 32 bytes for the session header and 40 for
-/// the header with the message number.
+/// Longest message in bytes: an eighth of a term buffer, less 32 bytes for the session header and
+/// 40 for the header with the message number.
 const LENGTH_MAX: usize = (1 << 20) / 8 - 32 - 40;
 /// Maximum number of answers that a client handles in one pass.
 const ANSWERS_MAX: usize = 256;

@@ -66,7 +66,8 @@ impl Network {
         Ok(())
     }
 
-    /// Returns whether `tc netem` works here. It drops packets at random; without it, nft rules do.
+    /// Returns whether `tc netem` works here. If so, netem causes the random packet loss. Otherwise
+    /// nft rules cause it.
     fn try_netem(&self) -> bool {
         let link = self.link(0);
         let netem = ["tc", "qdisc", "add", "dev", &link, "root", "netem", "loss", "1%"];

@@ -117,8 +117,8 @@ struct Node {
 }
 
 impl Node {
-    /// Removes the driver directory of the last process, which has ended. The next process has
-    /// another one, and the member's shared memory is limited.
+    /// Removes the driver directory of the last process, which has ended. This frees space in the
+    /// member's limited shared memory: the next process uses a new directory.
     fn remove_driver(&mut self) {
         self.counters = None;
         // The process may have ended before it created the directory.

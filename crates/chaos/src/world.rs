@@ -187,8 +187,8 @@ impl World {
     }
 
     /// Waits until a member has ended by itself, because its files in shared memory were removed.
-    /// If it had ended for another reason before, it runs again with new files, and there is
-    /// nothing to wait for.
+    /// Returns at once if the member had already ended for another reason and was restarted with
+    /// new files.
     ///
     /// # Errors
     /// The member does not end in time, or an error of [`World::run_for`].

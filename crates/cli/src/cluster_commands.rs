@@ -1,9 +1,10 @@
 //! `coracle cluster`: the commands of Aeron's `ClusterTool`. docs/tools.md lists them, with their
 //! JSON objects and exit codes.
 //!
-//! Commands that change `recording.log` themselves hold the lock of the cluster directory. The
-//! others change no files, but some make running members change `recording.log`: `snapshot` and
-//! `shutdown` add a snapshot, and `validate-recording-log` marks missing ones as invalid.
+//! Commands that write to `recording.log` hold the lock of the cluster directory. The other
+//! commands write to no files, but some of them make running members change `recording.log`:
+//! `snapshot` and `shutdown` add a snapshot, and `validate-recording-log` marks missing ones as
+//! invalid.
 
 mod files;
 mod live;

@@ -99,7 +99,8 @@ fn outcome(control: &ClusterControl, request: Toggle, before: SnapshotCounters) 
         };
     };
     // Only a leader's toggle is active. A leader that executes `shutdown` or `abort` may lose the
-    // leadership before it ends, so these requests still wait for its end.
+    // leadership before it ends, so for these two requests the command keeps waiting until the
+    // member has ended.
     if toggle == Toggle::Inactive as i64 && !is_ending {
         return Outcome::Failed(
             "this member is no longer the leader: repeat the request on the new leader's host"
@@ -118,7 +119,7 @@ fn outcome(control: &ClusterControl, request: Toggle, before: SnapshotCounters) 
             Outcome::Done("the cluster is in service".to_string())
         }
         Toggle::Snapshot if is_neutral && is_active => snapshot_outcome(control, before),
-        // A leader that executes one of these requests ends without resetting the toggle. If the
+        // A leader that executes `shutdown` or `abort` ends without resetting the toggle. If the
         // toggle is neutral, the leader has dropped the request, as it does in an election.
         Toggle::Shutdown | Toggle::Abort if is_neutral => {
             let name = toggle_name(request as i64);

@@ -51,8 +51,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes the member the only one of its membership. If it has lost a part of its log, also removes
-/// the record of that loss. A member with this record waits for a leader that has the lost part.
+/// Changes the stored membership so that it contains only this member. If the member has lost a
+/// part of its log, also removes the record of that loss. A member with this record waits for a
+/// leader that has the lost part.
 fn keep(files: &Arc<dyn Files>, directory: &Path, member: MemberId) -> Result<(), Failure> {
     let has_loss = has_truncated_loss(files, directory)?;
     keep_log(files, directory, member)?;
@@ -69,11 +70,11 @@ fn keep(files: &Arc<dyn Files>, directory: &Path, member: MemberId) -> Result<()
 /// Whether the member has lost a part of its log.
 ///
 /// # Errors
-/// An I/O error, or the log is not truncated at the lost part yet. Then its end cannot be compared
-/// with those of other logs.
+/// An I/O error, or the log is not truncated at the lost part yet. Until the log is truncated, its
+/// end cannot be compared with the ends of other members' logs.
 fn has_truncated_loss(files: &Arc<dyn Files>, directory: &Path) -> Result<bool, Failure> {
-    // If the file is corrupt, `read` returns its argument as the term of the loss. This function
-    // does not use the term.
+    // If the file is corrupt, `read` returns its argument as the leadership term of the loss. Any
+    // value will do, because this function does not use the term.
     let loss = LossFile::new(files, directory).read(LeadershipTermId::NONE)?;
     // `cut` is the position at which the log still has to be truncated.
     if loss.is_some_and(|loss| loss.cut.is_some()) {

@@ -1,5 +1,5 @@
 //! Finds where the log of a member ends. After all members have stopped, this shows an operator
-//! which of them has the best log. Changes no files.
+//! which of them has the most up-to-date log. Changes no files.
 
 use std::path::Path;
 
@@ -34,8 +34,8 @@ pub(crate) fn describe(member: &Member) -> String {
     }
 }
 
-/// The newest term of the log, and the position at which the log ends. If the member runs, its log
-/// may be longer when this returns. `None` if there is no log.
+/// The newest leadership term of the log, and the position at which the log ends. If the member
+/// runs, its log may be longer when this returns. `None` if there is no log.
 pub(crate) fn find(cluster: &Path, archive: &Path) -> Result<Option<(i64, i64)>, Failure> {
     let Some((terms, recording)) = read(cluster, archive)? else { return Ok(None) };
     let end = if recording.is_active() {
@@ -51,7 +51,7 @@ pub(crate) fn find(cluster: &Path, archive: &Path) -> Result<Option<(i64, i64)>,
     Ok(newest.map(|term| (term, end)))
 }
 
-/// Terms with the positions at which they begin.
+/// Leadership term ids, each with the log position at which the term begins.
 type Terms = Vec<(i64, i64)>;
 
 /// The terms of the log, and the recording of the log. `None` if there is no log.

@@ -191,9 +191,9 @@ fn read_mark(cluster: &Path) -> Result<Mark, Failure> {
     })
 }
 
-/// Whether a process had this lock, and has released it. A member of Coracle holds the lock as long
-/// as its process lives. A member of Aeron takes no lock, but may run in a directory that has the
-/// lock file of an earlier member of Coracle.
+/// Whether the process with this id and start time held the lock, and has released it. A member of
+/// Coracle holds the lock as long as its process lives. A member of Aeron takes no lock, but may
+/// run in a directory that has the lock file of an earlier member of Coracle.
 fn has_released(lock: &Path, process_id: i64, start_ms: i64) -> bool {
     let is_owner = |owners: LockOwners| process_id < 0 || owners.includes(process_id, start_ms);
     read_only::is_unlocked(lock) && LockOwners::read(&OsFiles, lock).map_or(true, is_owner)

@@ -87,7 +87,8 @@ impl<'a> Report<'a> {
         if self.is_json { Ok(()) } else { self.put(format_args!("{text}\n")) }
     }
 
-    /// Begins a result with a list called `name`. `json` is an object with the other members.
+    /// Begins a result with a list called `name`. `json` is an object with the other fields of the
+    /// result.
     pub(crate) fn begin_list(&mut self, json: &Value, name: &str) -> Result<(), Failure> {
         self.item_count = 0;
         if !self.is_json {

@@ -226,7 +226,7 @@ impl Conductor {
 
     /// Checks the driver's heartbeat and updates the heartbeat of the client. Also tries again to
     /// add images whose logs could not be opened before, and unmaps unused logs. Returns the number
-    /// of images that no longer wait, plus the number of unmapped logs.
+    /// of images that need no further attempt, plus the number of unmapped logs.
     fn check_heartbeats(&mut self, now: Now) -> Result<usize, ClientError> {
         let cnc = &self.registry.handle().shared().cnc;
         let heartbeat_ms = cnc.driver_heartbeat_ms();

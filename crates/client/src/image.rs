@@ -73,7 +73,7 @@ impl Reading {
     ///
     /// - The log of a network image has a flag `tether`. Coracle's driver sets the flag to the
     ///   configured value. Aeron's drivers set it to the value of the endpoint's first
-    ///   subscription, which may be wrong for this one.
+    ///   subscription, and this subscription may have another value.
     /// - In the log of a local publication, no driver sets `tether`, so the client cannot use that
     ///   flag. Coracle's driver uses the flag `rejoin` there instead: it is set if subscriptions
     ///   are untethered by default. Aeron's drivers do not set it there. Without `rejoin`, the
@@ -217,8 +217,8 @@ impl Image {
         let length = log.read_block(position, length_max, |bytes| {
             on_block(Block { bytes, position, session_id, term_id });
         });
-        // The conversion cannot fail, because a block is not longer than a term. `advance` returns
-        // the value of `fragments`, which is the length here.
+        // The conversion cannot fail, because a block is not longer than a term. The length is
+        // passed in the field `fragments`, because `advance` returns that field.
         let after = position.0 + i64::try_from(length).unwrap_or(0);
         self.advance(Progress { position: Position(after), fragments: length })
     }

@@ -112,8 +112,8 @@ macro_rules! describe_publication {
         }
 
         /// Longest message that may be split into several frames, in bytes. A longer message is
-        /// accepted only if it fits into a single frame, which requires short terms and a large
-        /// MTU.
+        /// accepted only if it fits into a single frame. That is possible only with short term
+        /// buffers and a large MTU.
         #[must_use]
         pub fn message_length_max(&self) -> usize {
             usize::try_from(self.setup.log.message_length_max()).unwrap_or(0)

@@ -32,8 +32,8 @@ pub(crate) struct SubscriptionRecord {
     pub(crate) channel_status_id: CounterId,
     /// The `tether` parameter of the channel; `None` if the channel does not have it.
     pub(crate) tether: Option<bool>,
-    /// Whether a destination with `tether=false` was requested. Images do not name their
-    /// destination, so all later images of local publications count as untethered.
+    /// Whether a destination with `tether=false` was requested. The client cannot tell to which
+    /// destination an image belongs, so all later images of local publications count as untethered.
     pub(crate) has_untethered_destination: bool,
     /// Set after an image was added or closed.
     pub(crate) changes: ChangeFlag,

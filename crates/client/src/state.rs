@@ -51,8 +51,8 @@ impl ChangeFlag {
         self.0.store(true, Ordering::Release);
     }
 
-    /// Returns and clears the flag. The caller must handle the changes after this call: a change
-    /// during that time sets the flag again.
+    /// Returns and clears the flag. The caller must call this first, and then handle the changes. A
+    /// change that happens meanwhile sets the flag again, and so is not missed.
     #[inline]
     pub(crate) fn take(&self) -> bool {
         // Acquire: the caller sees the changes made before the flag was set.

@@ -245,9 +245,9 @@ impl Subscription {
         self.local_addresses().into_iter().next()
     }
 
-    /// The channel on which publishers reach this subscription: usually its own channel. If that
-    /// has `endpoint=host:0`, the address of the socket replaces the endpoint. If the socket is
-    /// bound to all addresses, only the port is replaced.
+    /// The channel on which publishers reach this subscription: usually its own channel. If this
+    /// channel has `endpoint=host:0`, the address of the socket replaces the endpoint. If the
+    /// socket is bound to all addresses, only the port is replaced.
     ///
     /// `None` if the address of the socket is needed and not known yet, or if the channel is
     /// invalid.

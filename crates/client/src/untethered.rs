@@ -66,7 +66,7 @@ pub(crate) fn copy_frame(log: &LogBuffer, position: Position, target: &mut Vec<u
     term.copy_out(offset + DATA_HEADER_LENGTH, &mut target[..payload_length]);
     // Acquire: the copy is complete before header and active term count are read again. Pairs with
     // the release fence in `LogBuffer::clean`: the driver changes the header of a frame before it
-    // zeroes the payload. A publisher changes the count before it overwrites a frame.
+    // zeroes the payload. A publisher changes the active term count before it overwrites a frame.
     fence(Ordering::Acquire);
     if header_at(term, offset) != header || is_term_overwritten(log, position) {
         return CopyResult::Overtaken;

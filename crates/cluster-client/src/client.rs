@@ -132,10 +132,10 @@ impl ClusterClient {
         self.phase = start_connecting(&self.config, self.transport.handle(), now);
     }
 
-    /// Replaces the open session by one with longer terms in the log buffers of its ingress. The
-    /// new session can send a message of `length` bytes, session header included. Returns false,
-    /// and changes nothing, if no session is open, if the configured terms are long enough already,
-    /// or if the cluster accepts only shorter messages.
+    /// Replaces the open session by one whose ingress has longer term buffers. The new session can
+    /// send a message of `length` bytes, session header included. Returns false, and changes
+    /// nothing, if no session is open, if the configured term buffers are long enough already, or
+    /// if the cluster accepts only shorter messages.
     pub(crate) fn lengthen_terms(&mut self, length: usize, now: Now) -> bool {
         if !self.open_session().is_some_and(|session| session.is_accepted_by_cluster(length)) {
             return false;
@@ -258,7 +258,7 @@ impl ClusterClient {
     ///
     /// The client of the driver closes the session's streams in its next pass. If that client is
     /// [`Transport::Owned`], call [`ClusterClient::do_work`] once more to run the pass, or
-    /// [`ClusterClient::close_transport`] to end the client too.
+    /// [`ClusterClient::close_transport`] to end the client of the driver too.
     pub fn close(&mut self) {
         let previous = std::mem::replace(&mut self.phase, Phase::Closed(SessionError::Closed));
         if let Phase::Open(session) = previous {
@@ -327,7 +327,7 @@ fn with_terms_for(channel: &str, length: usize) -> Option<String> {
     let fits = |term_length: i32| {
         usize::try_from(message_length_max(term_length)).is_ok_and(|max| length <= max)
     };
-    // The longest term has 1 GiB, which is the shortest one times 2^14.
+    // The longest term buffer has 1 GiB, which is the shortest one times 2^14.
     let term_length = (0..=14).map(|shift| TERM_LENGTH_MIN << shift).find(|it| fits(*it))?;
     let configured = uri.size(key::TERM_LENGTH).ok().flatten();
     if configured.is_some_and(fits) {
@@ -346,7 +346,7 @@ mod tests {
             let channel = with_terms_for(channel, length)?;
             ChannelUri::parse(&channel).unwrap().size(key::TERM_LENGTH).unwrap()
         };
-        // A message may have at most an eighth of a term, and at most 16 MiB.
+        // A message may have at most an eighth of the term length, and at most 16 MiB.
         assert_eq!(term_length("aeron:udp", 8_192), Some(64 << 10));
         assert_eq!(term_length("aeron:udp?term-length=64k", 8_193), Some(128 << 10));
         assert_eq!(term_length("aeron:udp?term-length=128k", 8_193), None);

@@ -130,7 +130,8 @@ const PORTS: u32 = 5;
 /// Length of the messages that are sent at a fixed rate, if the user gives none.
 const FIXED_RATE_LENGTH: u32 = 100;
 
-/// With at least this many sessions, each has so few messages in flight that short terms suffice.
+/// With at least this many sessions, each session has so few messages in flight that short term
+/// buffers suffice.
 const MANY_SESSIONS: u32 = 100;
 
 /// Limits on the messages that a member processes in a pass, from its clients and from the log.
@@ -150,15 +151,15 @@ enum SetUp {
     AnyLength,
     /// For latencies at fixed rates, with the same settings on both sides.
     FixedRate,
-    /// For throughput on few cores, with terms of this length for log, ingress and egress.
+    /// For throughput on few cores, with term buffers of this length for log, ingress and egress.
     Throughput(&'static str),
 }
 
 impl SetUp {
-    /// The channel of the log of a cluster with this number of members. Short terms stay in the CPU
-    /// cache. But a slow follower then soon loses the stream, and fewer members would be measured.
-    /// So with short terms the leader waits for all followers (`fc=min,g:/2` if there are two), not
-    /// only for the fastest.
+    /// The channel of the log of a cluster with this number of members. Short term buffers stay in
+    /// the CPU cache. But the leader soon overwrites them, so a slow follower would lose the
+    /// stream, and the run would measure fewer members. So with short term buffers the leader waits
+    /// for all followers (`fc=min,g:/2` if there are two), not only for the fastest.
     fn log_channel(self, members: u32) -> String {
         let has_short_terms = matches!(self, Self::Throughput(_) | Self::FixedRate);
         let term = self.term_length().unwrap_or("64m");
@@ -171,7 +172,7 @@ impl SetUp {
     }
 
     /// Term length of ingress, egress and log. `None` means the default for ingress and egress, and
-    /// 64 MiB for the log. The longest possible message is an eighth of a term.
+    /// 64 MiB for the log. The longest possible message is an eighth of the term length.
     const fn term_length(self) -> Option<&'static str> {
         match self {
             Self::Throughput(term) => Some(term),
@@ -181,8 +182,9 @@ impl SetUp {
         }
     }
 
-    /// The channel of a session's ingress or egress, with these parameters and a term length.
-    /// Many sessions get short terms, because each of them has four logs in shared memory.
+    /// The channel of a session's ingress or egress, with these parameters and a term length. If
+    /// there are many sessions, the term buffers are short, because each session has four log
+    /// buffers in shared memory: a publication and an image, for both ingress and egress.
     fn session_channel(self, shape: &ClusterShape, parameters: &[&str]) -> String {
         let has_short_terms = shape.sessions >= MANY_SESSIONS && self != Self::AnyLength;
         let term = if has_short_terms { Some("256k") } else { self.term_length() };
@@ -299,7 +301,8 @@ fn client_options(runner: &Runner<'_>, set_up: SetUp, length: u32) -> OptionList
         ("ingress", ingress.collect::<Vec<_>>().join(",")),
         ("ingress-channel", set_up.session_channel(shape, &[])),
         ("egress", set_up.session_channel(shape, &["endpoint=127.0.0.1:0"])),
-        // `load` and `at_rate` add the number that the user has chosen. The later value counts.
+        // `load` and `at_rate` append this option again, with the number that the user has chosen.
+        // The later value counts.
         ("sessions", "1".to_string()),
         ("aeron.dir.delete.on.start", "true".to_string()),
     ];

@@ -76,7 +76,8 @@ fn machine_sample(text: &str) -> Option<Sample> {
     let mut cpus = text.lines().filter(|line| line.starts_with("cpu"));
     let ticks: Vec<u64> =
         cpus.next()?.split_ascii_whitespace().skip(1).map_while(|word| word.parse().ok()).collect();
-    // `user` and `nice` already include the times of guests, which follow `stolen`.
+    // The fields after `stolen` are the times of guests. They are ignored, because `user` and
+    // `nice` already include them.
     let &[user, nice, system, idle, waiting, interrupts, soft_interrupts, stolen, ..] =
         ticks.as_slice()
     else {

@@ -49,8 +49,8 @@ pub(crate) struct BenchConfig {
     pub(crate) length: Option<u32>,
     /// The cluster of `coracle bench cluster`.
     pub(crate) shape: ClusterShape,
-    /// What the user has chosen, to continue the title of each case. Begins with a comma or is
-    /// empty.
+    /// Text that is appended to the title of each case: the message length and the cluster that the
+    /// user has chosen. Begins with a comma or is empty.
     pub(crate) details: String,
 }
 

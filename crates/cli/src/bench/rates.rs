@@ -40,8 +40,8 @@ const RATE_MAX: u32 = 100_000_000;
 const STABLE_MIN: f64 = 0.98;
 
 /// Message lengths that a user can give, in bytes. A message contains the time when it was due,
-/// which takes 8 bytes. The upper limit is well below the longest message that terms of 4 MiB
-/// allow.
+/// which takes 8 bytes. The upper limit is well below the longest message that term buffers of
+/// 4 MiB allow.
 const LENGTHS: std::ops::RangeInclusive<u32> = 8..=65_536;
 
 /// Parses a number of messages per second, which may end with `k` (thousand) or `M` (million).

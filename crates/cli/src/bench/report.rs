@@ -30,7 +30,7 @@ pub(crate) struct Run {
     pub(crate) usage: Usage,
 }
 
-/// One run of Coracle and one of Aeron. The run of a side that is not measured is missing.
+/// One run of Coracle and one of Aeron. A run is `None` if its side is not measured.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Pair {
     pub(crate) coracle: Option<Run>,

@@ -30,7 +30,8 @@ impl Default for ClusterShape {
     }
 }
 
-/// Continues the title of a measurement: the number of members, then what differs from the default.
+/// Text to append to the title of a measurement: the number of members, then the options that
+/// differ from their defaults.
 impl fmt::Display for ClusterShape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { members, services, sessions, sync_level } = *self;

@@ -87,8 +87,9 @@ fn read(directory: &Path) -> Result<RecordingLog, Failure> {
 /// Prints the snapshot and the log from which the member starts.
 ///
 /// # Errors
-/// [`No`] if the member cannot start, because the log begins after the newest snapshot of all
-/// services. If there is no such snapshot, the log must begin at position 0.
+/// [`No`] if the member cannot start, because the log begins after the newest complete snapshot. A
+/// snapshot is complete if the consensus module and every service have taken it. If there is no
+/// such snapshot, the log must begin at position 0.
 pub(super) fn recovery_plan(
     member: &Member,
     service_count: usize,
@@ -198,8 +199,8 @@ fn back_up(directory: &Path, content: &[u8]) -> io::Result<()> {
 /// Marks all parts of the newest snapshot as invalid.
 ///
 /// # Errors
-/// [`No`] if there is no valid snapshot. Another error, and no change, if the member could not
-/// start without this snapshot, because the earlier part of the log was deleted.
+/// [`No`] if there is no valid snapshot. Also fails, with another error and without changing
+/// anything, if the member needs this snapshot to start, because the log before it was deleted.
 pub(super) fn invalidate_latest_snapshot(
     locked: &LockedMember<'_>,
     report: &mut Report<'_>,

@@ -102,7 +102,8 @@ fn has_died(member: &Member, selector: &MemberSelector) -> bool {
     if status.is_ok_and(|status| !status.contains(") Z ")) {
         return false;
     }
-    // The member may run in a container with other process ids. Its heartbeat then continues.
+    // No live process has this id. But the member may run in a container, where process ids differ
+    // from those seen here. So check whether its heartbeat still changes.
     let deadline = os::clock::now().mono + HEARTBEAT_TIMEOUT;
     while os::clock::now().mono < deadline {
         match selector.find().ok().and_then(|member| member.mark) {
@@ -212,7 +213,8 @@ pub(super) fn list_members(
     report.end_list("")
 }
 
-/// The answer without the list, and each member as JSON and as text.
+/// Returns the ids of the answering member and of the leader as JSON, and a list with each member
+/// as JSON and as text.
 fn members_of(answer: &ClusterMembersExtendedResponse<'_>) -> (Value, Vec<(Value, String)>) {
     let (leader, now_ns) = (answer.leader_member_id, answer.current_time_ns);
     let leader_id = (leader != -1).then_some(leader);

@@ -23,8 +23,8 @@ const PORTS_PER_MEMBER: usize = 4;
 pub(crate) const PORTS: usize = MEMBERS * PORTS_PER_MEMBER;
 /// Id of the cluster that a node belongs to by default.
 const CLUSTER_ID: i32 = 0;
-/// Length of the terms of all streams. At the default rate, the cluster's log fills a term in about
-/// two seconds, so that the demo also covers the change to the next term.
+/// Length of the term buffers of all streams. At the default rate, the cluster's log fills a term
+/// buffer in about two seconds, so that the demo also covers the rotation to the next buffer.
 const TERM_LENGTH: &str = "1m";
 /// How long nodes may take to end after SIGTERM before they are killed.
 const SHUTDOWN_TIMEOUT: Nanos = Nanos::from_secs(5);

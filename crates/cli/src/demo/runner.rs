@@ -164,7 +164,8 @@ impl Demo {
         let answers = self.poll(now)?;
         self.observe_nodes(now.mono)?;
         // Sends after polling, so that new orders replace the answered ones before the script
-        // counts the orders in flight. It kills the leader only if there are enough of them.
+        // counts the orders in flight. The script kills the leader only if enough orders are in
+        // flight.
         let sent = self.send(now)?;
         let observed = Observation {
             now: now.mono,

@@ -102,7 +102,7 @@ pub(crate) struct Facts {
     /// The member that answered first after the kill, and when.
     pub(crate) failover: Option<(usize, Nanos)>,
     /// Log position of the snapshot from which the killed member recovered; 0 if it had none.
-    /// `None` until the restarted member shows it.
+    /// `None` until the counters of the restarted member show this position.
     pub(crate) recovery: Option<i64>,
     /// How long the restarted member took to catch up.
     pub(crate) caught_up: Option<Nanos>,
@@ -325,7 +325,8 @@ fn books<'a>(observed: &'a Observation<'_>) -> impl Iterator<Item = Book> + 'a {
     observed.members.iter().flatten().filter_map(|status| status.book)
 }
 
-/// The member that leads; the one with the newest term if several members report that they lead.
+/// The member that leads; the one with the newest leadership term if several members report that
+/// they lead.
 fn leader(observed: &Observation<'_>) -> Option<usize> {
     let members = observed.members.iter().enumerate();
     let known_members = members.filter_map(|(id, status)| Some((id, (*status)?)));

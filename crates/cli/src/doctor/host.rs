@@ -10,7 +10,8 @@ use super::{Verdict, read_kernel_file};
 /// Clock sources that a process can read only with a system call.
 const SLOW_CLOCK_SOURCES: [&str; 4] = ["hpet", "acpi_pm", "jiffies", "xen"];
 
-/// `directory` is the cluster directory, whose mark file shows when the member has last run.
+/// Checks that the clock is fast to read, and was not set back. `directory` is the cluster
+/// directory, whose mark file shows when the member has last run.
 pub(super) fn check_clock(directory: &Path) -> Verdict {
     let mark_file = directory.join(coracle::wire::cluster::mark::MARK_FILE_NAME);
     let modified = mark_file.metadata().and_then(|file| file.modified()).ok();

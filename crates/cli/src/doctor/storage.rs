@@ -33,7 +33,8 @@ fn type_in_mounts<'a>(mounts: &'a str, path: &Path) -> Option<&'a str> {
         let mut fields = line.split(' ').skip(1);
         Some((fields.next()?.replace(r"\040", " "), fields.next()?))
     });
-    // The longest mount point counts, and of equal ones the last.
+    // The longest matching mount point counts. If it was mounted several times, the last mount
+    // counts.
     let mount = mounts.filter(|(point, _)| path.starts_with(point)).max_by_key(|it| it.0.len());
     mount.map(|(_, kind)| kind)
 }
@@ -47,7 +48,8 @@ pub(super) fn check_shared_memory(config: &Config) -> Verdict {
     };
     let text = format!("{} has {free} MiB free, and {needed} MiB may be needed", path.display());
     match file_system_of(path) {
-        // The files of an earlier run already take a part of the space.
+        // No warning if the driver's directory has the files of an earlier run: they already occupy
+        // a part of the needed space, so less has to be free.
         _ if free < needed && !directory.join(coracle::wire::cnc::FILE_NAME).exists() => {
             Verdict::Warning(format!("{text}: make room, or set term_length"))
         }

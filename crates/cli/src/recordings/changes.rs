@@ -84,8 +84,8 @@ pub(super) fn mark(
     report.write(&json, &format!("recording {id} is {already}{target_name}"))
 }
 
-/// Whether the ids in the catalog ascend if this recording is in service. Otherwise the archive
-/// could not start.
+/// Whether the ids of the recordings in service would still ascend in the catalog if recording `id`
+/// were put into service. An archive cannot start unless they ascend.
 fn is_in_order(directory: &Path, id: i64) -> Result<bool, Failure> {
     let mut last = -1;
     for entry in entries(directory, None)? {
@@ -235,7 +235,8 @@ pub(super) fn compact(archive: &LockedArchive, report: &mut Report<'_>) -> Resul
         .end_list(&format!("{} recordings deleted, {reclaimed} bytes of the catalog", unused.len()))
 }
 
-/// Lists the segments outside of their recordings. Deletes them if `archive` is given.
+/// Lists the segment files that lie before the start or after the end of their recording. Deletes
+/// them if `archive` is given.
 ///
 /// # Errors
 /// [`No`] if there are such segments and they were not deleted.

@@ -16,7 +16,8 @@ const SILENCE_MS: i64 = 3_000;
 /// The last two statuses of a place, from which rates are computed.
 pub(super) struct Reading {
     place: String,
-    /// If the place cannot be reached, this has only its member's ids and the problem.
+    /// The latest status. If the place cannot be reached, the status contains only the problem, and
+    /// the last known cluster id and member id.
     present: Status,
     previous: Status,
     is_reachable: bool,
@@ -67,7 +68,8 @@ fn cell<T>(value: Option<T>, format: impl FnOnce(T) -> String) -> String {
     value.map_or_else(|| UNKNOWN.to_string(), format)
 }
 
-/// A row for each member that is one of the places, or that a leader among them reports.
+/// A row for each member that runs at one of the places. If such a member is a leader, also a row
+/// for each other follower that it reports.
 fn members_table(readings: &[Reading]) -> String {
     let members = || readings.iter().filter_map(|it| Some((it, it.present.member.as_ref()?)));
     // By cluster id and member id.

@@ -70,8 +70,8 @@ pub(super) fn member(options: &Options) -> Result<(), Failure> {
     let mut settings =
         Settings::new(options.text("directory")?, options.number("member")?, members);
     settings.aeron_directory = Some(options.text("dir")?.into());
-    // With `idle=default` the node keeps its defaults, such as the profile `safe`. Otherwise it has
-    // the profile `Reference`, which configurations call `aeron-defaults`.
+    // With `idle=default` the node keeps its defaults, such as the profile `safe`. Otherwise the
+    // node has the profile `aeron-defaults`, whose name in the code is `Reference`.
     if options.text("idle")? != "default" {
         settings.profile = Profile::Reference;
         settings.idle = options.text("idle")?.parse()?;
