@@ -1,5 +1,5 @@
 //! Computes the ports that a member's driver reserves. The member uses some of them only at times.
-//! Without a reservation, another program could get such a port in between.
+//! Without a reservation, another program could bind such a port while it is unused.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -2,8 +2,8 @@
 //!
 //! As in Aeron, the consensus module ends when one of its services ends. `RestartingModule` then
 //! starts a new module, so that a service can be restarted while driver and archive keep running.
-//! The old module could not tell the restarted service from which snapshot and position to
-//! continue.
+//! The old module cannot simply continue, because it could not tell the restarted service from
+//! which snapshot and position to start.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

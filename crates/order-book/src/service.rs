@@ -1,5 +1,5 @@
-//! The order book as a clustered service. Clients give their commands numbers, and the service
-//! executes each number exactly once: see docs/exactly-once.md.
+//! The order book as a clustered service. Clients number their commands, so that the service can
+//! execute each command exactly once: see docs/exactly-once.md.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -234,7 +234,8 @@ impl ClusteredService for OrderBookService {
             _ => (None, None),
         };
         let answer = if kind == ANSWER { record.to_vec() } else { Vec::new() };
-        // Once the writer is full, a function returns false, and the following ones do not run.
+        // Each `write_` function returns false if the writer is full. The following ones then do
+        // not run.
         let is_complete = (matches!(kind, ANSWER | ORDER) || self.write_clients(client, writer))
             && (kind == ORDER || self.write_answers(&answer, writer))
             && self.write_orders(order.as_ref(), writer);

@@ -1,10 +1,10 @@
 //! Finds the readable sockets with one system call for all, instead of trying to read each.
 //!
 //! An agent polls its sockets in turn in each pass, and most of them have nothing to read most of
-//! the time. One `epoll` call finds all readable ones. Each socket uses the result of a call once.
-//! If a socket is polled again before there is a new result, this poll makes the next call. If the
-//! last read of a socket returned as much as was requested, the socket is busy: the next poll reads
-//! it without an `epoll` call.
+//! the time. One `epoll` call finds all readable ones. Each socket uses the result of an `epoll`
+//! call only once. If a socket is polled again before there is a new result, this poll makes the
+//! next call. If the last read of a socket returned as much as was requested, the socket is busy:
+//! the next poll reads it without an `epoll` call.
 //!
 //! The *waker* is an `eventfd` that `epoll` watches together with the sockets. Writing to it ends a
 //! wait.

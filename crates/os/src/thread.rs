@@ -107,10 +107,11 @@ pub fn run(
         let until_deadline = (work.next_deadline - now.mono).max(Nanos(0));
         let pass_duration = || now_mono() - now.mono;
         let action = match idle.after(work.done, until_deadline) {
-            // With one idle strategy, a thread also yields after each short pass with work.
+            // With `IdleStrategy::GiveWay`, a thread also yields after each short pass with work.
             IdleAction::Continue if idle.yields_after_work(pass_duration) => IdleAction::Yield,
-            // A thread without clients also yields after it has worked for some time. Busy clients
-            // would keep the core then, although they wait for this thread.
+            // A thread without clients also yields after it has worked for some time. A thread with
+            // clients does not: a client that polls in a loop would get the core and keep it,
+            // although that client only waits for this thread.
             IdleAction::Continue if invoker.clients() == Some(0) && idle.needs_pause(now.mono) => {
                 let began = now_mono();
                 perform(IdleAction::Yield, network);
@@ -125,8 +126,9 @@ pub fn run(
     Halt::Terminated
 }
 
-/// Idles until there may be work for an agent without clients, or until `due`. As long as no client
-/// calls it, such an agent gets work only from sockets, finished background jobs and deadlines.
+/// Idles until there may be work for an agent without clients, or until `due`. Until a new client
+/// sends a request, such an agent gets work only from sockets, finished background jobs and
+/// deadlines.
 ///
 /// The agent is not polled meanwhile: on few cores, that would take CPU time and cache lines from
 /// busy threads.

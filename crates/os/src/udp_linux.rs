@@ -87,9 +87,10 @@ pub(crate) struct BatchSocket {
     /// Number of messages to request in the next call. It is 1 after a quiet period, because a
     /// datagram then mostly comes alone.
     batch: usize,
-    /// Whether messages may be left in the socket. That is so if the last call returned as many as
-    /// requested, and more than one: a single message mostly comes alone. It is also so if an error
-    /// other than [`FaultClass::RetryLater`] ended the read after some messages.
+    /// Whether messages may be left in the socket. True if the last call requested several messages
+    /// and got all of them. A request for one message does not count, because such a message mostly
+    /// comes alone. Also true if an error other than [`FaultClass::RetryLater`] ended the read
+    /// after some messages.
     has_more: bool,
     /// Whether the kernel returns the time at which it received each message.
     is_timed: bool,

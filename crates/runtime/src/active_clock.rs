@@ -20,8 +20,8 @@ use crate::agent::{Agent, Halt, Work};
 pub struct ActiveClock {
     /// The longest span between two updates that counts in full. A longer one counts as a pause.
     step_max: Nanos,
-    /// Monotonic time of the host at the last update, in nanoseconds. A pass updates it only if it
-    /// is at least a sixteenth of `step_max` old, because the update takes a lock.
+    /// Monotonic time of the host at the last update, in nanoseconds. An update takes a lock, so a
+    /// pass makes one only if at least a sixteenth of `step_max` has passed since the last one.
     last: AtomicI64,
     /// How far this clock is behind the host's, in nanoseconds: the sum of all pauses, each without
     /// its first `step_max`. Written before `last`.
@@ -38,7 +38,8 @@ impl ActiveClock {
         Self { step_max, last, paused, change: Mutex::new(()) }
     }
 
-    /// The time of a pass that begins at `now`, and how far the host's clock is ahead of it.
+    /// Returns the time of this clock when the host's clock shows `now`, and how far the host's
+    /// clock is ahead.
     pub fn read(&self, now: Now) -> (Now, Nanos) {
         // Acquire: pairs with the release in `advance`. A thread that sees a new `last` also sees
         // the pause before it.

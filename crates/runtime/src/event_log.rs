@@ -75,7 +75,7 @@ impl EventLog {
         }
     }
 
-    /// Like [`EventLog::log`], if the codes of the events, or their number, are not known before.
+    /// Like [`EventLog::log`], but `describe` returns any number of events, each with its code.
     #[inline]
     pub fn log_all<I>(&self, describe: impl FnOnce() -> I)
     where
@@ -96,7 +96,7 @@ impl EventLog {
     }
 }
 
-/// The line of an event: time, part, name and values.
+/// The line of an event: time, part (driver, archive or cluster), name and values.
 fn line(at: EpochNanos, code: EventCode, values: &str) -> String {
     let (time, values) = (utc(at.as_millis()), printable(values));
     format!("{time} {} {}: {values}", code.part_name(), code.name())

@@ -264,8 +264,9 @@ pub trait File: Send + Sync {
 /// How often to try to lock a file before the last attempt: see [`lock_patiently`].
 const LOCK_ATTEMPTS: usize = 10;
 
-/// Like [`Files::lock`], but tries again for a few milliseconds if the file is locked. Tools lock
-/// the file of an owner for a moment to find out whether the owner runs.
+/// Like [`Files::lock`], but tries again for a few milliseconds if the file is locked. The holder
+/// may be a tool: tools take the lock of a directory for a moment, to find out whether a process
+/// uses the directory.
 ///
 /// # Errors
 /// Any I/O error.

@@ -238,8 +238,8 @@ impl Idle {
     }
 
     /// Called when the thread has slept in [`IdleAction::Wait`] for the time `after`. After a short
-    /// sleep the thread yields longer before the next one, and after a long sleep it yields less.
-    /// If this function is never called, the thread yields as after short sleeps.
+    /// sleep, the thread yields more often before it sleeps again. After a long sleep it yields
+    /// less often. If this function is never called, the thread yields as after short sleeps.
     pub fn woke(&mut self, after: Nanos) {
         let is_short = after < SHORT_SLEEP;
         self.yields_per_pass = if is_short { YIELDS_PER_PASS } else { self.yields_per_pass / 2 };
@@ -265,7 +265,8 @@ impl Idle {
 
     /// Called when the thread has yielded because of [`Idle::needs_pause`], and got the core back
     /// after the time `after`. The thread then works at least as long before the next pause.
-    /// Otherwise it would get almost no time beside a thread that never yields.
+    /// Otherwise it would get almost no CPU time on a core that it shares with a thread that never
+    /// yields.
     pub fn paused(&mut self, after: Nanos) {
         self.work_span = after.max(WORK_SPAN_MAX);
     }

@@ -43,7 +43,7 @@ struct LockOwner {
     process_id: i64,
     start_ms: i64,
     /// Boot id of the host when the process ran. `None` if the host has no boot id, or if an
-    /// earlier version wrote the lock file.
+    /// earlier version of Coracle wrote the lock file.
     boot: Option<u64>,
 }
 

@@ -32,7 +32,8 @@ macro_rules! points {
 points! {
     /// An offer returns back pressure, even if there is room.
     OfferBackPressure: "offers pressed back",
-    /// An offer returns an admin action, as if the publication were rotating to its next term.
+    /// An offer returns an admin action, as if the publication were rotating to its next term
+    /// buffer.
     OfferAdminAction: "offers put off by the turn of a log",
     /// A poll of an image returns at most one fragment, whatever the limit.
     PollOne: "polls cut to one fragment",

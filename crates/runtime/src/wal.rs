@@ -162,8 +162,8 @@ impl WalFile {
     ///
     /// If the sync of a file without a log fails, its content is written again: see
     /// [`sync_or_write_again`]. A file with a log is not written again, so that it keeps its
-    /// modification time. With a new one, the next start would take corrupt bytes in the file for a
-    /// change by other software, and could keep them.
+    /// modification time. With a new modification time, the next start would take corrupt bytes in
+    /// the file for a change by other software, and could keep them.
     ///
     /// # Errors
     /// A file cannot be synced; the error names it.

@@ -28,8 +28,8 @@ struct JobQueue {
     last_due: Nanos,
     /// Outcomes of finished jobs that the agent has not polled yet.
     outcomes: Vec<(Ticket, Outcome)>,
-    /// Number of `outcomes`. It is shared with [`SimBackground`], whose `poll` locks the core only
-    /// if there are any.
+    /// Number of `outcomes`. It is shared with [`SimBackground`], whose `poll` locks the
+    /// `BackgroundCore` only if there are outcomes.
     waiting: Arc<AtomicUsize>,
 }
 

@@ -53,7 +53,7 @@ struct Content {
     /// By sector: every content since the last sync, each with the index of the event that wrote
     /// it.
     sectors: BTreeMap<usize, Vec<SectorVersion>>,
-    /// Each length since the last sync. The index of the event that set it comes first.
+    /// The changes of the length since the last sync, as pairs: index of the event, new length.
     lengths: Vec<(usize, usize)>,
 }
 

@@ -162,8 +162,8 @@ impl World {
     }
 
     /// Advances the time by at least `tick_min`, but not beyond `end`. If an agent may have work
-    /// now, the step is random, up to `tick_max`. Otherwise the time advances to the next event, or
-    /// by `tick_min` if there is none.
+    /// now, the time advances by a random span, up to `tick_max`. Otherwise the time advances to
+    /// the next event, or by `tick_min` if there is none.
     fn advance(&mut self, end: Nanos) {
         let options = &self.options;
         let soonest = self.now + options.tick_min;

@@ -8,8 +8,8 @@
 //! The ids I-1, I-2 and so on name invariants: see docs/simulation.md, "Invariants". While faults
 //! are injected, the test checks that:
 //!
-//! - each term has at most one leader (I-1), whose log never gets shorter (I-2) and has every entry
-//!   that was committed in earlier terms (I-4);
+//! - each leadership term has at most one leader (I-1), whose log never gets shorter (I-2) and has
+//!   every entry that was committed in earlier terms (I-4);
 //! - all members commit the same log (I-3), and each committed entry is on more than half of the
 //!   disks (I-5);
 //! - the commit position of a member never falls and is not beyond its recorded log (I-6), and no

@@ -89,8 +89,8 @@ fn profile_safe_syncs_and_profile_aeron_defaults_does_not() {
     assert_eq!(defaults.driver.terms, driver::config::TermConfig::default());
     assert_eq!(defaults.cluster.timeouts, cluster::config::TimeoutsConfig::default());
     assert_eq!(defaults.cluster.channels.log_channel, "aeron:udp?term-length=64m");
-    // The terms of the log are four times as long as those of `safe`, so the node needs clearly
-    // more memory.
+    // The term buffers of the log are four times as long as with the profile `safe`, so the node
+    // needs clearly more memory.
     assert!(defaults.shared_memory() > 3 * safe.shared_memory() / 2);
 }
 
@@ -125,7 +125,7 @@ fn the_term_length_applies_to_all_streams() {
     let config = settings.config().unwrap();
     assert_eq!(config.driver.terms.term_length, 65_536);
     assert_eq!(config.cluster.channels.log_channel, "aeron:udp?term-length=65536");
-    // Each segment has two terms.
+    // A segment file is as long as two term buffers.
     assert_eq!(config.archive.storage.segment_file_length, 131_072);
     config.archive.check().unwrap();
     let invalid_length = Settings { term_length: Some(100_000), ..base_settings() };

@@ -29,7 +29,7 @@ pub struct FullPassTimer {
     last_full: Option<Nanos>,
     /// Time of the last pass, full or short.
     last: Option<Nanos>,
-    /// Deadline in the work of the last full pass.
+    /// The deadline that the last full pass returned in its `Work`.
     due: Nanos,
 }
 

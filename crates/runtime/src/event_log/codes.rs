@@ -1,4 +1,5 @@
-//! The events that can be chosen, with the names and numbers that Aeron's agent gives them.
+//! The events that can be chosen, with the names and numbers from Aeron's logging agent. Each event
+//! belongs to one *part*: driver, archive or cluster.
 //!
 //! Coracle does not log all of them. The crates `driver`, `archive` and `cluster` each have a
 //! module that says which event has which code.

@@ -1,4 +1,5 @@
-//! The options that choose the events of the log, as Aeron's agent has them.
+//! The options that choose the events of the log, as Aeron's logging agent has them. Each *part*
+//! (driver, archive or cluster) has its own options.
 
 use std::path::PathBuf;
 

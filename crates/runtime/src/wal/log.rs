@@ -41,10 +41,11 @@ const CONTENT: u32 = 1;
 const CHANGED: u32 = 2;
 const APPLIED: u32 = 3;
 const HEADER_LENGTH: usize = 28;
-/// The length of the log file is a multiple of this, in bytes. Otherwise the file was truncated.
+/// The length of the log file is a multiple of this, in bytes. Any other length shows that the log
+/// file was truncated.
 const CHUNK: u64 = 64 << 10;
-/// A log that exceeds the length of the content by more than this, in bytes, is replaced by a new
-/// one, because each start reads the whole log.
+/// A log may be this many bytes longer than the file that it protects. A longer log is replaced by
+/// a new one, because each start reads the whole log.
 const SLACK: u64 = 1 << 20;
 
 /// The path of the log that belongs to a file.

@@ -160,7 +160,7 @@ impl ClientProcess {
         let is_too_long_due = oracle.now < oracle.contents.too_long_until && self.rng.chance(0.02);
         // The limit is known once the first session is open.
         if is_too_long_due && connected.messages.longest_message().is_some() {
-            // Too long even for a log with terms of 128 KiB, which `change_options` can set.
+            // Too long even for a log with term buffers of 128 KiB, which `change_options` can set.
             let message = vec![7; 2 * LONGEST_MESSAGE + 100 + self.rng.below(20_000) as usize];
             let outcome = connected.messages.try_submit(&message);
             let is_refused = matches!(outcome, Err(SubmitError::MessageTooLong { .. }));

@@ -12,7 +12,7 @@ use super::node::TERM_LENGTH;
 /// each answer.
 const SESSION_HEADER_LENGTH: usize = 32;
 /// Length in bytes of the longest message that a service can send to itself. Aeron limits a message
-/// to an eighth of a term, and the session header is a part of it.
+/// to an eighth of a term buffer, and the session header counts towards this limit.
 pub(super) const LONGEST_MESSAGE: usize = TERM_LENGTH as usize / 8 - SESSION_HEADER_LENGTH;
 /// Length in bytes of the longest payload of a client message and of its answer. Both have a second
 /// header, which contains the number of the message.
@@ -21,7 +21,7 @@ pub(super) const LONGEST_PAYLOAD: usize = LONGEST_MESSAGE - MARKED_HEADER_LENGTH
 /// The purpose of a message. Each purpose has its own numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Purpose {
-    /// An answer to a client. Its number is that of the answered event.
+    /// An answer to a client. Its number is that of the log event that the service answers.
     Answer,
     /// A message of the service to itself. The first one has number 1.
     Service,

@@ -11,7 +11,8 @@ use super::node::{ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY};
 use super::plan::FaultKind;
 use super::simulation::SimulationRun;
 
-/// More operations than a disk performs during one fault. If this many are to fail, all of them do.
+/// More operations than a disk performs during one fault. With this count, every operation fails
+/// until the fault ends.
 const EVERY_OPERATION: u32 = 1_000_000;
 /// Longest time in milliseconds until a member starts again after a fault of its files.
 const DOWN_TIME_MAX_MS: u64 = 3_000;

@@ -216,7 +216,7 @@ impl SimulationRun {
     }
 
     /// Kills all members, or cuts the power of all members. If archives do not sync, always kills
-    /// them, because a power cut would lose acknowledged data.
+    /// the members, because a power cut would lose acknowledged data.
     fn inject_outage(&mut self, rng: &mut Rng) {
         if self.plan.sync == archive::config::SyncLevel::None || rng.chance(0.5) {
             return self.kill_all(rng);

@@ -146,7 +146,7 @@ impl Fixture {
     /// Fills the disk of a member. Removing files makes no room.
     ///
     /// The fault ends with [`Fixture::repair`], with [`Fixture::finish`], or when the member starts
-    /// again. Only a start by [`Fixture::try_start`] does not end it.
+    /// again. A start by [`Fixture::try_start`] is an exception: the fault then stays.
     pub fn fill_disk(&mut self, member: usize) {
         let host = self.host(member);
         self.simulation.world.disk_faults(host).set_space(0);

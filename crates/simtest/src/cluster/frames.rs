@@ -71,8 +71,8 @@ impl Disk {
         self.recording
     }
 
-    /// Checks that terms follow each other without a gap in one recording, and that no snapshot of
-    /// a service has two entries for the same position (I-17).
+    /// Checks that leadership terms follow each other without a gap in one recording, and that no
+    /// snapshot of a service has two entries for the same position (I-17).
     pub(super) fn check_records(&mut self) -> Result<(), String> {
         let path = Path::new(CLUSTER_DIRECTORY).join("recording.log");
         let Ok(file) = self.ports.files.open(&path) else { return Ok(()) };

@@ -63,9 +63,9 @@ impl DriverResources {
         }
     }
 
-    /// Describes a leak in the driver of a member: `later` has more than [`GROWTH_MAX`] counters of
-    /// one type, or log buffers, in addition to those of `self`. Returns `None` if there is no
-    /// leak.
+    /// Describes a leak in the driver of a member. From `self` to `later`, neither the number of
+    /// log buffers nor the number of counters of any type may grow by more than [`GROWTH_MAX`].
+    /// Returns `None` if there is no leak.
     ///
     /// `self` has the maxima of all members' drivers at the time when the members began to serve.
     pub(super) fn growth_in(&self, later: &Self) -> Option<String> {
@@ -80,8 +80,8 @@ impl DriverResources {
             .then(|| format!("{now} buffers, at first {then}: {:?}", later.logs))
     }
 
-    /// Describes a leak in the driver of clients: it has more counters or log buffers in `later`
-    /// than in `self`. Returns `None` if there is no leak.
+    /// Describes a leak in the driver on a host of clients: the driver has more counters or log
+    /// buffers in `later` than in `self`. Returns `None` if there is no leak.
     pub(super) fn excess_in(&self, later: &Self) -> Option<String> {
         if later.counters.len() > self.counters.len() {
             let more = later.counters.iter().filter(|it| !self.counters.contains(it));

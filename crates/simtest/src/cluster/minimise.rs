@@ -54,7 +54,8 @@ pub fn minimise(
 }
 
 /// Runs a scenario. Returns its failure and the time of the failure in milliseconds; `None` if the
-/// scenario passes. The time of a panic is unknown, so the end of the faults is returned.
+/// scenario passes. The time of a panic is unknown, so the time at which faults end is returned
+/// instead.
 fn find_failure(scenario: &Scenario, bug: InjectedBug) -> Option<(String, u64)> {
     match catch_unwind(AssertUnwindSafe(|| run_scenario(scenario, bug))) {
         Ok(Ok(_)) => None,

@@ -226,8 +226,8 @@ pub(super) fn combine_agents(agents: Vec<Box<dyn Agent>>) -> Vec<Box<dyn Agent>>
     vec![Box::new(Together::new("node", agents))]
 }
 
-/// Options of every driver: small buffers and terms, the receiver window of the plan, and a short
-/// linger of closed publications.
+/// Options of every driver: small buffers, a short term length, the receiver window of the plan,
+/// and a short linger of closed publications.
 pub(super) fn driver_config(plan: &Plan) -> driver::Config {
     let mut config = driver::Config::small(DRIVER_DIRECTORY);
     config.buffers.counters_values_length = 128 << 10;
