@@ -246,8 +246,9 @@ impl GivenOptions {
         }
     }
 
-    /// Checks the options of a driver, and adds warnings about those without effect. Replaces the
-    /// threading mode `INVOKER`, which Coracle's driver does not have, by `SHARED`.
+    /// Checks the options of a driver, and adds the warning of `aeron.dir.warn.if.exists`. Replaces
+    /// the threading mode `INVOKER`, which Coracle's driver does not have, by `SHARED`, also with a
+    /// warning.
     ///
     /// # Errors
     /// The value of an option is not allowed.

@@ -1,9 +1,10 @@
 //! [`ReliefThread`]: runs the other parts of a node while a service keeps their thread busy.
 //!
-//! Without this thread, a leader would be replaced, and clients would lose their connections. The
-//! other parts are the driver, the archive, the consensus module, and the Aeron clients through
-//! which the services use the driver. If driver and archive have threads of their own, only the
-//! consensus module and these Aeron clients need relief.
+//! Without this thread, a leader with a busy service would send no heartbeats. It would be
+//! replaced, and clients would lose their connections. The other parts are the driver, the archive,
+//! the consensus module, and the Aeron clients through which the services use the driver. If driver
+//! and archive have threads of their own, only the consensus module and these Aeron clients need
+//! relief.
 
 use std::io;
 use std::sync::Arc;
@@ -17,8 +18,9 @@ use runtime::active_clock::ActiveClock;
 use runtime::idle::{Idle, IdleStrategy};
 use runtime::network::Network;
 
-/// Time between two checks whether the node's own thread has begun a new pass. An idle thread may
-/// sleep for up to 50 ms between two passes. With a shorter interval it would count as busy.
+/// Time between two checks whether the node's own thread has begun a new pass. When that thread is
+/// idle, it may sleep for up to 50 ms between two passes. With an interval below 50 ms, such a
+/// sleep would look like a busy service.
 ///
 /// When a service becomes busy, a leader may be silent for up to twice this time. Its followers
 /// accept that, because their heartbeat timeout is 400 ms or more with each

@@ -242,7 +242,8 @@ fn configure(
     let mut options = ContainerOptions::default();
     if file.is_some() {
         // If `aeron.cluster.services.dir` is set, `aeron.cluster.dir` is the directory of the
-        // consensus module. So the service ignores it, unless it is on the command line.
+        // consensus module. So the service ignores `aeron.cluster.dir`, unless this property is on
+        // the command line.
         if given.last("aeron.cluster.services.dir").is_some() {
             given.options.retain(|option| {
                 option.name != "aeron.cluster.dir" || matches!(option.origin, Origin::Flag(_))

@@ -151,8 +151,9 @@ impl Config {
         let above_interval = "expected more than aeron.timer.interval";
         // Aeron has the same rules. A client that pauses for less than the client liveness timeout
         // may continue its unfinished message. So the driver must not turn the message into padding
-        // within that time. Timeouts are checked once in each timer interval, so the driver could
-        // not keep to shorter ones.
+        // within that time. The other two rules exist because the driver checks timeouts only once
+        // in each timer interval, and so could not enforce a timeout that is shorter than this
+        // interval.
         let rules: [Rule; 3] = [
             (
                 timeouts.publication_unblock > timeouts.client_liveness,

@@ -25,7 +25,7 @@ struct KnownDriver {
     announced: Nanos,
 }
 
-/// An address that gets frames.
+/// Another driver's address, to which this driver sends frames with names.
 struct Neighbor {
     /// When the driver at this address last announced its name.
     announced: Nanos,
@@ -73,12 +73,13 @@ impl DriverNames {
         self.drivers.len()
     }
 
-    /// Where to send the own name.
+    /// The addresses to which this driver sends its own name.
     pub(crate) fn neighbors(&self) -> impl ExactSizeIterator<Item = SocketAddr> {
         self.neighbors.keys().copied()
     }
 
-    /// Where to send the names of other drivers.
+    /// The listeners: the neighbours that have announced their name directly to this driver. Only
+    /// they get the names of other drivers.
     pub(crate) fn listeners(&self) -> impl Iterator<Item = SocketAddr> {
         let listeners = self.neighbors.iter().filter(|(_, known)| known.has_announced);
         listeners.map(|(address, _)| *address)

@@ -64,8 +64,9 @@ impl Agent for TunedAgent {
         Ok(work)
     }
 
-    /// Returns `None` with the idle strategy `controllable`, so that the thread skips no passes:
-    /// the idling happens in `do_work`.
+    /// Returns `None` with the idle strategy `controllable`, because the thread may skip passes if
+    /// the number of clients is 0. With this strategy it must skip none: the idling happens in
+    /// `do_work`.
     fn clients(&self) -> Option<usize> {
         self.agent.clients().filter(|_| self.control.is_none())
     }

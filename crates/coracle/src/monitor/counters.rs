@@ -36,8 +36,9 @@ impl Counters {
         type_id: CounterTypeId,
     ) -> impl Iterator<Item = (StreamKey<'static>, &CounterRecord)> {
         self.of_type(type_id).filter_map(|record| {
-            // The ids are the first 16 bytes. The channel is left out: the key has only its
-            // beginning, which may end within a character.
+            // The ids are the first 16 bytes. The next 4 bytes, the length of the channel, stay 0,
+            // so that no channel is decoded: the key has only the beginning of the channel, which
+            // may end within a character.
             let mut ids = [0; 20];
             ids[..16].copy_from_slice(&record.key[..16]);
             let StreamKey { registration_id, session_id, stream_id, .. } = StreamKey::decode(&ids)?;

@@ -19,7 +19,8 @@ const LINK_LENGTH_MAX: u64 = 4096;
 /// default of Aeron.
 pub(super) const LIVENESS_MS: i64 = 10_000;
 /// Replaces [`LIVENESS_MS`] if the lock of the directory is free. A free lock does not prove that
-/// the owner is dead, because Aeron takes no lock. But Aeron writes a heartbeat every second.
+/// the owner is dead, because Aeron takes no lock. But while Aeron runs, it writes a heartbeat
+/// every second, so its heartbeat never gets this old.
 const UNLOCKED_LIVENESS_MS: i64 = 2_500;
 
 /// The header of the mark file of a consensus module, a backup or an archive.

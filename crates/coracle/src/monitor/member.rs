@@ -130,9 +130,11 @@ impl<'a> MemberCounters<'a> {
         services.collect()
     }
 
-    /// The position of the recording that has the same session id as the log of the services.
+    /// The position of the log's recording. That recording has the same session id as the image
+    /// from which a service reads the log.
     fn recorded_position(&self) -> Option<i64> {
-        // Both kinds of keys have the session id at this offset.
+        // The keys of subscriber positions and of recording positions both have the session id at
+        // this offset.
         let session_id = |record| key_i32(record, 8);
         let log = self.service_errors().find_map(|(id, errors)| self.log_position(id, errors))?;
         let mut recordings = self.counters.of_type(RECORDING_POSITION_TYPE);

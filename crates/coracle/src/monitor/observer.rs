@@ -113,8 +113,8 @@ impl Observer {
     }
 
     /// Whether the path is the directory of a node or a backup, which has its archive in `archive`.
-    /// The cluster directory cannot show this: at the first start, the archive writes its mark file
-    /// before the consensus module does.
+    /// Does not look for the cluster directory, which may have no mark file yet: at the first
+    /// start, the archive writes its mark file before the consensus module does.
     fn is_node(&self) -> bool {
         let archive = self.path.as_ref().map(|path| path.join("archive"));
         archive.is_some() && archive == self.place.archive_directory

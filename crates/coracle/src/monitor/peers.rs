@@ -113,7 +113,7 @@ fn consensus_images(counters: &Counters, client_id: i64) -> BTreeMap<i64, i64> {
 }
 
 /// Reads up to [`TAIL_LENGTH`] bytes before `position` from the file of a log buffer, within one
-/// term. Also returns the offset of these bytes in their term.
+/// term buffer. Also returns the offset of these bytes in that term buffer.
 fn read_tail(path: &Path, position: i64) -> Option<(u64, Vec<u8>)> {
     let file = File::open(path).ok()?;
     let metadata_offset = file.metadata().ok()?.len().checked_sub(METADATA_LENGTH as u64)?;
@@ -130,7 +130,7 @@ fn read_tail(path: &Path, position: i64) -> Option<(u64, Vec<u8>)> {
     Some((offset, bytes))
 }
 
-/// The last report in these bytes of a term, which begin at `term_offset`.
+/// The last report in `bytes`, which were read at `term_offset` in a term buffer.
 fn newest_report(term_offset: u64, bytes: &[u8]) -> Option<Report> {
     // Frames have no link to their predecessor. But they are aligned to the length of a header,
     // and each header contains its own offset.

@@ -103,10 +103,10 @@ const IDENTITY_AND_SAFETY: [&str; 15] = [
     "coracle.",
 ];
 
-/// Whether a node ignores the environment variable for this property. Applies only if keys give the
-/// node's directory, its member id and the members. Such variables are often set for other programs
-/// on the host. With `AERON_DIR`, for example, all nodes on the host would try to use the same
-/// directory.
+/// Whether a node ignores the environment variable for this property. The node ignores variables
+/// only if its keys give its directory, its member id and the members. The ignored variables are
+/// often set for other programs on the host. With `AERON_DIR`, for example, all nodes on the host
+/// would try to use the same directory.
 pub(crate) fn is_variable_ignored(property: &str) -> bool {
     let is_contained = |part: &&str| {
         // `.id` must not match `.idle`.

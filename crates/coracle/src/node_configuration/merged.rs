@@ -2,8 +2,10 @@
 //! the configuration file, such as `member_id`, or the flag for that entry.
 //!
 //! A source overrides those before it in this list: environment, configuration file, property
-//! files, command line. Within the configuration file and the command line, properties override
-//! keys.
+//! files, command line. Within the configuration file, properties override keys. The same holds
+//! within the command line. There is one exception to this order: a property in the configuration
+//! file overrides a value that is derived from a flag, such as `aeron.cluster.dir` from
+//! `--directory`.
 
 use std::path::Path;
 

@@ -273,8 +273,8 @@ pub(crate) enum Treatment {
 }
 
 impl Treatment {
-    /// The text of the warning or the error. It has the value only if that is the reason, because
-    /// the value of an unknown property may be a password.
+    /// The text of the warning or the error. Only the text for a refused option contains the value.
+    /// Other texts leave it out, because the value of an unknown property may be a password.
     pub(crate) fn message(self, name: &str, value: &str) -> Option<String> {
         Some(match self {
             Self::Ignore => return None,

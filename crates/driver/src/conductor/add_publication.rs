@@ -259,7 +259,8 @@ impl Conductor {
         let spies = parameters
             .spies_simulate_connection
             .unwrap_or(self.config.subscriptions.spies_simulate_connection);
-        // The terms of a response prototype may be shorter than the `term-length` of its channel.
+        // Compares with the `term-length` in the existing publication's channel, if it has one.
+        // With `response-correlation-id=prototype`, the actual terms may be shorter than that.
         let term_length = record.settings.parameters.term_length.unwrap_or(shape.term_length);
         let checks = [
             ("mtu", parameters.mtu.is_none_or(|mtu| mtu == shape.mtu)),

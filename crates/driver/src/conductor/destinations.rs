@@ -59,8 +59,8 @@ impl Conductor {
     /// the destination have no effect.
     ///
     /// Returns `Break` if the command has to wait for the lookup of the host name. As in Aeron's C
-    /// driver, the lookup may fail: the sender then requests further lookups until the name has an
-    /// address.
+    /// driver, a failed lookup is no error: the destination then has no address yet, and the sender
+    /// requests further lookups until one succeeds.
     fn resolve_send_destination(
         &mut self,
         channel: &Channel<'_>,

@@ -66,7 +66,8 @@ impl Conductor {
     }
 
     fn on_publication_error(&mut self, error: &ReceivedError) {
-        // Logs only rejected images. Refused datagrams are normal whenever a receiver's process
+        // Logs the error only if a receiver has rejected its image. The sender also reports when
+        // the receiver's host refuses datagrams, but that is normal whenever a receiver's process
         // ends. The text omits session id and port, so that repeated rejections share one entry in
         // the error log.
         if error.code == ErrorCode::IMAGE_REJECTED.0 {

@@ -475,8 +475,9 @@ impl Conductor {
         for subscription in subscription_ids {
             self.send_unavailable(id, subscription);
         }
-        // After a sender fell silent, the receiver ignores the session until this command. With
-        // `rejoin=false`, the command is sent only if all subscribers had left the image.
+        // After a sender fell silent, the receiver ignores the session until it gets the command
+        // `EndCoolDown`. With `rejoin=false`, the command is sent only if all subscribers had left
+        // the image.
         if rejoins || is_unwanted {
             self.to_receiver.push(ReceiverCommand::EndCoolDown { endpoint, stream, session });
         }

@@ -156,7 +156,7 @@ impl Conductor {
             mtu_length: shape.mtu,
             term_length: shape.term_length,
             page_size: self.logs.page_size(),
-            // Only the logs of publications have the values that are 0 here.
+            // The fields that are set to 0 here are used only in the logs of publications.
             publication_window_length: 0,
             receiver_window_length: window,
             max_resend: 0,

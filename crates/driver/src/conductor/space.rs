@@ -27,7 +27,8 @@ pub(crate) const RESERVED_AT_START: i64 = 2 * PAGE;
 /// would cause more jobs.
 const STEP: i64 = 256 << 10;
 /// Space is scarce if fewer bytes than this are free. Free space is checked only once a second and
-/// for each new log. Other processes may take up to this much between two checks.
+/// for each new log. The limit is high enough that other processes are unlikely to fill the file
+/// system between two checks.
 pub(crate) const SCARCE_BELOW: u64 = 2 << 30;
 
 /// The part of a log that has disk space, as positions of its stream.

@@ -17,7 +17,7 @@ const MULTI_GAP_FORM: &str = "expected term-id=0|gap-radix=4096|gap-length=128|t
                               a power of two as gap-radix";
 
 config! {
-    /// Artificial loss (docs/aeron.md).
+    /// Artificial loss (docs/options.md).
     pub struct InterceptorConfig {
         /// Drops some of the received data, to test programs: `loss`, `fixed-loss` and
         /// `multi-gap-loss`, with commas between them.
