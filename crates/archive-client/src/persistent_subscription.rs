@@ -5,7 +5,7 @@
 //! Connect -> Describe -> StartReplay -> Replay -> Live
 //!   with StartPosition::Live:      Describe -> Live
 //!   if the image closes:           Replay or Live -> Connect
-//!   after an error that may pass:  any state -> Connect
+//!   after a temporary error:       any state -> Connect
 //! ```
 //!
 //! Recording and live stream have the same positions. The replay delivers messages until it reaches
@@ -116,14 +116,15 @@ pub struct PersistentSubscription {
     handle: Handle,
     link: ArchiveLink,
     state: State,
-    /// Where to continue: the requested start, then [`StartPosition::At`] once the position of the
-    /// first message is known.
+    /// Where to continue reading. At first this is the requested start. Once the position of the
+    /// first message is known, it is [`StartPosition::At`] with the position of the next fragment.
     next: StartPosition,
     /// How many replays the archive has refused since it last started one.
     refusals: u32,
     /// The live stream is added once the replay is at most this many bytes behind the recording.
     join_window: i64,
-    /// Assembles messages across all streams, since these have the same frames.
+    /// One assembler for both the replays and the live stream. They have the same frames, so a
+    /// message may begin in one and end in the other.
     assembler: ImageAssembler,
     events: VecDeque<PersistentSubscriptionEvent>,
     counters: Counters,
@@ -402,8 +403,8 @@ impl PersistentSubscription {
     ) -> Result<(State, usize), Problem> {
         let session = replaying.replay.session;
         let result = self.read_replay(replaying, limit, now, on_message);
-        // The archive would continue for seconds before it notices that nobody reads the replay.
-        // With a retry each 100 ms, it would soon have as many replays as it allows.
+        // Stops a replay that is no longer read, because the archive needs seconds to notice that
+        // by itself. With a retry every 100 ms, the archive would soon reach its limit of replays.
         if !matches!(result, Ok((State::Replay(_), _)))
             && let Some(archive) = self.link.archive()
         {
@@ -428,8 +429,8 @@ impl PersistentSubscription {
             }
             return Err(Problem::Retry("the replay has not connected in time".to_string()));
         };
-        // The driver may have joined the replay late, after an interruption. Messages are missing
-        // then.
+        // After an interruption, the driver may have joined the replay at a later position than the
+        // requested one. The messages in between would be missing.
         if self.next != StartPosition::At(image.position()) {
             return Err(Problem::Retry("the beginning of the replay was lost".to_string()));
         }

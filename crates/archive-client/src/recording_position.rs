@@ -18,7 +18,8 @@ const TYPE_ID: CounterTypeId = CounterTypeId(100);
 /// }
 /// ```
 ///
-/// A search reads all counters of the driver, so keep its result.
+/// To find the counter, `of_session` and `of_recording` search the counters of the driver. So keep
+/// the value that they return, instead of calling them for each read.
 pub struct RecordingPosition {
     recording_id: i64,
     reader: CounterReader,

@@ -2,8 +2,9 @@
 //!
 //! With such a channel the subscriber names no address of its own, so it may be behind a NAT. The
 //! archive replays to the sender of the publication on which the request arrives. The request
-//! therefore needs a publication that belongs to the subscription, and a token by which the archive
-//! recognises the session.
+//! therefore needs a separate publication, whose channel refers to the subscription
+//! (`response-correlation-id`). The request also needs a token, by which the archive recognises the
+//! control session.
 //!
 //! ```text
 //! request a token -> add the publication -> offer the request -> wait for the answer

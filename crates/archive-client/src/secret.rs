@@ -1,7 +1,8 @@
 //! A secret that clients and servers share, and what clients without it may do.
 //!
 //! The built-in authenticators of archives and clusters compare the secret with the credentials of
-//! each client. The parts of a node send it to archives as their own credentials.
+//! each client. Cluster members, services and archives send the secret as their own credentials
+//! when they connect to an archive.
 //!
 //! Options name the file that contains the secret, never the secret itself. This module does not
 //! read files: the program passes a function to [`Secret::read`].
@@ -25,7 +26,8 @@ pub const SECRET_CHALLENGE: &[u8] = b"secret";
 /// Reads at most the given number of bytes from the beginning of a file.
 pub type ReadFile<'a> = &'a dyn Fn(&Path, u64) -> io::Result<Vec<u8>>;
 
-/// A secret. As text it is only the path of its file, so that it cannot appear in logs.
+/// A secret. Formatting it shows only the path of its file, so that the secret cannot appear in
+/// logs.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret {
     file: Option<PathBuf>,
@@ -44,8 +46,8 @@ impl Secret {
     /// file is named, or if the secret is already known.
     ///
     /// # Errors
-    /// The file cannot be read, or has no secret of 1 to [`SECRET_BYTES_MAX`] bytes. The text names
-    /// the file.
+    /// The file cannot be read, or has no secret of 1 to [`SECRET_BYTES_MAX`] bytes. The error
+    /// message names the file.
     pub fn read(&mut self, read: ReadFile<'_>) -> io::Result<()> {
         let Some(path) = self.file.as_ref().filter(|_| self.bytes.is_empty()) else {
             return Ok(());

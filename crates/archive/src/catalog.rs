@@ -4,6 +4,9 @@
 //! memory, and each change is also written to the file. If syncs are enabled, the archive confirms
 //! a change only once it is synced. For the layout, see docs/archive-files.md, "Catalog".
 //!
+//! A recording is "in service" if its entry has the state VALID. It is "out of service" if the
+//! state is INVALID, usually because the recording is corrupt.
+//!
 //! These are the states that a crash can leave:
 //!
 //! 1. The next id is written, but not the new entry: the id is never used.
@@ -162,8 +165,8 @@ impl Catalog {
         }
         let mut file = WalFile::open(files, &path)?;
         let mut findings = Vec::new();
-        // An existing log first repairs the file. A new log is created at the end, because it
-        // contains a copy of the file.
+        // If a write-ahead log exists, it repairs the file before the file is read. Otherwise the
+        // log is created at the end of this function, because it contains a copy of the file.
         if has_wal && WalFile::has_log(&**files, &path)? {
             findings = file.open_log()?;
         }
@@ -225,8 +228,8 @@ impl Catalog {
             match self.read_entry(rest, offset as u64) {
                 Ok(0) => break,
                 Ok(length) => offset += length,
-                // Removes a torn last entry. If it was new, and syncs of the catalog are enabled,
-                // its recording had not begun.
+                // Removes a torn last entry. If the entry was new and syncs of the catalog are
+                // enabled, no data is lost: a recording begins only after its entry is synced.
                 Err(_) if is_last(rest) => {
                     // Zeroes the rest of the file, so that no old byte can be taken for a part of
                     // the next entry.

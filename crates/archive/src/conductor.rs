@@ -280,8 +280,8 @@ impl Conductor {
         if let Some(reason) = session.abort_reason() {
             self.reject(session.image(), reason);
         }
-        // The texts contain neither client nor session. The error log stores equal texts only once,
-        // so it does not fill up when a client tries again and again.
+        // These messages name neither the client nor the session. The error log stores equal
+        // messages only once, so it does not fill up when a client tries again and again.
         if session.is_rejected() {
             self.log_error("refused a client: its credentials were rejected", now);
         } else if let Some(reason) = session.abort_reason() {

@@ -13,9 +13,10 @@
 //! | 1 | id of a recording; a session id that its frames may contain |
 //! | 2 | boot id of the host at the last start of the archive (0: unknown); options at that start |
 //!
-//! The CRC-32C covers the whole record, with zeros in its own place. The options are a byte each:
-//! sync level, record checksum (0 none, 1 CRC-32, 2 CRC-32C) and write-ahead log (0 off, 1 on). The
-//! other 5 bytes are the low bits of the start time in milliseconds since 1970.
+//! The CRC-32C is computed over the whole record, with the CRC field set to zero. The first three
+//! bytes of the options are the sync level, record checksum (0 none, 1 CRC-32, 2 CRC-32C) and
+//! write-ahead log (0 off, 1 on). The other 5 bytes are the low bits of the start time in
+//! milliseconds since 1970.
 //!
 //! A frame without a checksum has its session id where other frames have the checksum. To recognise
 //! such frames, readers need the session ids of all images of the recording, but the catalog
@@ -81,7 +82,7 @@ impl RunInfo {
     /// The recordings are durable enough in each of these cases:
     ///
     /// - This run does not sync.
-    /// - The earlier run synced its data. That run had first synced all older data.
+    /// - The earlier run synced its data. At its start, it made sure that older data was synced.
     /// - The host has restarted since the earlier run. All data that remains is then on the disk.
     ///
     /// The last two cases count only if the mark file has the start time of the earlier run.

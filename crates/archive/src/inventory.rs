@@ -99,10 +99,11 @@ impl Inventory<'_> {
             if held.contains(&false) {
                 continue;
             }
-            // A target is extended once all segments are moved. So if `other` covers the whole
-            // recording, only the source has to be made empty. But if the recording still has a
-            // segment with frames, it was not migrated: `other` is a copy, and the missing segments
-            // are lost.
+            // Here `recording` would be the source of the migration, and `other` the target. A
+            // target is extended only after all segments are moved. So if `other` covers all of
+            // `recording`, the only step left is to make `recording` empty. But if `recording`
+            // still has a segment with frames, it was not migrated: `other` is a copy, and the
+            // missing segments are lost.
             //
             // A migrated source may still have one segment without frames, which followed its last
             // full one. It is removed here.

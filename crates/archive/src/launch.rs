@@ -79,7 +79,7 @@ pub struct Archive {
 }
 
 /// Opens the archive's directory, repairs the files of the previous run, and begins to connect to
-/// the driver whose directory `aeron` names.
+/// the driver. The parameter `aeron` contains the directory of that driver.
 ///
 /// Blocks on file I/O, which takes longer if recordings have to be repaired. Later, the agent
 /// leaves syncs to background jobs, except when a recording is extended, truncated or migrated,

@@ -8,7 +8,7 @@
 //! a recording to the disk, at least 4 MiB at a time. After another 64 MiB of the recording, the
 //! archive asks the host to drop the written pages.
 //!
-//! While new pages are slow, much less stays cached: see [`CacheLimit`].
+//! While writes to new pages are slow, the archive keeps much less data cached: see [`CacheLimit`].
 //!
 //! The host may ignore these requests: neither the content of files nor their durability depends on
 //! them.
@@ -50,8 +50,8 @@ const SHORT_LIMIT_SPAN: i64 = 16 << 30;
 /// Decides how many bytes of each recording stay cached, from the speed of writes.
 ///
 /// A growing cache needs pages that the kernel has not used recently. Some hypervisors take such
-/// pages away, and need ten times as long to provide one as the write to it takes. With a short
-/// limit, the recordings use the same few pages again and again.
+/// pages away from the guest. Providing such a page again takes ten times as long as writing to it.
+/// With a short limit, the recordings use the same few pages again and again.
 pub(crate) struct CacheLimit {
     /// `coracle.archive.cached.length`.
     configured: i64,
@@ -133,7 +133,8 @@ impl PageCacheTracker {
         }
         let end = end - (self.layout.offset(end) % ALIGNMENT).cast_signed();
         self.add(self.write_requested, end, directory, &mut advice.to_write);
-        // Pages of this request are not dropped yet, even if it is long: they are still dirty.
+        // The pages that were just added to `to_write` are still dirty. So none of them is dropped
+        // yet, even if their range is longer than `DROP_DISTANCE`.
         let end = std::mem::replace(&mut self.write_requested, end).min(end - DROP_DISTANCE);
         if end > self.drop_requested {
             self.add(self.drop_requested, end, directory, &mut advice.to_drop);

@@ -53,7 +53,7 @@ use crate::segment::{self, Segment};
 use scan::{Scan, Scanner};
 
 /// Number of bytes of full segments that are checked for holes if no `.rec.sum` file shows what was
-/// synced. It is meant to exceed the amount of written data that a host keeps in memory only.
+/// synced. It is meant to exceed the amount of dirty data in a host's page cache.
 const RECHECKED: i64 = 256 << 20;
 
 /// Why the end of a recording cannot be found.
@@ -190,8 +190,8 @@ pub(crate) enum EndedBy {
 /// return what is on the disk.
 ///
 /// Returns how to check the frames. Usually this is `ended_by`. But if an earlier sync had failed,
-/// the disk may lack written bytes even after a kill. If it does, returns [`EndedBy::PowerCut`],
-/// because frames may be torn as after a power cut.
+/// the disk may lack written bytes even after a kill. If bytes are missing on the disk, returns
+/// [`EndedBy::PowerCut`], because frames may be torn as after a power cut.
 ///
 /// # Errors
 /// A segment cannot be synced, so the end of the recording cannot be found.
@@ -319,7 +319,8 @@ pub(crate) fn recover_after(
             let mut beyond = above.clone();
             // If this segment is full, the recording ends at the base of the next one. If that
             // segment exists, it is kept, but emptied: it is taken off the list of segments to
-            // remove. `end` is then its `End`, which tells why it has no valid frames.
+            // remove. The result then has the `End` of the kept segment, which is the reason why
+            // that segment has no valid frames.
             let is_kept = end == End::Full && beyond.pop().is_some();
             let end = if is_kept { end_above } else { end };
             recovered = Some(Recovered { stop_position: position, end, beyond });

@@ -73,9 +73,9 @@ pub struct Writer {
     /// Copy of a block, into which checksums are written.
     scratch: AlignedBytes,
     header_checksums: Option<ChecksumWriter>,
-    /// Whether the last frame may look as if a power cut had torn it: it has no checksum and
-    /// contains a page of zeros, or it was written before this writer was opened and has no header
-    /// checksum. Always false if segments are not synced.
+    /// Whether the last frame may look as if a power cut had torn it. This is so if the frame has
+    /// no checksum and contains a page of zeros. It is also so if the frame was written before this
+    /// writer was opened and has no header checksum. Always false if segments are not synced.
     looks_torn: bool,
     page_cache: PageCacheTracker,
     /// Whether to prepare segments for large folios: see [`folios`].
@@ -303,8 +303,8 @@ impl Writer {
         }
     }
 
-    /// Whether the last frame may look torn, so that a note has to show that it is complete: see
-    /// [`Writer::note_synced`].
+    /// Whether the last frame may look torn. If so, the `.rec.sum` file has to show that the frame
+    /// is synced, and therefore complete: see [`Writer::note_synced`].
     pub(crate) const fn looks_torn(&self) -> bool {
         self.looks_torn
     }
@@ -314,7 +314,7 @@ impl Writer {
     /// file and the directory before it publishes the position.
     ///
     /// # Errors
-    /// The note cannot be written.
+    /// The file cannot be written.
     pub(crate) fn note_synced(&self, position: i64) -> io::Result<Arc<dyn File>> {
         // If the last frame fills its segment, `position` is already the base of the next one.
         let base = self.layout.base(position - 1);

@@ -106,8 +106,8 @@ struct Fault {
     seconds: i64,
 }
 
-/// Injects faults for `span`, one or two at a time, and checks after each time that the cluster
-/// recovers. If this succeeds, all faults have ended, except that clocks stay wrong.
+/// Injects faults for `span`, one or two at a time, and checks after each such round that the
+/// cluster recovers. If this succeeds, all faults have ended, except that clocks stay wrong.
 ///
 /// # Errors
 /// A fault cannot be injected or ended, a client or member does not behave as it must, the cluster
@@ -116,7 +116,8 @@ pub(crate) fn inject(world: &mut World, seed: u64, span: Nanos) -> Result<Totals
     let mut rng = Rng::new(seed, "faults");
     let mut totals = Totals::default();
     let end = clock::now().mono + span;
-    // First each kind is injected once, in random order. Later ones are drawn by their frequency.
+    // First each kind is injected once, in random order. After that, kinds are drawn by their
+    // frequency.
     let kinds = supported_kinds(world);
     let mut not_injected: Vec<FaultKind> = kinds.iter().map(|(kind, _)| *kind).collect();
     rng.shuffle(&mut not_injected);
@@ -136,8 +137,9 @@ pub(crate) fn inject(world: &mut World, seed: u64, span: Nanos) -> Result<Totals
         let result = world.run_for(duration);
         let injected: Vec<FaultKind> = faults.iter().map(|fault| fault.kind).collect();
         result.map_err(|cause| format!("during {injected:?}: {cause}"))?;
-        // A member whose files in shared memory were removed must end by itself. This is checked
-        // first, because a member that was also killed gets new files when it is restarted.
+        // A member whose files in shared memory were removed must end by itself. `heal` waits for
+        // that, and must do so before it heals other faults: if the member was also killed, healing
+        // the kill restarts it with new files.
         faults.sort_by_key(|fault| fault.kind != FaultKind::EmptyMemory);
         let healed = faults.iter().try_for_each(|fault| heal(fault, world));
         healed.map_err(|cause| format!("healing {injected:?}: {cause}"))?;

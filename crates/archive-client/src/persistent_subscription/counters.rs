@@ -78,7 +78,7 @@ impl Counters {
         }
     }
 
-    /// Takes the driver's answers.
+    /// Takes the counters that the driver has added since the last call.
     pub(super) fn poll(&mut self) {
         let Self { state, join_difference, live_left, live_joined } = self;
         for gauge in [state, join_difference, live_left, live_joined] {

@@ -225,9 +225,9 @@ impl Conductor {
             return Err(Refusal::invalid_position(text));
         }
         self.expect_no_deletion(recording_id)?;
-        // A recording in service may be corrupt too, if a replay or the scrub has found corruption
-        // since the start. At the position of the corruption, `expect_frame` is not called: the
-        // segment may be missing or too short.
+        // A recording in service may be corrupt too, if a replay or the scrub (see `corruption.rs`)
+        // has found corruption since the archive started. At the position of the corruption,
+        // `expect_frame` is not called: the segment may be missing or too short.
         let is_corrupt = self.corrupt_at(recording_id) == Some(position);
         let is_between = position != start && position != stop;
         if is_between && !is_corrupt && recording.layout().offset(position) != 0 {

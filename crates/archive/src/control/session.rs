@@ -4,7 +4,7 @@
 //! Adding -> Connecting -> Connected -> Authenticated -> Active -> Ended
 //! ```
 //!
-//! These phases are exceptions:
+//! Three more phases are not part of this sequence:
 //!
 //! - `NoSpace`: the driver has no storage space for the response publication. The session returns
 //!   to `Adding` soon, to try again.

@@ -135,9 +135,10 @@ impl<'a> Scanner<'a> {
             let payload = check.check(frame, &header);
             if payload == PayloadStatus::Unknown {
                 // The session id field has neither the payload's checksum nor a known session id.
-                // So the frame is damaged, except perhaps in an extended recording: Aeron's archive
-                // stores only the last session id. But a frame whose header has a checksum is
-                // damaged there too, because it is from Coracle, which stores all session ids.
+                // Usually the frame is damaged. In an extended recording, the field may instead
+                // have the session id of an earlier image, because Aeron's archive stores only the
+                // last one. That is impossible if the header has a checksum: Coracle has then
+                // recorded the frame, and Coracle stores all session ids.
                 let is_damaged = !check.may_have_unknown_sessions()
                     || checksums.is_some_and(|it| it.has_checksum(position));
                 let is_after_unknown = matches!(last, Some((.., PayloadStatus::Unknown)));

@@ -88,8 +88,9 @@ pub(crate) struct Replay {
     /// Length in bytes of a block in the reader's buffer that the publication has refused, and that
     /// is offered again. 0 if there is none.
     refused_length: usize,
-    /// The end of the last direct read that failed. Up to there, frames are read only into the
-    /// buffer, so that the replay gets to the damage without reading it in each pass.
+    /// End position of the last failed read directly into the log. Up to there, frames are read
+    /// only into the reader's buffer. Otherwise each pass would repeat the failing read until the
+    /// replay has reached the damaged frame.
     buffered_until: i64,
 }
 
@@ -427,7 +428,8 @@ impl Replay {
         end: i64,
     ) -> usize {
         let (after, frame_max) = (self.position + length as i64, self.frame_length_max());
-        // After a shorter block there is padding, or nothing more that this pass may read.
+        // If the block is shorter than `frame_max`, either a padding frame follows it, or this pass
+        // may read nothing more.
         if length < frame_max || after >= end || after < self.buffered_until {
             return 0;
         }

@@ -71,8 +71,8 @@ impl Conductor {
         }
     }
 
-    /// Already true while the driver still adds the subscription. False once the driver has refused
-    /// the subscription, or the archive has closed it.
+    /// Whether a recording subscription exists. Already true while the driver is adding it. False
+    /// once the driver has refused the subscription, or the archive has closed it.
     pub(crate) fn is_subscribed(&self, subscription_id: i64) -> bool {
         self.subscriptions.contains_key(&subscription_id)
     }
@@ -123,8 +123,8 @@ impl Conductor {
             return Err(Refusal::new(ArchiveErrorCode::ActiveSubscription, text));
         }
         let stripped = channel::stripped_text(&uri);
-        // A local UDP publication is recorded through a spy. The text of a channel that is a spy
-        // already begins with the prefix.
+        // A local UDP publication is recorded through a spy. If the client has requested a spy
+        // channel, `stripped` already has the prefix `aeron-spy:`.
         let needs_prefix = location == SourceLocation::Local && uri.is_udp() && !uri.is_spy();
         let channel = if needs_prefix { format!("aeron-spy:{stripped}") } else { stripped.clone() };
         let pending = self.client.add_subscription(&channel, StreamId(stream_id));

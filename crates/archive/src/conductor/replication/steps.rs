@@ -418,11 +418,12 @@ impl Replication {
     }
 
     /// Changes from the replay to the live stream. Adds the live destination when the copy is near
-    /// the end of the source. Removes the destination of the replay when the source reports, while
-    /// both streams are arriving, a position that the copy has reached already.
+    /// the end of the source. While both streams are arriving, keeps asking the source for its
+    /// recorded position. Removes the destination of the replay if the copy is already at that
+    /// position when the response arrives.
     ///
-    /// It is not enough that the copy reaches this position later: the live stream may then be more
-    /// than a receiver window ahead, and all of its data would be dropped.
+    /// It is not enough that the copy reaches the position after the response. By then the live
+    /// stream may be more than a receiver window ahead, and the driver would drop all of its data.
     fn join(&mut self, archive: &mut Conductor, now: Now) -> Result<usize, ReplicationEnd> {
         let Some(position) = archive.recorded_position(self.recording_id) else {
             self.find_stop_position(archive, now);
