@@ -132,9 +132,9 @@ pub fn launch(config: Config, ports: &Ports, now: Now) -> Result<DriverAgents, L
     let page = u64::from(config.directory.file_page_size.unsigned_abs());
     let path = config.directory.path.join(cnc::FILE_NAME);
     let length = (sections.end() as u64).next_multiple_of(page);
-    // Reserves disk space for everything except the counters. On a full file system, a store to a
-    // hole of the file would end this process or a client with SIGBUS. `CounterSpace` reserves
-    // space for counters as they are allocated.
+    // Reserves disk space for everything except the counters. On a full file system, a write to a
+    // mapped page without disk space (a hole) would end this process or a client with SIGBUS.
+    // `CounterSpace` reserves space for counters as they are allocated.
     let reserved =
         [0..sections.counters_metadata.offset, sections.error_log.offset..sections.end()];
     let mapping = create_reserved(ports, &path, length, reserved)?;
@@ -172,9 +172,9 @@ fn create_reserved(
     Ok(mapping)
 }
 
-/// Removes the `cnc.dat` of a failed start. A node that finds its `cnc.dat` in shared memory uses
-/// that directory again, even if there is too little space. Without this file, the next start of
-/// the node can choose a directory on disk.
+/// Removes the `cnc.dat` of a failed start. If a node finds its `cnc.dat` in shared memory, it uses
+/// that directory again, even if there is too little space. Once the file is removed, the node can
+/// choose a directory on disk at its next start.
 fn remove_cnc_file(ports: &Ports, path: &Path) {
     let _removed = ports.files.remove(path);
 }

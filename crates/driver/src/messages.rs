@@ -52,7 +52,8 @@ pub(crate) enum ReceiverCommand {
     RemoveEndpoint(EndpointId),
     /// A subscription wants this stream: every session, or only the given one.
     AddInterest { endpoint: EndpointId, stream: StreamId, session: Option<SessionId> },
-    /// End the `AddInterest` with the same fields, because its last subscription is gone.
+    /// Undo the `AddInterest` with the same fields, because the last subscription that wanted this
+    /// stream or session is gone.
     RemoveInterest { endpoint: EndpointId, stream: StreamId, session: Option<SessionId> },
     /// Receive on this socket too.
     AddTransport(EndpointId, Box<Transport>),
@@ -136,8 +137,8 @@ pub(crate) enum ConductorEvent {
 pub(crate) struct ReceivedError {
     /// Registration id of the publication.
     pub(crate) registration_id: i64,
-    /// Registration id of the destination at which the receiver is; -1 if no command added this
-    /// destination.
+    /// Registration id of the destination that leads to this receiver; -1 if no client has added
+    /// this destination by a command.
     pub(crate) destination: i64,
     pub(crate) session: SessionId,
     pub(crate) stream: StreamId,

@@ -60,7 +60,7 @@ impl PortPool {
     }
 
     /// The refusal of a channel for which [`PortPool::choose`] has found no port. `option` is the
-    /// name of the option with the range.
+    /// name of the option that configures the range.
     pub(crate) fn exhausted(&self, option: &str) -> Refusal {
         let range = self.range.show();
         Refusal::generic(format!("no available ports in range {range} of {option}"))

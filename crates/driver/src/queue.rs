@@ -1,9 +1,9 @@
 //! Bounded queues between the agents, each with an [`Outbox`] and an [`Inbox`]. Neither blocks or
 //! holds a lock.
 //!
-//! Messages that do not fit into the queue wait in the stash of the outbox. The agent that owns the
-//! outbox sends them at the start of its next pass. The conductor takes no client commands while
-//! one of its own stashes is full, so that its stashes stay small.
+//! Messages that do not fit into the queue wait in the *stash*, an overflow list in the outbox. The
+//! agent that owns the outbox sends them at the start of its next pass. The conductor takes no
+//! client commands while one of its own stashes is full, so that its stashes stay small.
 //!
 //! Agents check their inboxes in every pass. So the check has to be cheap: for an empty queue, it
 //! takes only one atomic load.
@@ -25,8 +25,8 @@ const STASH_LENGTH: usize = 1024;
 /// The sending end.
 pub(crate) struct Outbox<T> {
     queue: SyncSender<T>,
-    /// Set after each message. An inbox that has found the queue empty looks into it again only
-    /// after it has found this flag set.
+    /// Set after each message. Once the inbox has found the queue empty, it does not check the
+    /// queue again until this flag is set.
     has_messages: Arc<AtomicBool>,
     stash: VecDeque<T>,
     /// Counts the attempts to send to a full queue.

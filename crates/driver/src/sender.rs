@@ -24,8 +24,8 @@ use crate::system::{SystemCounters, record_stall};
 use endpoint::SendEndpoint;
 
 /// Maximum number of setups that one pass sends for publications without a receiver. Each takes a
-/// system call of up to 20 us. Thousands of them in one pass would delay data, and the conductor if
-/// it runs on the same thread.
+/// system call of up to 20 us. Thousands of them in one pass would delay data. They would also
+/// delay the conductor if it runs on the same thread.
 const UNANSWERED_SETUPS_MAX: u32 = 16;
 
 /// The sender agent. Created by [`launch()`](crate::launch()).
@@ -155,8 +155,8 @@ impl Sender {
         sent
     }
 
-    /// Polls for status messages and NAKs when nothing was sent, else every `poll_ratio` passes,
-    /// and at least every `poll_interval`.
+    /// Polls for status messages and NAKs in each pass that has sent nothing. While data is sent,
+    /// polls after `poll_ratio` passes or after `poll_interval`, whichever comes first.
     fn poll_endpoints(&mut self, sent: usize, now: Nanos) -> usize {
         self.passes_since_poll += 1;
         let is_due = sent == 0

@@ -86,8 +86,9 @@ impl TimeStamps {
         self.arrival = arrival;
     }
 
-    /// Calls `process` with copies of at most [`BATCH_MAX`] datagrams. The first fragment of each
-    /// message has the time stamps for which it is long enough.
+    /// Calls `process` with copies of at most [`BATCH_MAX`] datagrams. In the copies, the time
+    /// stamps are written into the first fragment of each message. A time stamp that does not fit
+    /// into this fragment is left out.
     pub(crate) fn stamp<R>(
         &mut self,
         datagrams: &[&[u8]],

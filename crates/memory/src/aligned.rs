@@ -27,8 +27,8 @@ impl AlignedBytes {
         Self { storage, begin, length }
     }
 
-    /// Sets the length. The caller has to fill the buffer again, because its content is lost if it
-    /// has to grow. It then at least doubles its capacity, so that it rarely allocates.
+    /// Sets the length. The caller has to fill the buffer again, because a buffer that grows loses
+    /// its content. Growing at least doubles the capacity, so that allocations are rare.
     pub fn reset(&mut self, length: usize) {
         let capacity = self.storage.len().saturating_sub(ALIGNMENT);
         if length > capacity {

@@ -13,7 +13,8 @@ compile_error!(
      little-endian target"
 );
 
-/// A long copy is cut into pieces of this many bytes, unless it has a [`FAST_DISTANCE`].
+/// A long copy is cut into pieces of this many bytes. The exception is a copy into a buffer where
+/// the distance between source and target is a multiple of [`FAST_DISTANCE`].
 ///
 /// From about 2 KiB up the C library may copy with a single x86 string instruction (`rep movsb`).
 /// For some distances between source and target, this instruction copies at a twentieth of the
@@ -314,8 +315,8 @@ impl AtomicBuffer {
         first.store(length, Ordering::Release);
     }
 
-    /// Writes a whole frame without ordering, for a frame that readers reach only after an earlier
-    /// one, which is not published yet.
+    /// Writes a whole frame without ordering. Only for a frame that readers cannot reach yet,
+    /// because an earlier frame is not published.
     #[inline(always)]
     pub fn store_unreachable_frame(&self, offset: usize, words: [i64; 4], payload: &[u8]) {
         let address = self.range(offset, HEADER_LENGTH + payload.len());

@@ -4,8 +4,9 @@
 //! owner of a counter writes its value ([`Counter`]); any other thread or process reads it
 //! ([`CounterReader`], [`CountersReader`]).
 //!
-//! By default, an id is reused one second after its counter was freed. Code that keeps an id has to
-//! compare the registration id each time, because the id may belong to another counter now.
+//! By default, an id is reused one second after its counter was freed. Code that keeps a counter id
+//! has to check the counter's registration id at each use, because the counter id may belong to
+//! another counter by then.
 
 use thiserror::Error;
 use wire::counters::{CounterId, KEY_LENGTH_MAX, LABEL_LENGTH_MAX};

@@ -177,7 +177,7 @@ impl LogBuffer {
         self.metadata.load_i32_acquire(layout::ACTIVE_TERM_COUNT_OFFSET)
     }
 
-    /// The tail counter of the term with the active term count `count`.
+    /// The tail counter of the term that is active when the active term count is `count`.
     #[inline]
     #[must_use]
     pub fn tail(&self, count: i32) -> RawTail {

@@ -179,7 +179,8 @@ mod tests {
 
     #[test]
     fn a_full_report_gets_no_more_entries_and_a_new_writer_appends_to_old_ones() {
-        // Two entries fit: each takes 64 bytes, or 128 bytes with a source of 30 letters.
+        // The report has room for two short entries of 64 bytes. An entry with a source of 30
+        // letters would take 128 bytes.
         let buffer = AtomicBuffer::new(Region::heap(128));
         let mut report = LossReport::new(buffer.clone());
         assert!(report.create_entry(1, 1, SESSION_AND_STREAM, "a", "b").is_some());

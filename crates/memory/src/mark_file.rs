@@ -99,8 +99,8 @@ impl MarkFile {
         self.replace_timestamp(now_ms, timeout_ms, ACTIVATING_MS)
     }
 
-    /// Takes over an existing file. The file then counts as active for one minute and `timeout_ms`,
-    /// or until a new file replaces it.
+    /// Takes over an existing file. The file then counts as active for one minute plus
+    /// `timeout_ms`, or until a new file replaces it.
     ///
     /// # Errors
     /// The owner is alive, or another process is taking the file over.

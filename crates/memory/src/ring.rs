@@ -454,7 +454,8 @@ impl RingConsumer {
             return false;
         }
         let (start, end) = (self.ring.index(head), self.ring.index(tail));
-        // The claimed part of the buffer ends at this index, or continues at the beginning.
+        // The index at which the claimed part of the buffer ends. If that part wraps around, this
+        // is the end of the buffer.
         let limit = if end > start { end } else { self.ring.capacity };
         match self.ring.record_length(start) {
             0 => self.unblock_hole(start, limit),
@@ -478,8 +479,8 @@ impl RingConsumer {
         true
     }
 
-    /// Pads the space at `start`, whose producer died after it had moved the tail, before it stored
-    /// a length. The padding ends at the next record, or at `limit`.
+    /// Pads the space at `start`, whose producer moved the tail but died before it stored a length.
+    /// The padding ends at the next record, or at `limit`.
     fn unblock_hole(&self, start: usize, limit: usize) -> bool {
         let mut end = start + RECORD_ALIGNMENT;
         while end < limit && self.ring.record_length(end) == 0 {

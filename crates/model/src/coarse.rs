@@ -1,14 +1,14 @@
 //! Coarse steps: each combines several events, and ends once all members are at rest. The module
 //! `world` explains rows, the ghost and late messages.
 //!
-//! A leader is at rest once it has recorded all its entries, and a follower once it and its leader
-//! have received each other's messages. In a canvass a member is at rest once its timeouts have
-//! expired, unless it compares its terms with those of a leader.
+//! A leader is at rest once it has recorded all its entries. A follower is at rest once it and its
+//! leader have received each other's messages. A member in a canvass is at rest once its timeouts
+//! have expired, unless it is comparing its leadership terms with those of a leader.
 //!
 //! A ballot is one step, and so is the exchange of messages between a leader and a member that has
 //! no leader. Besides faults, the other steps are: data arrives, a leader appends an entry, a
-//! member leaves its leader, a message of another leader arrives. A crash after each durable
-//! operation within a step adds a state. docs/model-check.md says why this misses no state.
+//! member leaves its leader, a message of another leader arrives. Each disk write within a step
+//! also adds the state after a crash there. docs/model-check.md says why no state is missed.
 
 use consensus::{CommitPosition, ElectionState, MemberId, PeerMessage};
 use wire::position::Position;
@@ -66,8 +66,8 @@ impl World {
                         self.meet_leader(found, row, member, leader);
                     }
                 }
-                // Only members in a canvass need `Restart`. Others can enter a canvass first: that
-                // leaves the disk unchanged, and a restart keeps only the disk.
+                // Trying `Restart` only in a canvass misses no state: a member can first enter a
+                // canvass without changing its disk, and only the disk survives a restart.
                 if self.setup.has_crashes {
                     self.expand_coarse_event(found, row, member, EventKey::Restart);
                 }
@@ -533,7 +533,7 @@ impl World {
     }
 
     /// A voter receives the vote request, then the ballot continues. At the first request
-    /// (`is_first`) a follower or leader only leaves its log. It may vote at the next one.
+    /// (`is_first`) a follower or leader only leaves its log. It may vote at a second request.
     fn deliver_vote_request(
         &mut self,
         found: &mut Successors,

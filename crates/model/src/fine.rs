@@ -6,8 +6,8 @@
 //! message becomes a late message if it is still in flight when its sender stops repeating it.
 //!
 //! A member sends its other messages only a single time, at an event (`sent_once`). Such a message
-//! is lost, or stays in flight as a late message, or arrives at once. Its arrival is then a part of
-//! the same step.
+//! is lost, or stays in flight as a late message, or arrives at once. In the last case, its arrival
+//! is a part of the same step.
 
 use crate::world::{EventKey, Label, Row, Successors, UNUSED, World};
 

@@ -64,8 +64,9 @@ impl FingerprintCheck {
     }
 }
 
-/// Compares how two members with the same fingerprint react to an event. If their states afterwards
-/// or their messages differ, returns a text with the event and both states, but no messages.
+/// Compares how two members with the same fingerprint react to an event. If they end in different
+/// states or send different messages, returns a text that shows the event and both states. The text
+/// does not show the messages.
 fn find_difference(world: &World, state: u32, node: &Node, key: EventKey) -> Option<String> {
     let event = world.event(key);
     let own = with_expired_canvass(&world.setup, &world.member_state(state).node)

@@ -1,9 +1,10 @@
 //! Liveness check: from any state, a cluster without further faults must serve again.
 //!
 //! The clocks of all members run at almost the same rate. Each message arrives in the next step,
-//! and members copy all data that they can. One member may be dead, if the others that may vote are
-//! a quorum. The cluster serves again once it has a leader in service, and a new entry that all
-//! living members have committed. A state is stuck if the cluster does not serve again from there.
+//! and members record the log entries that are available to them. One member may be dead, if the
+//! others that may vote are a quorum. The cluster serves again once it has a leader in service, and
+//! a new entry that all living members have committed. A state is stuck if the cluster does not
+//! serve again from there.
 
 use consensus::ElectionState;
 
@@ -14,8 +15,8 @@ use crate::world::{self, EventKey, World};
 
 /// Number of steps in a timeout. Periodic messages are due once in each step (`node::timeouts`).
 const STEPS_OF_TIMEOUT: u64 = 64;
-/// Length of a schedule, in timeouts. If the cluster does not serve by then, the schedule has
-/// failed.
+/// Length of a schedule, in timeouts. A schedule is one run of the cluster, with its own random
+/// clock rates. If the cluster does not serve within this time, the schedule has failed.
 const TIMEOUTS_MAX: u64 = 60;
 /// Number of random schedules. A state is stuck if all of them fail.
 const SCHEDULES: u64 = 4;

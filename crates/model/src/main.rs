@@ -174,9 +174,9 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Runs the mutation test for all rules that it has ([`mutation::rules`]), or for those in `only`
-/// if there are any. Prints a row for each rule; the column `control` is the check with all rules
-/// on. Fails if a rule was missed: see [`mutation::MutantResult::is_found`].
+/// Runs the mutation test for the rules in `only`, or for all of [`mutation::rules`] if `only` is
+/// empty. Prints a row for each rule; the column `control` is the check with all rules on. Fails if
+/// a rule was missed: see [`mutation::MutantResult::is_found`].
 fn run_mutation_test(only: &[String]) -> ExitCode {
     println!("rule  found by  bound    steps    states   control seconds  violation");
     let (mut found, mut missed) = (0, Vec::new());

@@ -67,7 +67,7 @@ impl MemberState {
             word(disk.candidate_term);
             // In coarse steps the core's fingerprint shows where each term begins, but not which
             // terms have a record. The records matter, because a term without a record takes its
-            // base from the next record, and loses it when that record is dropped.
+            // base from the next record, and loses this base when the next record is dropped.
             node.core.terms().records().iter().for_each(|record| word(record.term.0));
             word(-7);
             for record in &disk.terms {
@@ -282,7 +282,8 @@ impl Ghost {
     }
 
     /// Adds a step of `member` to the history, and checks these invariants:
-    /// - A term has only one leader (I-1), which has everything that was committed before (I-4).
+    /// - A term has only one leader (I-1), and this leader has all entries that were committed in
+    ///   earlier terms (I-4).
     /// - All members commit the same entries (I-3), and only entries that they have (I-6).
     /// - Committed entries are on the disks of a quorum (I-5).
     ///
@@ -317,7 +318,7 @@ impl Ghost {
                 None => {}
             }
             // In coarse steps the terms are won in ascending order, so all committed entries are
-            // older.
+            // from terms before the new leader's.
             let is_older = |before: &&i64| setup.is_coarse || **before < term.0;
             let required = self.committed_in.iter().take_while(is_older).count();
             if !own.log.starts_with(&self.committed[..required]) {

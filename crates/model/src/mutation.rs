@@ -60,11 +60,13 @@ struct CheckResult {
 /// from the start of the test of a rule, so both searches of this test share it.
 const LIMITS: Limits =
     Limits { states: 20_000_000, bytes: 6 << 30, time: Duration::from_secs(3_600) };
-/// Lowest limit for the number of states in the search with all rules on. Without a rule, the
-/// violation can come after a few states. The same few states would prove little with all rules on.
+/// Minimum of the state limit for the control search, which has all rules on. With a rule switched
+/// off, the search may find the violation after a few states. A control search of equally few
+/// states would prove little.
 const CONTROL_MIN: usize = 100_000;
 /// Number of states from which liveness is checked: without the rule, and with all rules on. The
-/// second number is lower, because that check does not end early at a stuck state.
+/// second number is lower, because the check with all rules on finds no stuck state, and so does
+/// not end early.
 const SAMPLES: (usize, usize) = (2_000, 150);
 
 fn mutants() -> Vec<Mutant> {

@@ -17,8 +17,9 @@ use crate::setup::Setup;
 pub const ENTRY: i64 = 32;
 /// Time that passes for a member when its timeouts expire, in nanoseconds: twice [`TIMEOUT`].
 pub(crate) const EXPIRY_NS: i64 = 1 << 42;
-/// Length of all timeouts of the core, about 37 minutes. After failed elections the core lengthens
-/// timeouts below 10 s. These are longer, so they never change.
+/// Length of all timeouts of the core, about 37 minutes. After failed elections, the core lengthens
+/// any timeout that is below 10 s. The timeouts of the model are longer than that, so they never
+/// change.
 pub const TIMEOUT: Nanos = Nanos(1 << 41);
 /// The wall-clock time of all members. It never changes, because timeouts use the monotonic clock.
 pub(crate) const EPOCH: EpochNanos = EpochNanos(1_000_000_000);
@@ -36,7 +37,8 @@ pub struct Entry {
 /// The part of a member's state that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Disk {
-    /// The TERM entries of `recording.log`: leadership terms, and where they begin.
+    /// The TERM entries of `recording.log`: leadership terms, and the log positions at which they
+    /// begin.
     pub terms: Vec<TermRecord>,
     /// The candidate term in `node-state.dat`; -1 if there is none. This member votes only in later
     /// terms.

@@ -1,10 +1,10 @@
-//! Handles one event at a member, and performs at once all actions that the consensus core requests
-//! from its agent, the code that does the I/O for the core.
+//! Handles one event at a member, and at once performs all actions that the consensus core requests
+//! from its agent. The agent is the code that does the I/O for the core.
 //!
-//! No other event happens until the requested records are on disk, and the core has handled the
-//! archive's immediate answers and has read the log as far as it may. Only a crash can come
-//! earlier: the member may crash before and after each write to its disk. So the state of the disk
-//! is stored at each of these points.
+//! The next event waits for three things: the requested records are on disk, the core has handled
+//! the archive's immediate answers, and the core has read the log as far as it may. Only a crash
+//! can come earlier: the member may crash before and after each write to its disk. So the state of
+//! the disk is stored at each of these points.
 //!
 //! Ids such as P1 or H4 are rules of docs/election.md.
 
@@ -502,7 +502,7 @@ impl<'a> Run<'a> {
     ///
     /// Crash points with the same disk and the same number of sent messages count as one. Two kinds
     /// are left out: points with the old disk and no sent message, and points with the final disk.
-    /// [`Event::Restart`] before or after this event has the same result.
+    /// They add nothing, because [`Event::Restart`] before or after this event has the same result.
     ///
     /// Returns nothing if the event leads out of the bounds of the search.
     pub(crate) fn finish(mut self, before: &Disk) -> Steps {

@@ -50,8 +50,9 @@ pub fn walk(setup: Setup, range: WalkRange, mut is_over: impl FnMut() -> bool) -
             break;
         }
         if search.world.cache_sizes().0 > MEMBER_STATES_MAX {
-            // Empties the cache, to limit the memory. `first` contains numbers of cached states. It
-            // stays valid, because a new search gives the initial states the same numbers.
+            // Empties the cache, to limit the memory. The row `first` refers to cached states by
+            // their numbers. The row stays valid, because a new search gives the initial states the
+            // same numbers.
             search = Search::new(setup);
             search.world.initial_state();
         }

@@ -1,8 +1,9 @@
 //! The states of the cluster: which events are possible in a state, and which states follow.
 //!
 //! A cluster state is a row of numbers: one for the state of each member, one for the history of
-//! the cluster, and one for each late message. The history is called the ghost, because no member
-//! knows it. A late message may still arrive after its sender has changed state.
+//! the cluster, and one for each late message. Each number is an index into a table of `World`. The
+//! history is called the ghost, because no member knows it. A late message may still arrive after
+//! its sender has changed state.
 //!
 //! The members run the consensus core of the product. Member states with the same fingerprint share
 //! one number, and the core handles each event only once for each number. A *renaming* gives the
@@ -27,8 +28,8 @@ use crate::setup::Setup;
 pub const MEMBERS_MAX: usize = 5;
 /// Length of a row: 5 members, the history, 4 late messages.
 pub const ROW_LENGTH: usize = 10;
-/// A cluster state: the numbers of member states, history and late messages, in this order. Unused
-/// places have the value [`UNUSED`].
+/// A cluster state: the index of each member's state, then the index of the history, then the index
+/// of each late message. Unused places have the value [`UNUSED`].
 pub type Row = [u32; ROW_LENGTH];
 /// Value of an unused place in a row.
 pub const UNUSED: u32 = u32::MAX;
@@ -101,7 +102,8 @@ pub struct Successor {
     /// The fingerprint of the state. Renaming the members does not change it, unless the search
     /// treats them as different ([`Setup::is_symmetric`]).
     pub hash: u128,
-    /// Number of the event among those that are possible in the previous state.
+    /// Identifies the event that began the step, among those that are possible in the previous
+    /// state.
     pub event_number: usize,
     /// The events of the step to this state, if [`Successors::keeps_paths`] is set.
     pub path: Vec<Label>,
@@ -437,10 +439,10 @@ impl World {
     }
 
     /// Whether the disk of a member may be replaced now. The first replacement may come at any time
-    /// if the cluster does not grow. Any other replacement has to wait for all other members that
-    /// have stored a membership. Each of them must have all committed entries, and its settled
-    /// membership must contain the incarnation of its current directory. Without this wait, too few
-    /// members might still have the committed entries.
+    /// if the cluster does not grow. Any other replacement has to wait until the other members have
+    /// recovered: each one that has stored a membership must have all committed entries, and its
+    /// settled membership must contain the incarnation of its current directory. Without this wait,
+    /// too few members might still have the committed entries.
     pub(crate) fn may_replace_disk(&self, row: &Row, member: usize) -> bool {
         let ghost = self.ghost(row);
         let is_recovered = |other: usize| {

@@ -127,9 +127,9 @@ impl Config {
         invalid.unwrap_or(Ok(()))
     }
 
-    /// Checks an option of services that run in processes of their own, so that one file can serve
-    /// node and services. The node itself needs only the version of the application, and the
-    /// stream of the archive's responses.
+    /// Checks an option of services that run in processes of their own, so that the node and these
+    /// services can share one configuration file. The node itself needs only the version of the
+    /// application, and the stream of the archive's responses.
     fn set_for_other_processes(&mut self, property: &str, text: &str) -> Result<(), SettingError> {
         let mut service = cluster_service::Config {
             app_version: self.cluster.app_version.0,
@@ -195,8 +195,8 @@ impl Config {
 
     /// Estimates how many bytes of shared memory a node with these options may need.
     ///
-    /// The estimate includes the log, its replays and other streams, with all their term buffers in
-    /// use.
+    /// The estimate includes the cluster's log, replays of this log, and other streams. It assumes
+    /// that all term buffers of these streams are in use.
     #[must_use]
     pub fn shared_memory(&self) -> u64 {
         let buffers = &self.driver.buffers;
@@ -243,7 +243,7 @@ impl Config {
     ///
     /// - The archive needs a secret if its access is restricted in any way. The parts of the node
     ///   are clients of the archive too, and have to record and truncate the log.
-    /// - The cluster needs a secret only if it refuses all clients without one.
+    /// - The cluster needs a secret only if it admits no client that lacks the secret.
     pub(crate) fn check_access(&self) -> Result<(), SettingError> {
         let check = |property, access: Option<Access>, secret: &Secret, file: &str| match access {
             Some(access) if !secret.is_set() => {
@@ -265,7 +265,8 @@ impl Config {
     pub(crate) fn copy_shared_options(&mut self) {
         self.client.directory.clone_from(&self.driver.directory.path);
         // The term length limits the length of messages. Messages to clients may have the length
-        // that the driver's default term length allows, even if the terms of the log are shorter.
+        // that the driver's default term length allows, even if the term buffers of the log are
+        // shorter.
         let egress = &mut self.cluster.channels.egress_term_length;
         *egress = (*egress).max(self.driver.terms.term_length);
         let control = &self.archive.control;

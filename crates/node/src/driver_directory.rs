@@ -66,8 +66,8 @@ pub fn choose(files: &dyn Files, node: &Path, bytes: u64) -> io::Result<DriverDi
 }
 
 /// Finds the directory that [`choose`] has chosen for the driver of a node. Other processes on the
-/// same host use this function. Before the node has started, it returns the directory in shared
-/// memory.
+/// same host use this function. Before the node has started, this function returns the directory in
+/// shared memory.
 ///
 /// # Errors
 /// The file system cannot be read.

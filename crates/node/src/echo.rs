@@ -140,9 +140,9 @@ impl ClusteredService for EchoService {
 /// The answer to a message that looks like a numbered message of the first version.
 ///
 /// Such messages have no mark, so a message without a number may look like one by chance. Then the
-/// client expects it back unchanged. The answer differs from the message only in the third number:
-/// in place of `acknowledged`, it has the status `Executed`, which is encoded as 0. So the message
-/// comes back unchanged if `acknowledged` is 0.
+/// client expects it back unchanged. The answer differs from the message only in the third field of
+/// the header: in place of `acknowledged`, it has the status `Executed`, which is encoded as 0. So
+/// the message comes back unchanged if `acknowledged` is 0.
 fn answer_of(header: RequestHeader, payload: &[u8]) -> Vec<u8> {
     let RequestHeader { client, number, .. } = header;
     let answer = AnswerHeader { client, number, status: AnswerStatus::Executed };

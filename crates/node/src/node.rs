@@ -97,9 +97,9 @@ pub struct Apart {
 
 /// Launches the parts of a node. All except the driver have their own client of the driver.
 ///
-/// Blocks while it reads and creates files, which takes longer if an earlier run has left many. For
-/// up to 3 s per part, it may also watch whether the heartbeat of an earlier process continues. The
-/// agents do not block.
+/// Blocks while it reads and creates files, which takes longer if an earlier run has left many. It
+/// may also wait for up to 3 s per part, to see whether an earlier process still writes heartbeats.
+/// The agents do not block.
 ///
 /// `services` are the first services of the cluster. If `aeron.cluster.service.count` exceeds their
 /// number, the consensus module waits for the containers of the others, which connect to this node
@@ -201,8 +201,8 @@ impl NodeAgents {
     }
 }
 
-/// The consensus module as a part of the node. It starts again after the end of a service only if
-/// the node has no containers, because these end with the module.
+/// The consensus module as a part of the node. After a service has ended, the module starts again
+/// only if the node has no containers, because containers end together with the module.
 fn module_part(
     module: ConsensusModule,
     launcher: ModuleLauncher,
@@ -314,7 +314,8 @@ impl Node {
         Ok(())
     }
 
-    /// Steps the sender again, so that it sends the messages of this pass before the next one.
+    /// Steps the driver's sender again, so that the messages of this pass do not wait for the next
+    /// pass.
     fn send(&self, now: Now) -> Result<Work, Halt> {
         match self.shared.lock().parts.first_mut() {
             Some(sender) if sender.kind == PartKind::Driver => {

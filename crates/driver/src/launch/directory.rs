@@ -95,7 +95,8 @@ fn read_previous_driver(directory: &Path, files: &dyn Files) -> Option<PreviousD
 }
 
 /// Whether the driver that created the files in the directory is still running. It can only be an
-/// Aeron driver, because this process holds the lock of Coracle drivers.
+/// Aeron driver, because a running Coracle driver would hold the lock, which this process has just
+/// taken.
 fn is_active(config: &Config, files: &dyn Files, lock_path: &Path, now: Now) -> bool {
     let Some(previous) = read_previous_driver(&config.directory.path, files) else {
         // `cnc.dat` is missing or incomplete: perhaps an Aeron driver is starting. An Aeron driver

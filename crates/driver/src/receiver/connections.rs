@@ -42,8 +42,8 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Starts with the source of the setup frame. `control` is where status messages and NAKs are
-    /// sent, if not to `source`.
+    /// Starts with the source of the setup frame. Status messages and NAKs are sent to `control`,
+    /// or to `source` if `control` is `None`.
     pub(crate) fn new(
         transport: i64,
         source: SocketAddr,

@@ -177,7 +177,8 @@ impl ReceiveEndpoint {
         self.dispatcher.end_cool_down(stream, session);
     }
 
-    /// Changes one image. An event confirms a release, even if the image is gone already.
+    /// Changes one image. `Release` is confirmed to the conductor with `ImageReleased`, even if the
+    /// image is gone already.
     pub(crate) fn on_image_change(
         &mut self,
         correlation_id: i64,
@@ -330,8 +331,8 @@ impl ReceiveEndpoint {
     }
 
     /// Runs a last pass of the remaining images, and then closes the sockets. The pass sends the
-    /// status messages that are due. Those of a draining image notify its sender that this receiver
-    /// leaves.
+    /// status messages that are due. For a draining image, the message notifies the sender that
+    /// this receiver leaves.
     pub(crate) fn close(
         mut self,
         report: &mut LossReport,

@@ -73,8 +73,8 @@ pub(crate) struct ReceiverImage {
     reporter: LossReporter,
     status: StatusPlan,
     state: ImageState,
-    /// The largest receiver window, in bytes. Data that is further behind than this does not show
-    /// that the stream is alive.
+    /// The largest receiver window, in bytes. Data that is more than this behind the position of
+    /// the last status message does not show that the stream is alive.
     window_max: i32,
     /// Below this position the log holds frames or zeros; above it, data from three terms ago.
     clean_position: i64,
@@ -83,7 +83,8 @@ pub(crate) struct ReceiverImage {
     /// data arrives there. The changed frame header shows the subscriber that its data is gone.
     may_overtake: bool,
     /// No data is missing below this position, so the scan for gaps skips the frames below it.
-    /// Datagrams that arrive in order raise it, and each scan sets it to where the scan stopped.
+    /// The position advances when a datagram arrives in order, and each scan moves it to where the
+    /// scan stopped.
     contiguous: i64,
     /// Arrival time of the last datagram that shows that the stream is alive.
     last_packet: Nanos,

@@ -47,7 +47,7 @@ enum LossGenerator {
         loss: RandomLoss,
         rng: Rng,
     },
-    /// Drops data only when it arrives for the first time. When the sender repeats it, it passes.
+    /// Drops data only when it arrives for the first time. Retransmitted data is not dropped.
     Ranges {
         ranges: LostRanges,
         /// For each stream and session, the term offset at which the last dropped datagram ends.

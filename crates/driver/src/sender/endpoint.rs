@@ -181,10 +181,10 @@ pub(crate) struct SendEndpoint {
     destination_counter: Option<Counter>,
     /// The channel's `endpoint=` if its host is a name, whose address may change.
     name: Option<String>,
-    /// When the last valid status message arrived, or `name` was last resolved. Before both, the
-    /// time of the first check for silent receivers; `None` before that check.
+    /// When the last valid status message arrived, or `name` was last resolved. If neither has
+    /// happened at the first check for silent receivers, that check stores its own time here.
     last_status: Option<Nanos>,
-    /// How often this host had refused segmented messages at the last timer: see
+    /// How often this host had refused segmented messages by the last call of `on_timer`: see
     /// [`Socket::refused_segments`]. The system counter `ShortSends` includes these refusals.
     refused_segments: u64,
     /// Datagrams that the receiver's host has refused.

@@ -2,7 +2,7 @@
 //! (ICMP port unreachable). The process of the receiver has then probably ended.
 //!
 //! A firewall can refuse datagrams too, so clients only get an event. The publication stays
-//! connected until the receiver's status messages are missing for the connection timeout.
+//! connected until no status message has arrived for the length of the connection timeout.
 
 use std::net::SocketAddr;
 

@@ -7,14 +7,14 @@ use runtime::Nanos;
 const FIRST_INTERVAL: Nanos = Nanos::from_millis(2);
 /// Number of setups at the first interval.
 const FIRST_SETUPS: u32 = 10;
-/// Interval between the setups after the first ones. After [`EAGER_SETUPS`] setups, it applies only
-/// while a receiver asks for a setup.
+/// Interval between the setups after the first ones. After [`EAGER_SETUPS`] setups, this interval
+/// applies only while a receiver asks for a setup.
 const INTERVAL: Nanos = Nanos::from_millis(20);
 /// Number of setups after which the interval becomes [`SLOW_INTERVAL`]. A publication without a
-/// receiver reaches it after about five seconds. A driver may have thousands of such publications,
-/// and would need much CPU time to send all their setups every 20 ms.
+/// receiver reaches this number after about five seconds. A driver may have thousands of such
+/// publications, and would need much CPU time to send all their setups every 20 ms.
 const EAGER_SETUPS: u32 = 250;
-/// Interval between further setups: that of heartbeats.
+/// Interval between all later setups. It equals the interval between heartbeats.
 const SLOW_INTERVAL: Nanos = Nanos::from_millis(100);
 
 /// The setups that a publication has sent.

@@ -42,7 +42,7 @@ impl Counter {
 
     /// Replaces the value if it is `current`. Returns whether it was. For toggles, such as the one
     /// that requests a snapshot of a cluster. Two processes may write a toggle at the same time: an
-    /// operator's tool sets it, and its owner resets it.
+    /// operator's tool sets the toggle, and the toggle's owner resets it.
     #[inline]
     pub fn replace(&mut self, current: i64, new: i64) -> bool {
         self.record.compare_exchange_i64(VALUE_OFFSET, current, new)

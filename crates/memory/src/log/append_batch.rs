@@ -1,9 +1,9 @@
 //! Appending many messages with one update of the tail. Readers see a whole batch at once.
 //!
-//! The first frame begins with a negative length that covers the whole batch, and gets its own
-//! length last. Readers stop before the first frame until then, so the other frames are written
-//! with their final lengths. If the publisher dies meanwhile, the driver turns the batch into
-//! padding.
+//! While a batch is written, its first frame has a negative length that covers the whole batch. The
+//! frame's real length is stored last. Until then readers stop before the first frame, so the other
+//! frames can be written with their final lengths at once. If the publisher dies meanwhile, the
+//! driver turns the batch into padding.
 
 use wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, flags};
 use wire::position::{Position, TermId, align_frame};
@@ -30,9 +30,10 @@ impl LogBuffer {
     /// appended: at least one, unless `messages` is empty. Readers see them all at once. Any number
     /// of threads may call this at the same time.
     ///
-    /// A batch ends before the position `limit`, at the end of the term, or when its frames have
-    /// [`LogBuffer::message_length_max`] bytes. A message that needs several frames is appended
-    /// alone. As with [`LogBuffer::append`], the first message may extend past `limit`.
+    /// A batch does not extend past the position `limit` or past the end of the term, and its
+    /// frames have at most [`LogBuffer::message_length_max`] bytes together. A message that needs
+    /// several frames is appended alone. As an exception, the first message may extend past
+    /// `limit`, as with [`LogBuffer::append`].
     ///
     /// # Errors
     /// Nothing was appended: see [`AppendError`].

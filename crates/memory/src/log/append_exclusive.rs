@@ -262,7 +262,7 @@ impl ExclusiveAppender {
     ///
     /// `extend` gets the space after the block: `space_length` bytes, or fewer at the end of the
     /// term. It returns the length of the whole frames that it has put at the start of the space.
-    /// What it has written after them is erased.
+    /// The rest of the space is zeroed again.
     ///
     /// # Errors
     /// See [`BlockError`]. `extend` is not called then.

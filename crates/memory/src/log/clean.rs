@@ -19,14 +19,16 @@ impl LogBuffer {
     /// sees no frame there, the other bytes are zero too.
     ///
     /// Changes the header of each frame before its payload. So a reader that does not hold back the
-    /// publisher can detect that a payload was zeroed while it was copied: the header has changed.
+    /// publisher can detect that a payload was zeroed during its copy: the reader loads the header
+    /// again after the copy, and finds it changed.
     #[must_use]
     pub fn clean(&self, cleaned: Position, target: Position, length_max: usize) -> Position {
         self.clean_with(cleaned, target, length_max, zero_headers_first)
     }
 
     /// Like [`LogBuffer::clean`], but faster, because it zeroes headers and payloads in any order.
-    /// Only for logs whose readers have all passed `target`, as tethered subscribers have.
+    /// Only for logs whose readers have all passed `target`. Tethered subscribers have passed it,
+    /// but untethered ones may not have.
     #[must_use]
     pub fn clean_consumed(&self, cleaned: Position, target: Position) -> Position {
         let zero = |term: &AtomicBuffer, offset, end| term.zero(offset + 8, end - offset - 8);

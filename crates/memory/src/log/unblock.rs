@@ -40,8 +40,8 @@ impl LogBuffer {
         let end = usize::try_from(tail.offset(self.term_length())).unwrap_or(0);
         let length = length_at(term, begin);
         // A publisher died while it wrote the frame. The negative length is that of the frame, or
-        // of the batch that begins with the frame. An invalid length that is shorter than a header
-        // is raised to the header's length, because no reader passes a shorter frame.
+        // of the batch that begins with the frame. A length below that of a header is invalid. It
+        // is raised to the header's length, because readers would stop at a shorter frame.
         if length < 0 {
             let length = length.saturating_neg().max(frame::HEADER_LENGTH);
             let fits = usize::try_from(length).is_ok_and(|length| length <= term.length() - begin);

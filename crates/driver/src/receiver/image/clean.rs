@@ -15,8 +15,8 @@ pub(crate) const WRITTEN_AHEAD_MAX: i64 = CLEANED_AHEAD + 4_096;
 
 impl ReceiverImage {
     /// Makes room in the log for frames from `position` to `end`. Zeroes the old bytes before `end`
-    /// that these frames will not overwrite, and the length of the next frame, so that readers stop
-    /// there.
+    /// that these frames will not overwrite. Also zeroes the length field of the frame at `end`, so
+    /// that readers stop there.
     ///
     /// The old bytes are from three terms ago. All tethered subscribers have consumed them, because
     /// data that is more than half a term ahead of the slowest subscriber is dropped.
@@ -29,8 +29,9 @@ impl ReceiverImage {
             self.clean(end + CLEANED_AHEAD);
             return;
         }
-        // The log is zeroed up to one alignment beyond the last frame. If the new frame begins
-        // right after the last one, it overwrites the old bytes, so they need not be zeroed first.
+        // `clean_position` is normally `alignment` bytes after the end of the last frame. If the
+        // new frame begins right after the last one, it overwrites all old bytes up to `end`, so
+        // these need not be zeroed first.
         if position + alignment == self.clean_position {
             self.clean_position = end;
         }

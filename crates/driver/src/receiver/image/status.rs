@@ -74,7 +74,7 @@ impl ReceiverImage {
                 code: ErrorCode::IMAGE_REJECTED.0,
                 text: reason.as_bytes(),
             };
-            // Longer than the longest reason, 1023 bytes, with its header.
+            // Has room for the frame's header and the longest reason (1023 bytes).
             let mut frame = [0; 2048];
             let length = error.encode(&mut frame).unwrap_or(0);
             let frame = &frame[..length];

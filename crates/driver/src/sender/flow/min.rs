@@ -14,8 +14,9 @@ struct Receiver {
     is_end_of_stream: bool,
 }
 
-/// Keeps the sender at a limit while a new receiver joins. Begins with the setup that the receiver
-/// requested. Ends with the receiver's first status message, or after the receiver timeout.
+/// Keeps the sender at a limit while a new receiver joins. The hold begins when the setup that the
+/// receiver requested is sent. It ends with the receiver's first status message, or after the
+/// receiver timeout.
 #[derive(Clone, Copy, Debug)]
 struct Hold {
     /// When the setup was sent.
