@@ -39,7 +39,7 @@ pub struct LogPublisher {
 }
 
 impl LogPublisher {
-    /// Takes over the publication of a new term.
+    /// Takes over the publication of a new leadership term.
     #[must_use]
     pub const fn new(publication: ExclusivePublication) -> Self {
         Self { publication, buffer: Vec::new() }

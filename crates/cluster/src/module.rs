@@ -50,7 +50,8 @@ use validation::SnapshotValidation;
 /// Interval of ticks during an election: much shorter than the timeouts of the core. Also the
 /// interval at which the authenticator is asked about sessions that it has not decided yet.
 const TICK: Nanos = Nanos::from_millis(5);
-/// Longest interval of ticks in service, for session timeouts. The core may request earlier ones.
+/// Longest interval of ticks while the member is in service, that is, outside elections. Ticks are
+/// then needed for session timeouts. The core may request an earlier tick.
 const TICK_IN_SERVICE: Nanos = Nanos::from_millis(50);
 /// Longest time for which an ending module waits for its last records to be durable.
 const ENDING_TIMEOUT: Nanos = Nanos::from_secs(1);
@@ -113,7 +114,7 @@ pub(crate) struct State {
     /// The latest time at which the module ends, even if its last records are not durable. `None`
     /// until the core has halted.
     ends_at: Option<Nanos>,
-    /// The state of the core that the event log shows. `None` while the log is off.
+    /// The state of the core that the event log shows. `None` while the event log is off.
     logged: Option<LoggedState>,
     /// Divides the passes into short and full ones: see [`Module::do_work`].
     full_pass_timer: FullPassTimer,
@@ -225,8 +226,8 @@ impl Module {
         let Some(deadline) = self.core.next_timer() else { return Nanos::MAX };
         let unit = self.settings.consensus.time_unit;
         let left = deadline.saturating_sub(self.core.log_time(now)).max(0);
-        // Adds one unit, because the clocks may differ slightly: a pass just before the deadline
-        // would not fire the timer.
+        // Adds one unit, because the log's clock and the monotonic clock may differ slightly: a
+        // pass just before the deadline would not fire the timer.
         let nanos = left.saturating_add(1).saturating_mul(unit.in_nanos());
         Nanos(now.mono.0.saturating_add(nanos))
     }

@@ -161,8 +161,8 @@ impl Persister {
             self.begin(RecordKind::INTERNAL)?;
         }
         self.poll()?;
-        // The durable record may be an invalidated snapshot. Then the ids are written in the next
-        // pass.
+        // The internal record that is durable may be one from `invalidate`. In that case the terms
+        // may still lack the recording id, and the next call writes it.
         if matches!(self.state, State::Durable(RecordKind { is_internal: true, .. })) {
             self.state = State::Idle;
         }
@@ -170,8 +170,8 @@ impl Persister {
             State::Idle => false,
             State::Logging(_, it) | State::Syncing(_, it) | State::Durable(it) => it.is_internal,
         };
-        // An internal record may be the one that writes the ids, so the caller waits for it. Once
-        // all terms have the id, the caller need not wait for a record of the core.
+        // An internal record may be the one that writes the recording id, so the caller waits for
+        // it. Once all terms have the id, the caller need not wait for a record of the core.
         let must_wait = is_internal || (recording_id.is_some() && self.recording_log.is_unbound());
         Ok(if must_wait { Outcome::BackPressured } else { Outcome::Done })
     }

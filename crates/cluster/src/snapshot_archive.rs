@@ -230,7 +230,7 @@ pub struct SnapshotLoad {
     deadline: Deadline,
 }
 
-/// Each position is the end of the recording.
+/// The `Position` in a variant is the end of the recording.
 enum LoadState {
     FindEnd(Request<Option<Position>>),
     Requested(Request<ReplaySession>, Position),

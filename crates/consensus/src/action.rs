@@ -331,8 +331,9 @@ pub enum ServiceAction {
     },
 }
 
-/// Maximum length of the queue for members. Above it, new messages are dropped, but no records. An
-/// input adds only a few actions, so the queue grows that long only if the agent does not drain it.
+/// Maximum length of the queue for members. At this length, new messages are dropped. Records to
+/// persist are never dropped. An input adds only a few actions, so the queue grows that long only
+/// if the agent does not drain it.
 const QUEUE_MAX: usize = 16 * 1024;
 
 #[derive(Clone, Debug)]

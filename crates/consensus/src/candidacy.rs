@@ -77,7 +77,8 @@ impl Context {
 
     /// The memberships in which a candidate needs a majority, as far as this member knows: the
     /// newest settled one, and those proposed after it, unless they [have ended](Self::has_ended).
-    /// In a new cluster without a settled one, all proposals.
+    /// A new cluster has no settled membership: the candidate then needs a majority in every
+    /// proposed one.
     pub(crate) fn constraints(&self) -> Vec<&Membership> {
         let introductions = self.members.iter().filter_map(|member| member.introduction.as_ref());
         let reported = introductions.map(|introduction| &introduction.known);
@@ -96,9 +97,9 @@ impl Context {
     /// Whether nothing was committed under a proposed membership, and nothing ever will be.
     ///
     /// Only the proposer knows that. If its recording has no entries of the term, it has committed
-    /// none, because a leader commits only what it has recorded. It drops the proposal when it next
-    /// stores memberships. The other members learn of this from its next introduction, which does
-    /// not list the proposal any more.
+    /// none, because a leader commits only what it has recorded. The proposer then drops the
+    /// proposal when it next stores memberships. The other members learn of this from its next
+    /// introduction, which does not list the proposal any more.
     fn has_ended(&self, proposed: &Membership) -> bool {
         let Some(proposer) = proposed.by else { return false };
         let incarnation = proposed.incarnation_of(proposer);
@@ -121,8 +122,9 @@ impl Context {
             let end = self.log.terms.end_of(proposed.since).unwrap_or(self.log.recorded);
             record.is_some_and(|record| record.base < end)
         };
-        // With an earlier directory, or before a loss, this member may have committed entries that
-        // are not in its recording any more. Under its current membership it may still commit some.
+        // If this member had another directory when it made the proposal, or has lost a part of its
+        // log, it may have committed entries that are not in its recording any more. If the
+        // proposal is its current membership, it may still commit entries under it.
         incarnation == Some(self.electorate.incarnation)
             && proposed.since <= self.votes.candidate()
             && self.loss.is_none()
@@ -146,9 +148,9 @@ impl Context {
     }
 
     /// Whether this candidate has stored all memberships that may be in force. If not, it must not
-    /// become leader: it has learned of one only from a vote, so its vote requests did not contain
-    /// that membership. The other voters may not have stored it either, and a later candidate could
-    /// not learn of it from them.
+    /// become leader: it has learned of a membership only from a vote, so its vote requests did not
+    /// contain that membership. The other voters may not have stored it either, and a later
+    /// candidate could not learn of it from them.
     pub(crate) fn has_shared_constraints(&self) -> bool {
         self.constraints().iter().all(|constraint| self.electorate.known.covers(constraint))
     }

@@ -79,7 +79,8 @@ pub struct Timeouts {
     pub election_status_interval: Nanos,
     /// The leader closes a client session that is silent for this long.
     pub session_timeout: Nanos,
-    /// How long a terminating member waits for its services, and as the leader for the followers.
+    /// How long a terminating member waits for its services. A leader also waits this long for its
+    /// followers.
     pub termination_timeout: Nanos,
 }
 
@@ -162,7 +163,7 @@ pub struct Rules {
     pub f5_never_cut_committed: bool,
     /// F6: a leader whose term bases are inconsistent is not followed.
     pub f6_refuse_incoherent_terms: bool,
-    /// V1: after a vote, no leader of a lower term is followed.
+    /// V1: after a vote, a member follows no leader of a term below that of the vote.
     pub v1_promise: bool,
     /// V2: a member that refuses a leader forces an election.
     pub v2_way_out: bool,
@@ -174,7 +175,7 @@ pub struct Rules {
     pub h2_whole_before_regained: bool,
     /// H3: a record of the loss is on disk before the log is truncated.
     pub h3_loss_before_cut: bool,
-    /// H4: after a loss, every term in which the member took part binds it like a vote.
+    /// H4: after a loss, a member follows no leader of a term below any term in which it took part.
     pub h4_own_terms_bind: bool,
     /// A candidate needs a majority of each membership that may be in force, not only of its own.
     pub majority_of_known_memberships: bool,
@@ -236,8 +237,8 @@ pub struct Config {
     pub service_count: usize,
     /// Maximum number of sessions, pending and open, that a leader accepts.
     pub sessions_max: usize,
-    /// Maximum number of bytes in the messages that one service has offered and that are not
-    /// committed yet. If the service offers more, this member stops.
+    /// Maximum total length in bytes of the uncommitted messages that one service has offered. If
+    /// the service offers more, this member stops.
     pub pending_message_bytes_max: usize,
     /// Timeouts and intervals.
     pub timeouts: Timeouts,
@@ -248,7 +249,7 @@ pub struct Config {
     /// `id=host:port,...` of all members' ingress endpoints, sent to clients in redirects.
     pub ingress_endpoints: alloc::string::String,
     /// Length of a term buffer of the log, in bytes. A follower that catches up joins the live log
-    /// once it is at most a quarter of this length behind, and at most 32 MiB.
+    /// once it is behind by at most a quarter of this length or 32 MiB, whichever is less.
     pub log_term_length: i32,
     /// For tests only.
     pub rules: Rules,
@@ -282,7 +283,7 @@ impl Config {
     }
 
     /// How far a follower that catches up may be behind when it joins the live log, in bytes. As in
-    /// Aeron, a quarter of a term buffer, and at most 32 MiB.
+    /// Aeron, a quarter of a term buffer or 32 MiB, whichever is less.
     pub(crate) fn live_add_window(&self) -> i64 {
         i64::from(self.log_term_length / 4).min(32 * 1024 * 1024)
     }

@@ -165,7 +165,8 @@ impl Context {
         let mut ctx = Self {
             now,
             log: Log::new(recovery, terms),
-            // After a restart the candidate term binds like a vote (V1).
+            // After a restart, this member refuses leaders of terms below its candidate term, as if
+            // it had voted in that term (V1).
             votes: Votes::new(candidate.max(term), candidate),
             electorate: Electorate { incarnation: recovery.incarnation, known, membership: None },
             members: Members::new(config.member_id, &config.members),
@@ -240,7 +241,7 @@ impl Context {
         !is_other_appointed && !self.is_non_voting()
     }
 
-    /// Log term and append position of this member.
+    /// The log term (the term of the last term record) and the append position of this member.
     pub(crate) fn own_log(&self) -> (LeadershipTermId, Position) {
         self.log.end()
     }
@@ -341,9 +342,9 @@ impl Context {
         true
     }
 
-    /// Writes the record of the term before those of the empty terms below it (P2), which begin
-    /// with `gap_from`. In the other order a crash could leave an empty term as the newest one,
-    /// although this member never followed a leader of that term.
+    /// Writes the record of `term` first, and then those of the empty terms from `gap_from` to the
+    /// one before `term` (P2). In the other order a crash could leave an empty term as the newest
+    /// one, although this member never followed a leader of that term.
     fn persist_term(&mut self, term: LeadershipTermId, base: Position, gap_from: LeadershipTermId) {
         let mut gap_from = gap_from;
         // Only tests switch this rule off. The empty terms are then written first, one by one.
@@ -360,8 +361,9 @@ impl Context {
     /// Drops a term and all later ones, in memory and on disk. If the log has data of these terms,
     /// it must be truncated first (P3).
     ///
-    /// The file may have records of empty terms that memory lacks. Those above the last remaining
-    /// term are dropped too: after a restart they would be the newest terms, with an outdated base.
+    /// recording.log may have records of empty terms that the table in memory lacks. Such records
+    /// above the last remaining term are dropped too: after a restart they would be the newest
+    /// terms, with an outdated base.
     pub(crate) fn drop_terms(&mut self, from: LeadershipTermId) {
         if self.log.terms.drop_from(from) {
             let from = LeadershipTermId(self.log.terms.last().0 + 1);

@@ -123,8 +123,8 @@ impl Election {
             Self::Init => writer.word(1),
             Self::Canvass(phase) => phase.fingerprint(ctx, writer),
             Self::Truncation(phase) => phase.fingerprint(writer),
-            // A fingerprint only shows whether deadlines have passed. Those of nominations and
-            // ballots are left out, because a passed one would have ended the phase.
+            // A fingerprint only shows whether deadlines have passed. The deadlines of nominations
+            // and ballots are left out: if they had passed, the phase would have ended.
             Self::Nominate(_) => writer.word(4),
             Self::CandidateBallot(phase) => {
                 writer.word(5);
@@ -208,8 +208,8 @@ fn on_log_left(ctx: &mut Context, recorded: Position) -> Election {
 /// Begins an election. The log must be closed.
 ///
 /// If a part of the recording is corrupt, the member truncates it and then enters the canvass.
-/// Otherwise, the only member of a cluster leads at once, or halts if it may not lead alone, and a
-/// member of a larger cluster enters the canvass.
+/// Otherwise a member of a cluster with several members enters the canvass at once. The only member
+/// of a cluster becomes leader, or halts if it may not lead alone.
 fn begin(ctx: &mut Context) -> Election {
     ctx.leadership.role = Role::Follower;
     if let Some(truncation) = loss::truncate_corrupt_part(ctx) {

@@ -175,9 +175,9 @@ impl Context {
             electorate,
             members,
             leadership,
-            // These affect only timeouts below 10 s, which the model does not have, and how long a
-            // nomination lasts. A search of the model ends each nomination in the step in which it
-            // begins.
+            // `waits` affects only two things. One is timeouts below 10 s, which the model does not
+            // have. The other is how long a nomination lasts, but the model check ends each
+            // nomination in the step in which it begins.
             waits: _,
             history,
             loss,
@@ -284,8 +284,8 @@ impl Context {
     /// member would propose, and those in which it needs a majority. They are left out while this
     /// member follows or leads.
     ///
-    /// In every phase, also adds the membership that this member has proposed or with which it
-    /// leads, if there is one.
+    /// In every phase, also adds the membership of this member itself, if it is a candidate or the
+    /// leader.
     fn write_memberships(&self, has_leader: bool, writer: &mut FingerprintWriter<'_>) {
         if !has_leader {
             self.membership_in(LeadershipTermId::NONE).write_fingerprint(writer);
@@ -325,8 +325,9 @@ impl Members {
     /// Adds the reports of the other members, as far as the present phase uses them. The new ids of
     /// members must be below 16.
     ///
-    /// Without a leader, a member only checks whether a reported log is newer than its own. The
-    /// result stays the same until the member forgets the reports.
+    /// Without a leader, a member only checks whether a reported log is newer than its own. So only
+    /// the result of this check is added. The result stays the same until the member forgets the
+    /// reports.
     fn fingerprint(&self, ctx: &Context, election: &Election, writer: &mut FingerprintWriter<'_>) {
         let timeout = ctx.wait(Wait::Heartbeat);
         let with_all_positions = writer.with_waits || ctx.config.rules != Rules::default();

@@ -66,7 +66,7 @@ mod tests {
 
     const TIMEOUT: Nanos = Nanos::from_millis(400);
 
-    /// The timeout after these pauses, in milliseconds. Each pause is given as `(time at its end in
+    /// The timeout in milliseconds after these pauses. Each pause is given as `(time at its end in
     /// seconds, length in milliseconds)`.
     fn timeout_after(pauses: &[(i64, i64)], timeout: Nanos) -> i64 {
         let mut heartbeats = HeartbeatPauses::new(timeout);

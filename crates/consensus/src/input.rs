@@ -44,7 +44,8 @@ pub enum Input<'a> {
     /// The log was read up to here, but no event for the core ends here: padding at the end of a
     /// term buffer, a part of a message, or a message that the core does not need.
     Consumed(Position),
-    /// How far this member's archive has recorded the log, by a recording or a replication.
+    /// How far this member's archive has stored the log, either by recording it or by replicating
+    /// it from the leader's archive.
     Recorded(Position),
     /// On the leader: the agent appended a session message, and the log now ends at this position.
     /// `Consensus::appended` reports the same, and also counts as activity of the session.
@@ -136,8 +137,8 @@ pub enum ServiceInput<'a> {
     /// Template 32.
     CancelTimer { correlation_id: CorrelationId },
     /// Template 33: the service has completed an action at this log position. After a snapshot,
-    /// `relevant_id` is the recording of the service's part. After a snapshot or a start, -1 means
-    /// that the service failed.
+    /// `relevant_id` is the recording of the service's part. After a snapshot or a start, a
+    /// `relevant_id` of -1 means that the service failed.
     Ack { service: ServiceId, ack_id: i64, log_position: Position, relevant_id: i64 },
     /// The heartbeat counter of the service is gone, so its container has ended.
     Died { service: ServiceId },
@@ -285,9 +286,9 @@ pub enum Control {
 /// Which position an input advances. Under load, each message causes inputs that only advance a
 /// position, so the core does less work for them.
 ///
-/// The variants refer to the state machine of the election. It also runs while the member is in
-/// service, to begin a new election when one is needed, for example when the leader is silent.
-/// During an election, the core treats every input as [`PositionUpdate::None`].
+/// The variants refer to the state machine of the election. That state machine also runs while the
+/// member is in service, to begin a new election when one is needed, for example when the leader is
+/// silent. During an election, the core treats every input as [`PositionUpdate::None`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PositionUpdate {
     /// The log was read or appended to. The state machine does not need this input.

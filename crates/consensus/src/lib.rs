@@ -45,8 +45,8 @@
 //! | [`ClientAction::Connect`] | [`ClientInput::Connected`] or `Unreachable` |
 //! | [`ClientAction::Authenticate`] | [`Input::Authenticated`], at any later time |
 //!
-//! After `LogLeft`, pass in neither `Recorded` for the old log nor completions of earlier actions,
-//! except `SnapshotTaken`.
+//! After `LogLeft`, do not pass in `Recorded` for the old log. Of the completions of earlier
+//! actions, pass in only `SnapshotTaken`.
 //!
 //! Each service numbers its acknowledgements: 0 is for its start. A service must acknowledge every
 //! `JoinLog`, even if the log was left before the service had an image of it. The core sends the
@@ -233,8 +233,9 @@ impl Consensus {
         } else {
             PositionUpdate::None
         };
-        // A closed election does not depend on inputs that only advance the log, so they bypass it.
-        // Under load there is one such input for each message of a client.
+        // Once the election is closed, its state machine does not need inputs that only advance the
+        // log, so these inputs bypass it. Under load there is one such input for each message of a
+        // client.
         if update == PositionUpdate::OfLog {
             self.on_log(&input);
         } else {
@@ -480,8 +481,8 @@ impl Consensus {
 
     /// Calls `perform` for the actions for clients. A slow client delays only its own actions.
     ///
-    /// A client that is redirected, or refused before its authentication, has a negative id. Only
-    /// this member uses that id: the message to the client has -1 instead.
+    /// A client has a negative id if it is redirected, or if it is refused before its
+    /// authentication. Only this member uses that id: the message to the client has -1 instead.
     pub fn drain_clients(
         &mut self,
         perform: impl FnMut(ClusterSessionId, &ClientAction) -> Outcome,

@@ -59,7 +59,7 @@ impl Consensus {
     }
 
     /// Sends the client of an open session the reason why its message was refused. The session
-    /// stays open. If many events already wait for the client, it gets no answer.
+    /// stays open. If many events already wait for the client, the reason is not sent.
     pub fn refuse_message(&mut self, session: ClusterSessionId, reason: &str) {
         let info = self.ctx.leadership.cluster_info(&self.ctx.config);
         self.ctx.state.sessions.refuse(session, info, reason);

@@ -11,12 +11,12 @@ use wire::time::{Nanos, Now};
 use crate::Consensus;
 use crate::config::TimeUnit;
 
-/// While the wall clock is behind, log time advances by seven seconds in eight, so that the wall
-/// clock catches up by one hour in eight hours.
+/// While the wall clock is behind, log time runs slower than real time by one part in this many. So
+/// the wall clock catches up by one hour in eight hours.
 const SLOWDOWN: i64 = 8;
 
-/// In nanoseconds. Smaller steps of the wall clock, and smaller delays behind the log, are not
-/// reported. A clock that is only slewed does not step by that much between two ticks.
+/// A step of the wall clock, or its lag behind the log, is reported only if it is at least this
+/// many nanoseconds. A clock that is only slewed does not step by that much between two ticks.
 const REPORTED_MIN: i64 = 1_000_000_000;
 
 /// A problem of the wall clock that is reported to the operator.

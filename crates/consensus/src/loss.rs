@@ -17,9 +17,9 @@
 //! - **H3** The loss is stored on disk before the recording is truncated, and stays there until the
 //!   member has recovered. So a crash in between changes nothing.
 //! - **H4** It follows no leader whose term is below the highest one in which it voted, was
-//!   candidate or followed. Without a loss, rule V1 of docs/election.md covers the terms in which
-//!   it voted, and the newest term record in its log covers those that it led or followed. After a
-//!   loss, that record may be missing.
+//!   candidate or followed. Without a loss, two things ensure that: rule V1 of docs/election.md for
+//!   the terms in which it voted, and the newest term record in its log for the terms in which it
+//!   led or followed. After a loss, that record may be missing.
 //!
 //! During the recovery the member reports its append position, and the leader may count that: the
 //! entries up to there are durable again.
@@ -108,7 +108,7 @@ pub(crate) fn truncate_corrupt_part(ctx: &mut Context) -> Option<Election> {
 }
 
 /// Called when the recording ends at `position`. If the corrupt part began there or later, stores
-/// that it is truncated.
+/// that this part is gone.
 pub(crate) fn on_truncated(ctx: &mut Context, position: Position) {
     if let Some(loss) = &mut ctx.loss
         && loss.cut.is_some_and(|cut| cut >= position)

@@ -19,14 +19,14 @@ pub(crate) struct Member {
     pub(crate) reported_log: Option<(LeadershipTermId, Position)>,
     /// Its last vote: the candidate term of the ballot, and whether it voted for this member.
     pub(crate) vote: Option<(LeadershipTermId, bool)>,
-    /// As the leader: the reported position that counts towards the quorum, from a log with the
-    /// leader's term (rule L2 in docs/election.md).
+    /// As the leader: the reported position that counts towards the quorum. A position counts only
+    /// if the member has recorded the leader's term (rule L2 in docs/election.md).
     pub(crate) acknowledged: Option<Position>,
     /// As the leader: the same position, for the check whether a quorum is ready (L3). The two
     /// differ only in tests that switch off L2 or L3.
     pub(crate) ready_position: Option<Position>,
-    /// When its last canvass position, vote or append position arrived, or when this member began
-    /// to lead, whichever is later.
+    /// When its last canvass position, vote or append position arrived. If the local member began
+    /// to lead after that, the time at which it did so.
     pub(crate) last_report_at: Option<Nanos>,
     /// As the leader: when the member last acknowledged the log.
     pub(crate) followed_at: Option<Nanos>,
@@ -35,7 +35,8 @@ pub(crate) struct Member {
     pub(crate) newcomer_at: Option<Nanos>,
     /// The last introduction that it sent: its directory, and the memberships that it knows.
     pub(crate) introduction: Option<Introduction>,
-    /// As the leader: the request for which the log is being replayed to this member.
+    /// As the leader: the member's catch-up request, while the log is being replayed to that
+    /// member.
     pub(crate) catchup: Option<CatchupPosition>,
     /// As the leader that terminates the cluster: the member has acknowledged the termination.
     pub(crate) terminated: bool,

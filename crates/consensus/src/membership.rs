@@ -15,7 +15,7 @@
 //!   of the settled membership, so they share a voter. From this voter the later candidate learns
 //!   of the memberships of the earlier election. If the candidate learns of a membership only from
 //!   a vote, its other voters may not have stored that membership, and a later candidate could not
-//!   learn of it from them. So the candidate begins a new election.
+//!   learn of it from them. In that case the candidate begins a new election.
 //! - **Settlement.** A leader's membership is settled once an entry of its term is committed. From
 //!   then on a majority of its members has everything that was committed before, and older
 //!   memberships are forgotten.
@@ -186,8 +186,9 @@ impl Membership {
         self.seats.iter().filter(|seat| seat.is_among(votes)).count() >= self.quorum()
     }
 
-    /// Whether these voters may decide for this membership. They must have everything that was
-    /// committed under it, and its other members must be unable to commit more without them.
+    /// Whether these votes are enough to elect a leader, as far as this membership is concerned.
+    /// The voters must have everything that was committed under the membership, and its other
+    /// members must be unable to commit more without them.
     ///
     /// That is true for a majority. It is also true if all members vote, and fewer than a majority
     /// of them have a new directory. Members whose directory was never known
@@ -212,8 +213,8 @@ impl Membership {
         self.seats == other.seats
     }
 
-    /// The proposer of a merged proposal. No member has this id, so no member can end the proposal.
-    /// `None` if both ids that are tried here belong to members.
+    /// The id that stands in for the proposer of a merged proposal. No member has this id, so no
+    /// member can end the proposal. `None` if both ids that are tried here belong to members.
     ///
     /// Messages and files distinguish proposals by term and proposer, so merged proposals of one
     /// term need different ids. Therefore the id is derived from the proposer of this membership.
@@ -283,11 +284,11 @@ impl KnownMemberships {
 
     /// Merges the proposals with the same members and directories into the newest of them.
     ///
-    /// This is safe, because the merged proposal binds candidates in the same way, and at least as
-    /// long. A proposal binds them only by its members and directories, which stay the same. It
-    /// does so until a membership of its term or a later one is settled, or its proposer ends it.
-    /// The merged proposal has the latest of the terms, and no member can end it, because none is
-    /// its proposer.
+    /// This is safe, because the merged proposal requires the same votes from candidates, and for
+    /// at least as long. The required votes depend only on the members and directories of a
+    /// proposal, which stay the same. They are required until a membership of the proposal's term
+    /// or a later one is settled, or the proposer ends the proposal. The merged proposal has the
+    /// latest of the terms, and no member can end it, because none is its proposer.
     fn merge_proposals(&mut self) {
         let mut merged: Vec<Membership> = Vec::new();
         for proposal in core::mem::take(&mut self.proposed).into_iter().rev() {

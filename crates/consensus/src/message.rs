@@ -34,8 +34,8 @@ pub enum PeerMessage {
 ///
 /// The member also sends this message as a probe, with other values. One kind of probe asks a
 /// leader where a term begins, to compare the leader's [`TermTable`](crate::TermTable) with the
-/// member's (F1). The other kind goes to a leader that the member refuses to follow because of its
-/// vote in a higher term, so that this leader steps down (V2).
+/// member's (F1). The other kind makes a leader step down (V2). The member sends it if it refuses
+/// to follow that leader, because the member has voted in a higher term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CanvassPosition {
     /// Term of the sender's last term record. In a probe: the term before the one whose beginning

@@ -164,7 +164,8 @@ impl Services {
         usize::try_from(service.0).ok().and_then(|index| self.pending.get_mut(index))
     }
 
-    /// A service message was read in the log. Its id contains the service: see [`PendingMessages`].
+    /// A service message was read in the log. Its id contains the id of the service: see
+    /// [`PendingMessages`].
     pub(crate) fn on_log_message(&mut self, id: ClusterSessionId) {
         let service = ServiceId(((id.0 >> 56) & 0x7F) as i32);
         if let Some(pending) = self.pending_of(service) {
@@ -172,8 +173,8 @@ impl Services {
         }
     }
 
-    /// Handles the rest of a message that this member had appended, see
-    /// [`crate::Consensus::read_rest`].
+    /// Called when only the end of a message was read in the log. This member had appended the
+    /// message as the leader: see [`crate::Consensus::read_rest`].
     pub(crate) fn on_rest(&mut self, position: Position) {
         for pending in &mut self.pending {
             if let Some((_, id)) = pending.first_uncommitted.take_if(|(end, _)| *end == position) {
@@ -290,9 +291,9 @@ impl PendingMessages {
     /// Restores the ids from a snapshot. [`Self::restore_message`] then restores its messages.
     ///
     /// `saved_next_id` is the id after the last of these messages. Each restored message raises
-    /// `next_id` by one. So `next_id` first gets the id of the first message, `log_id + 1`. If the
-    /// snapshot has no messages, `next_id` gets `saved_next_id`, which is then at most
-    /// `log_id + 1`.
+    /// `next_id` by one. So this method sets `next_id` to `log_id + 1`, the id of the first
+    /// message. If the snapshot has no messages, `saved_next_id` is at most `log_id + 1`, and
+    /// `next_id` is set to `saved_next_id`.
     pub(crate) fn restore(&mut self, saved_next_id: i64, log_id: i64) {
         self.queue.clear();
         self.bytes = 0;

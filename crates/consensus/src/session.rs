@@ -74,14 +74,14 @@ impl ClusterInfo<'_> {
     }
 }
 
-/// The OK event for the client of a new session has this text and the maximum message length as its
-/// detail. Leaders of Aeron leave the detail empty, and clients of Aeron do not read it.
+/// The `detail` field of the OK event for a new session is this text, followed by the maximum
+/// message length. Leaders of Aeron leave the detail empty, and clients of Aeron do not read it.
 const LONGEST_MESSAGE: &str = "longest-message=";
 /// Maximum number of actions that wait for one client. If there are more, the client is
 /// disconnected.
 const CLIENT_QUEUE_MAX: usize = 32;
-/// While this many clients wait for their last event, clients that would be redirected or refused
-/// get no answer.
+/// Maximum number of clients that wait for their last event before they are disconnected. At this
+/// limit, further clients that would be redirected or refused get no answer.
 const LEAVING_MAX: usize = 1024;
 
 #[derive(Clone, Debug)]

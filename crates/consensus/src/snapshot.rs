@@ -156,7 +156,8 @@ impl ReplicatedState {
                 None => false,
             },
             SnapshotItem::Message { session, payload } => {
-                // The id of a service message contains the service: see `PendingMessages`.
+                // The id of a service message contains the id of the service: see
+                // `PendingMessages`.
                 let service = ServiceId(((session.0 >> 56) & 0x7F) as i32);
                 self.services
                     .pending_of(service)

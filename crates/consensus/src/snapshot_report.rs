@@ -4,7 +4,7 @@
 //! Each member records the snapshot by itself, so one may lack it while the others have it. The
 //! snapshot counts as taken once a quorum has recorded all parts of it, those of the services and
 //! of the consensus module: then a quorum can start from it. Members that never report a snapshot,
-//! such as those of Aeron, count as if they had recorded it.
+//! such as members that run Aeron, count as if they had recorded it.
 //!
 //! ```text
 //! follower: under way --> recorded | failed     repeated to the leader at heartbeat intervals
@@ -200,8 +200,8 @@ impl SnapshotReports {
         let Some(own) = &self.own else { return };
         let is_done = self.result.as_ref().is_some_and(|result| result.position == own.position);
         if self.tally.as_ref().is_none_or(|tally| tally.position != own.position) {
-            // The leader does not decide about a snapshot whose result it knows, or that had ended
-            // on this member before the member became leader.
+            // The leader does not decide about a snapshot whose result it knows. Nor does it decide
+            // about one that had ended on this member before it became leader.
             if is_done || own.state != SnapshotState::UnderWay {
                 return;
             }

@@ -150,7 +150,7 @@ impl Timers {
     }
 
     /// Called when all services have taken a snapshot. They have reached the module's log position,
-    /// so no request can arrive that is older than the stored events.
+    /// so no request can arrive any more that was made before one of the stored events.
     pub(crate) fn on_snapshot(&mut self) {
         self.events.clear();
         self.positions.clear();

@@ -246,7 +246,7 @@ impl ArchiveSession {
     }
 
     /// Stops what [`ArchiveSession::start_recording`] has started with the same channel and stream.
-    /// Returns whether the archive was recording it.
+    /// Returns whether the archive was recording that stream.
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -281,7 +281,8 @@ impl ArchiveSession {
     }
 
     /// Describes at most `count` recordings, beginning with the first id that is not below
-    /// `recording_id_min`. The archive refuses a listing while another thread waits for one.
+    /// `recording_id_min`. The archive refuses a listing while another thread waits for a listing
+    /// of the same session.
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -435,7 +436,7 @@ impl ArchiveSession {
     /// Copies a recording from another archive to this one, and waits up to `timeout` until the
     /// replication has ended. Returns the id of the copy.
     ///
-    /// The replication ends where the source recording stops or at
+    /// The replication ends in one of three ways: where the source recording stops, at
     /// [`ReplicationParameters::stop_position`], or once the copy has joined
     /// [`ReplicationParameters::live_destination`]. Without any of these it never ends, so use
     /// [`ArchiveClient::replicate`] with [`ArchiveSession::request`] then.

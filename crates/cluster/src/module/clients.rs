@@ -43,8 +43,9 @@ pub(super) struct ClientMessageHandler<'a> {
     pub(super) run: Option<Run>,
 }
 
-/// Consecutive messages of one session. The core admits the first one, and is informed when the run
-/// ends. Its decision holds for the whole run, because the core gets no other input meanwhile.
+/// Consecutive messages of one session. The core admits the first message, and is informed when the
+/// run ends. The core's decision holds for the whole run, because the core gets no other input
+/// meanwhile.
 #[derive(Clone, Copy)]
 pub(super) struct Run {
     header: SessionHeader,
@@ -129,7 +130,7 @@ impl ClientMessageHandler<'_> {
     }
 
     /// Reports to the client that its message is too long for the log. That is possible if the
-    /// client's ingress publication has longer terms than the log. The session stays open.
+    /// client's ingress publication has longer term buffers than the log. The session stays open.
     #[cold]
     fn refuse(&mut self, session: ClusterSessionId, length: usize, longest: usize) {
         let detail =
@@ -207,9 +208,9 @@ impl ClientMessageHandler<'_> {
     /// Returns the session of a request, if it is open and the request names the current term. The
     /// caller then links the session to the image on which the request arrived.
     ///
-    /// A request of an earlier term must not link them. When the client learns of the new term, it
-    /// replaces its ingress publication. That closes the image, and the end of a linked image ends
-    /// the session.
+    /// A request of an earlier term must not link the session to its image. When the client learns
+    /// of the new term, it replaces its ingress publication. That closes the old image, and the end
+    /// of a linked image ends the session.
     fn session_outcome(&self, session: ClusterSessionId, term: LeadershipTermId) -> IngressOutcome {
         let is_current = term == self.core.leadership_term_id();
         let is_open = is_current && self.core.principal(session).is_some();

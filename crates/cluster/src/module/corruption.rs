@@ -62,8 +62,8 @@ impl Module {
             }
         }
         let is_leaderless = core.election_state() == ElectionState::Canvass;
-        // A member that has lost a part of its log does not vote. It reports this below, instead of
-        // the obstacle.
+        // A member that has lost a part of its log does not vote. It reports the loss (see below)
+        // instead of an obstacle to the election.
         let has_loss = core.loss().is_some();
         let obstacle = core.obstacle().filter(|_| is_leaderless && !has_loss);
         let is_due = state.obstacle_report.is_due(obstacle.is_some(), OBSTACLE_REPORT_DELAY, now);

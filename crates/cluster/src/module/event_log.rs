@@ -28,8 +28,8 @@ pub(super) struct LoggedState {
 }
 
 impl Module {
-    /// Logs what has changed in the core since the last pass. In the first pass after the log was
-    /// switched on, logs the present state.
+    /// Logs what has changed in the core since the last pass. In the first pass after the event log
+    /// was switched on, logs the present state.
     pub(super) fn log_changes(&mut self) {
         if !self.events.is_on() {
             self.state.logged = None;

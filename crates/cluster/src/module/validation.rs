@@ -21,7 +21,7 @@ const VALIDATE: i64 = 3;
 pub(super) struct SnapshotValidation {
     queue: VecDeque<RecordingId>,
     current_request: Option<(RecordingId, Request<Position>)>,
-    /// A recording that the archive does not have, until its snapshot is marked as invalid.
+    /// A recording that the archive does not have. Cleared once its snapshot is marked as invalid.
     missing: Option<RecordingId>,
 }
 

@@ -129,7 +129,8 @@ impl Proofs {
     }
 }
 
-/// The member that a message names as its sender. Two messages of the leader name none.
+/// The member that a message names as its sender. `None` for the two types of message that have no
+/// such field. Only the leader sends them.
 const fn sender(message: &PeerMessage) -> Option<MemberId> {
     match message {
         PeerMessage::CanvassPosition(m) => Some(m.follower_member_id),

@@ -1,7 +1,8 @@
 //! CANVASS: a member without a leader reports its log and waits for a leader.
 //!
-//! Before it follows a leader, it compares the term tables and truncates its log where they diverge
-//! (rule F1 in docs/election.md). It refuses a leader with a lower term than its last vote (V1).
+//! Before it follows a leader, it compares its term table (the leadership terms of its log, and
+//! where each begins) with the leader's, and truncates its log where the tables diverge (rule F1 in
+//! docs/election.md). It refuses a leader with a lower term than its last vote (V1).
 
 use wire::position::Position;
 use wire::time::Nanos;
@@ -55,7 +56,8 @@ struct TermComparison {
     probe: Probe,
     /// Where the last term of the run ends in the leader's log.
     end_at_leader: Position,
-    /// The lowest term found whose bases differ, and the smaller of its two bases.
+    /// The lowest term found so far for which our base and the leader's differ, and the smaller of
+    /// the two bases.
     differs: Option<(LeadershipTermId, Position)>,
     last_sent: Nanos,
 }
@@ -70,7 +72,9 @@ struct Run {
     is_first: bool,
 }
 
-/// A term whose base we request from the leader. The request is a report of the previous term.
+/// A term whose base we request from the leader. The request is a canvass position that names the
+/// term before it: the leader answers with the next term in its log, and with the base of that
+/// term.
 #[derive(Clone, Copy, Debug)]
 enum Probe {
     /// The highest term of the run.
@@ -80,7 +84,8 @@ enum Probe {
         /// The leader's base of the highest term of the run.
         at_high: Position,
     },
-    /// Searches the lowest term that differs: the bases of `same` agree, those of `other` do not.
+    /// Searches for the lowest term that differs. The leader's base equals ours for the term
+    /// `same`, but not for the term `other`.
     Search { same: LeadershipTermId, other: LeadershipTermId },
 }
 
@@ -99,7 +104,8 @@ pub(crate) fn resume(ctx: &mut Context, input: &Input<'_>) -> Election {
     Canvass::new(ctx).handle(ctx, input)
 }
 
-/// Handles reported positions, and leaders of older terms (V3), in phases without a leader.
+/// Handles reported positions, and messages from leaders of older terms (V3). Used in all phases
+/// without a leader.
 pub(crate) fn on_peer_report(ctx: &mut Context, input: &Input<'_>) {
     let Input::Peer(message) = input else { return };
     match message {
@@ -312,7 +318,8 @@ impl Canvass {
                 self.comparison = Some(comparison);
             }
             _ if self.last_sent.is_none_or(|sent| sent < ctx.mono()) => {
-                // Asks for the term after our last one, unless a report in this pass has done so.
+                // Asks for the term after our last one, unless a canvass position was sent in this
+                // pass.
                 let message = ctx.canvass_position();
                 ctx.send(leader, message);
             }

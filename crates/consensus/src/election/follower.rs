@@ -1,9 +1,10 @@
 //! The election states FOLLOWER_LOG_REPLICATION to FOLLOWER_READY, and a follower in service.
 //!
-//! A follower records an older term before it copies the data of that term (rule F2 in
-//! docs/election.md). It records the leader's term before it reports an append position to the
-//! leader (F3). Commit positions count only if they come from the followed leader, and have reached
-//! the base of the leader's term (F4). The base is the log position at which the term begins.
+//! A follower stores the record of an older leadership term in recording.log before it copies the
+//! data of that term (rule F2 in docs/election.md). It records the leader's term before it reports
+//! an append position to the leader (F3). Commit positions count only if they come from the
+//! followed leader, and have reached the base of the leader's term (F4). The base is the log
+//! position at which the term begins.
 
 use wire::position::Position;
 use wire::time::Nanos;
@@ -29,9 +30,9 @@ pub(crate) use adoption::adopt;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// FOLLOWER_LOG_REPLICATION: copies the leader's log up to `stop`. `record_after` is the copied
-    /// term and its base, if they are recorded after the copy. It is `None` except in tests that
-    /// switch off F2.
+    /// FOLLOWER_LOG_REPLICATION: copies the leader's log up to `stop`. `record_after` is `None`
+    /// except in tests that switch off F2. There it is the copied term and its base, which are then
+    /// recorded after the copy instead of before it.
     Replication {
         stop: Position,
         record_after: Option<(LeadershipTermId, Position)>,
@@ -70,8 +71,9 @@ pub(crate) struct Follower {
     last_message_at: Nanos,
     /// When the leader's host last refused a message to the leader.
     refused_at: Option<Nanos>,
-    /// When this member last made progress: its recording grew or had all committed entries, or an
-    /// archive action began or ended.
+    /// When this member last made progress. Three things count: its recording grew; a message of
+    /// the leader arrived while the recording had all committed entries; an archive action began or
+    /// ended.
     last_progress: Nanos,
     /// The last report to the leader: the reported append position, and when it was sent.
     last_report: Option<(Position, Nanos)>,
@@ -149,7 +151,7 @@ impl Follower {
                 writer.maybe_position(record_after.map(|(_, base)| base));
             }
             Step::Replay(None) => writer.word(2),
-            // Writes the number 1 first.
+            // `Replay::fingerprint` writes the number of this step, 1.
             Step::Replay(Some(replay)) => replay.fingerprint(writer),
             Step::Catchup { join, requested_at: _, is_live, is_stopped } => {
                 writer.word(3);
@@ -291,9 +293,10 @@ impl Follower {
         }
     }
 
-    /// Whether this member terminates, and so elects no other leader: its services were asked to
-    /// terminate, or it is in service and its present leader has requested a termination. A request
-    /// of an earlier leader does not count: it may never be committed.
+    /// Whether this member terminates, and so elects no other leader. That is so if its services
+    /// were asked to terminate. It is also so if this member is in service and its present leader
+    /// has requested a termination. A request of an earlier leader does not count: it may never be
+    /// committed.
     fn is_ending(&self, ctx: &Context) -> bool {
         let is_requested = |term| term == self.term && matches!(self.step, Step::Service);
         ctx.control.termination.is_some_and(|it| it.deadline.is_some() || is_requested(it.term))

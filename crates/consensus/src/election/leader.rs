@@ -116,8 +116,9 @@ impl Leader {
     /// number 7, then its data.
     ///
     /// Quorum positions that have the same effect give the same fingerprint. The positions below
-    /// the base are one such group, with the exceptions that a comment in this function names. In
-    /// service, the positions from the base to the commit position are a second group.
+    /// the base are one such group, except in fine steps of the model check and in tests that
+    /// switch off rules. In service, the positions from the base to the commit position are a
+    /// second group.
     pub(crate) fn fingerprint(&self, ctx: &Context, writer: &mut FingerprintWriter<'_>) {
         let Self {
             base,
@@ -472,8 +473,8 @@ impl Leader {
         }
     }
 
-    /// The commit position for the followers. It never falls in service. During the election it is
-    /// the quorum position, which may fall.
+    /// The commit position for the followers. While this leader is in service, the position never
+    /// falls. During the election it is the quorum position, which may fall.
     fn announced_commit(&self, ctx: &Context) -> Position {
         if self.is_in_service() {
             self.quorum_position.max(ctx.log.committed())

@@ -18,9 +18,9 @@ pub(crate) struct Nominate {
 
 impl Nominate {
     /// `last_sent` is when this member last reported its log. Unless that was in this pass, this
-    /// member reports its log again at once. A peer may have entered the canvass since then, and
-    /// such a peer needs the reports of other members to become a candidate. It may even be the one
-    /// that should become candidate first: see `Waits::nomination_delay`.
+    /// member reports its log again at once. A peer may have entered the canvass since the last
+    /// report, and such a peer needs the reports of other members to become a candidate. That peer
+    /// may even be the one that should become candidate first: see `Waits::nomination_delay`.
     pub(crate) fn new(at: Nanos, last_sent: Option<Nanos>, now: Nanos) -> Self {
         Self { at, last_sent: last_sent.filter(|&sent| sent == now) }
     }

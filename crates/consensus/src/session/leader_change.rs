@@ -15,7 +15,7 @@ impl Sessions {
     /// `position`, and disconnects all clients.
     pub(crate) fn roll_back(&mut self, position: Position, info: ClusterInfo<'_>, now: Nanos) {
         self.uncommitted_ids.clear();
-        // A session whose close event was not committed is still open.
+        // A session whose close event was not committed has not ended, so it is put back.
         for (at, id, session) in core::mem::take(&mut self.uncommitted_closed) {
             if at > position {
                 self.sessions.insert(id, session);
@@ -43,8 +43,9 @@ impl Sessions {
                 self.disconnect(id);
                 continue;
             }
-            // The client of an open session gets the event `Closed`. So does a client with waiting
-            // actions, which are performed first. Any other client is only disconnected.
+            // The client of an open session gets the event `Closed`. So does a client for which
+            // actions are still queued: it gets the event after them. Any other client is only
+            // disconnected.
             let was_open = session.stage == Stage::Open;
             self.sessions.remove(&id);
             if was_open || self.queues.contains_key(&id) {
@@ -71,8 +72,8 @@ impl Sessions {
         for id in ids {
             let Some(session) = self.sessions.get_mut(&id) else { continue };
             session.last_activity = now;
-            // The session may have timed out when this member led before, but that was not
-            // committed. The client may have been active under another leader since.
+            // The session may have timed out when this member led before, but its close event was
+            // not committed. The client may have been active under another leader since.
             if matches!(session.stage, Stage::Open | Stage::Closing(CloseReason::Timeout)) {
                 session.stage = if session.is_closed_by_service {
                     Stage::Closing(CloseReason::ServiceAction)

@@ -70,8 +70,9 @@ pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election 
     if recorded < message.term_base_log_position {
         // This member has a record of the leader's term, but its log ends below the base that the
         // leader names. A member drops the record of a term if its log ends below the base in that
-        // record. So this record has a lower base, from another leader of the same term. Two
-        // leaders in one term are possible only if a voter lost its files.
+        // record. This record was not dropped, so it has a lower base than the one that the leader
+        // names, and must come from another leader of the same term. Two leaders in one term are
+        // possible only if a voter lost its files.
         ctx.counters.refused += 1;
         return canvass::enter(ctx);
     }

@@ -16,17 +16,18 @@ impl Follower {
     ///
     /// Members send canvass positions in elections, so the leader has probably begun one. But a
     /// leader in service also sends them, to leaders of older terms (rule V3 in docs/election.md).
-    /// If this member led an older term, such a message may arrive late. So a canvass position
-    /// counts only if the leader has sent no heartbeats for a while. It never counts if its
-    /// `log_term` is below the leader's term: it was then sent before the leader won that term.
+    /// If this member led an older term, such a message may arrive late, when this member already
+    /// follows the sender. So a canvass position counts only if the leader has sent no heartbeats
+    /// for a while. It never counts if its `log_term` is below the leader's term: it was then sent
+    /// before the leader won that term.
     pub(super) fn has_leader_left(&self, ctx: &Context, log_term: LeadershipTermId) -> bool {
         let timeout = ctx.wait(Wait::LeaderInDoubt);
         log_term >= self.term && self.last_message_at + timeout <= ctx.mono()
     }
 
     /// Whether the leader's host refuses messages to the leader. A refusal counts only if it came
-    /// after the leader's last message, or less than a heartbeat interval before: that message may
-    /// have been on its way when the leader's process ended.
+    /// after the leader's last message, or less than a heartbeat interval before that message: the
+    /// leader's last message may have been on its way when the leader's process ended.
     pub(super) fn is_leader_refused(&self, ctx: &Context) -> bool {
         let interval = ctx.wait(Wait::HeartbeatInterval);
         self.refused_at.is_some_and(|at| at + interval > self.last_message_at)
