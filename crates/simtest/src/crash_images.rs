@@ -213,8 +213,9 @@ impl RunCheck<'_> {
             if let Event::Marked { mark } = event {
                 fact_count = *mark;
             }
-            // A mark changes no file, it only makes more facts known. So the images before a mark
-            // are checked only after it, with these facts.
+            // A mark changes no file, it only makes more facts known. So if the next event is a
+            // mark, the same images are possible after it. They are checked only then, when more
+            // facts are known.
             let is_before_mark = matches!(events.get(number + 1), Some(Event::Marked { .. }));
             if is_before_mark || self.selection.event.is_some_and(|selected| selected != number) {
                 continue;
@@ -259,8 +260,8 @@ impl RunCheck<'_> {
     fn cuts(&self, disk: &Disk, event: usize, share: usize) -> Vec<(usize, ProcessEnd, Cut)> {
         let selected = self.selection.image;
         let mut rng = Rng::new(self.seed ^ (event as u64) << 32, self.protocol.name);
-        // The selected image may have any number, so the maximum is drawn. The first images are the
-        // same, however many are drawn.
+        // The selected image may have any number, so in that case the maximum number of images is
+        // drawn. The first images are the same, however many are drawn.
         let drawn =
             if selected.is_some() { IMAGES_PER_EVENT_MAX } else { share.min(IMAGES_PER_EVENT_MAX) };
         let cuts = disk.cuts(drawn, &mut rng);
@@ -309,7 +310,8 @@ impl RecoveryWorld {
         self.world.load(host, image);
         let process = self.world.spawn(host, |_| Vec::new());
         let ports = self.world.ports(process);
-        // A process that starts so soon finds a heartbeat of the old process that has not expired.
+        // Recovery begins 1 s after the run has ended, so the last heartbeat of the old process may
+        // not have expired yet.
         let now = later(recorded_run.end, Nanos::from_secs(1));
         let result =
             catch_unwind(AssertUnwindSafe(|| (recorded_run.check)(&ports, now, fact_count)));

@@ -1,6 +1,6 @@
-//! Damages one file of a node, or exchanges two, as failing disks do, and checks how the production
-//! code reacts: it refuses the files, repairs them, reports the loss, or is not affected. It must
-//! never return other data than what was written.
+//! Damages one file of a node, or exchanges two, as failing disks do. Then checks how the
+//! production code reacts. The code may refuse the files, repair them, report the loss, or not be
+//! affected. It must never return data that differs from what was written.
 
 mod damage;
 mod state;
@@ -211,8 +211,8 @@ fn damage_one(node: &UndamagedNode, seed: u64, number: u64, totals: &mut Totals)
 }
 
 /// Compares the state that was read from damaged files with the state before the damage. In
-/// `read_state`, `findings` are the repairs and losses that the node reported, and `errors` are
-/// those of recordings that could not be read.
+/// `read_state`, `findings` are the repairs and losses that the node reported, and `errors` are the
+/// errors from reading recordings.
 ///
 /// # Errors
 /// The recovery accepted damaged data, or lost data without reporting it.

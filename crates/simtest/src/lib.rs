@@ -1,8 +1,8 @@
 //! Layer 8 of ARCHITECTURE.md: simulation tests of drivers, archives and clusters.
 //!
 //! [`transport`] and [`cluster`] build a simulated world from a seed, run unchanged production code
-//! in it, inject faults, end them, and close everything. They check invariants after each step,
-//! recovery after the faults, and at the end that no resources are left.
+//! in it, inject faults, end them, and close everything. After each step they check invariants.
+//! After the faults they check that the system recovers, and at the end that no resources are left.
 //!
 //! [`crash_images`] tests the recovery from the files that a kill or a power cut can leave,
 //! and [`damaged_files`] tests the recovery from damaged files. docs/simulation.md describes all

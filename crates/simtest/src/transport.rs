@@ -2,9 +2,9 @@
 //! injected.
 //!
 //! A run has 2 to 4 hosts with a driver each, and client processes that publish and subscribe over
-//! IPC, UDP, multi-destination publications and subscriptions, and spies. Links lose, duplicate,
-//! reorder and delay datagrams, are cut, or are partitioned. Clients and drivers are paused, or are
-//! killed and start again.
+//! IPC and UDP. The clients also use spies, and publications and subscriptions with several
+//! destinations. Links lose, duplicate, reorder and delay datagrams. Links are also cut, and the
+//! network is partitioned. Clients and drivers are paused, or are killed and start again.
 //!
 //! Ids such as I-16 refer to the list of invariants in docs/simulation.md.
 //!
@@ -17,8 +17,9 @@
 //! Checked after closing (I-24): every driver has the same counters, log buffers and mapped bytes
 //! as right after its start.
 //!
-//! One seed in eight also corrupts datagrams. Aeron's protocol has no checksum, so streams are not
-//! exact then. Such a run only checks that no agent ends and that no resources are left.
+//! One seed in eight also corrupts datagrams. Aeron's protocol has no checksum, so subscribers may
+//! then receive wrong messages. Such a run only checks that no agent ends and that no resources are
+//! left.
 
 mod client_process;
 mod driver_observer;
@@ -57,7 +58,7 @@ pub enum InjectedBug {
 /// The property that was violated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
-    /// Streams are exact (I-16).
+    /// Subscribers receive exactly the published messages (I-16).
     Exact,
     /// Streams continue after faults have ended (I-20).
     Live,

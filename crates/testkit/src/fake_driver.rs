@@ -370,8 +370,8 @@ impl FakeDriver {
         self.send(&Event::AvailableImage(image));
     }
 
-    /// Reports to the client that the image of a publication is no longer available to a
-    /// subscription with the channel and the stream id of [`client_fixture`].
+    /// Reports to the client that a subscription has lost the image of a publication. The event
+    /// always names the channel and the stream id of [`client_fixture`].
     pub fn unlink(&mut self, publication: CorrelationId, subscription: CorrelationId) {
         self.send(&Event::UnavailableImage {
             image: publication,
@@ -381,8 +381,8 @@ impl FakeDriver {
         });
     }
 
-    /// Zeroes the parts of the logs that are more than a term behind the publishers, as a driver
-    /// does before a term buffer is used again.
+    /// Zeroes the parts of the logs that are more than one term length behind the publishers, as a
+    /// driver does before a term buffer is used again.
     pub fn clean(&mut self) {
         for publication in self.publications.values_mut() {
             let target = Position(publication.log.producer_position().0 - i64::from(TERM_LENGTH));

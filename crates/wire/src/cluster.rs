@@ -1,5 +1,5 @@
-//! The messages and files of a cluster (docs/cluster-protocol.md). The messages of each
-//! conversation are declared in a source file of their own:
+//! The messages and files of a cluster (docs/cluster-protocol.md). A conversation consists of the
+//! messages that one side sends to another. Each conversation has its own source file:
 //!
 //! | conversation | direction | stream |
 //! |---|---|---|

@@ -146,8 +146,8 @@ impl CounterTypeId {
 
     /// The name with which the labels of counters of this type begin.
     ///
-    /// `None` if these labels do not begin with a name, or if there are several names. The
-    /// constants below are the names of publisher positions and local addresses.
+    /// `None` if these labels do not begin with a name, or if there are several names. Publisher
+    /// positions and local addresses have two names each: see the constants below.
     #[must_use]
     pub const fn name(self) -> Option<&'static str> {
         Some(match self {

@@ -162,8 +162,9 @@ impl RawTail {
 /// `initial`, and the log begins at `term_offset` in the term `term_id`.
 ///
 /// The term `term_id` uses one of the three buffers. The next two terms will use the other two.
-/// Until the term `n` begins, the tail of its buffer has the id `n - 3`, as if the buffer had been
-/// used before. Publishers expect this id when they rotate the log to the buffer.
+/// Until one of these terms begins, the tail counter of its buffer has that term's id minus 3, as
+/// if the buffer had been used before. Publishers expect this id when they rotate the log to the
+/// buffer.
 #[must_use]
 pub fn initial_tails(
     initial: TermId,

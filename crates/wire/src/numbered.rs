@@ -19,7 +19,7 @@
 //! The mark is a checksum over the other fields of the header. It distinguishes these messages from
 //! others, which may begin with any bytes.
 //!
-//! Clients of the first version have no epochs and send headers without marks:
+//! Clients of the first version of this protocol have no epochs and send headers without marks:
 //!
 //! ```text
 //! request  0        8        16              24
@@ -159,8 +159,8 @@ impl RequestHeader {
     /// Splits a message without a mark into header and payload; `None` if it is too short or the
     /// numbers in it are not possible.
     ///
-    /// A message without a header is decoded too, if it happens to have small numbers after the
-    /// first 8 bytes.
+    /// A message without a header is mistaken for one with a header if its bytes 8 to 23 happen to
+    /// be a valid number and a valid acknowledged number.
     #[must_use]
     pub fn decode_unmarked(message: &[u8]) -> Option<(Self, &[u8])> {
         let ([client, number, acknowledged], payload) = split(message)?;

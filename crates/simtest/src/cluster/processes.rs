@@ -1,5 +1,5 @@
 //! Starts and ends the processes of members and clients. Checks that a member ends by itself only
-//! if a fault allows it, and that it does not continue after failed syncs.
+//! if a fault explains the end, and that no member continues after failed syncs.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -18,8 +18,8 @@ use crate::lock;
 
 /// Longest time that a member may continue after [`FAILED_SYNCS_MAX`] syncs have failed.
 const END_BOUND: Nanos = Nanos::from_secs(1);
-/// Number of failed syncs after which a member must end. After the first ones it may continue,
-/// because they may concern a file that it does not need yet.
+/// Number of failed syncs after which a member must end. A member may continue after fewer
+/// failures, because these may concern a file that the member does not need yet.
 const FAILED_SYNCS_MAX: u64 = 3;
 /// Longest time that a snapshot takes after it was requested.
 const SNAPSHOT_TIME_MAX: Nanos = Nanos::from_secs(3);
@@ -108,7 +108,8 @@ pub(super) struct ClientSlot {
     pub(super) start_at: Nanos,
     /// Index of its host among the hosts of clients.
     pub(super) host: usize,
-    /// Identifiers of the client in the present process, which sets them once it is connected.
+    /// Identifiers of the client in the present process. The process sets them once the client is
+    /// connected.
     pub(super) ids: Arc<Mutex<Option<ClientIds>>>,
     /// The client name that the next process uses again; `None`: a new name.
     pub(super) kept_name: Option<i64>,
@@ -241,8 +242,8 @@ impl SimulationRun {
     /// Cuts the power of a member's host and schedules its restart, after at most `longest`
     /// milliseconds.
     ///
-    /// If the disk ignored syncs, it loses everything that was written meanwhile. But if the other
-    /// members could not restore this data, it is kept.
+    /// If the disk ignored syncs, it loses everything that was written meanwhile, but only if the
+    /// other members can restore this data (see `can_lose_disk`). Otherwise the disk keeps it.
     ///
     /// If the disk may be corrupt, the process is only killed. The checksums that distinguish
     /// corruption from a torn write are not synced with each block, so a power cut could lose them.
@@ -269,8 +270,8 @@ impl SimulationRun {
     }
 
     /// Starts a new process through which the test reads a member's disk, and removes the member's
-    /// files in shared memory. Call this after a power cut, which also ends the process that read
-    /// the disk before, and after the member's files were replaced.
+    /// files in shared memory. Call this after the member's files were replaced. Also call it after
+    /// a power cut, because the cut ends the process that read the disk before.
     pub(super) fn reopen_disk(&mut self, member: usize) {
         let host = self.members[member].host;
         let observer = self.world.spawn_observer(host);
@@ -377,8 +378,10 @@ impl SimulationRun {
         }
         let elections = self.checker.views()[member].counters.elections;
         let at = *state.sync_failed_at.get_or_insert(now);
-        // A member survives failed syncs in two cases: if they concern data that it copies in an
-        // election, it copies the data again; if they concern a snapshot, it abandons the snapshot.
+        // A member survives failed syncs in two cases. If they concern data that the member copies
+        // in an election, it copies the data again. If they concern a snapshot, it abandons the
+        // snapshot. The test does not know which file failed, so it accepts any failure after a new
+        // election, or soon after the request for a snapshot.
         let is_allowed =
             elections != state.elections_before || at < self.last_snapshot + SNAPSHOT_TIME_MAX;
         if now > at.max(state.paused_until) + END_BOUND && !is_allowed && !self.plan.is_hostile {

@@ -37,7 +37,7 @@ struct CatalogEntry {
 
 /// Checks the catalog (I-17): recording ids are unique, no stream has two active recordings, and
 /// every recording that `recording.log` names exists. The recording of the log must not end before
-/// the base of a term, and the recordings of snapshots must have stopped.
+/// the base position of any leadership term, and the recordings of snapshots must have stopped.
 pub(super) fn check_catalog(ports: &Ports) -> Result<(), String> {
     let Some(bytes) = content(ports, &Path::new(ARCHIVE_DIRECTORY).join(catalog::FILE_NAME)) else {
         return Ok(());
@@ -107,8 +107,8 @@ pub(super) fn module_snapshots(ports: &Ports) -> Vec<(i64, Vec<u8>)> {
 }
 
 /// Makes the first segment of a snapshot comparable: cuts off the part after the last frame, and
-/// zeroes the fields that depend on the stream. The term id is one of them, because a stream begins
-/// with a random term id.
+/// zeroes the fields that depend on the stream. The term id in the frame headers is one of them,
+/// because a stream begins with a random term id.
 fn comparable(mut bytes: Vec<u8>) -> Vec<u8> {
     let mut end = 0;
     while let Some(header) = bytes.get(end..end + DATA_HEADER_LENGTH) {

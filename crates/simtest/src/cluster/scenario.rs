@@ -1,7 +1,7 @@
 //! Scenarios: the settings of a cluster and the schedule of its faults. They can be written and
 //! read as text.
 //!
-//! A scenario can be shortened without a change of the remaining faults: the random choices of each
+//! Removing faults from a scenario does not change the remaining ones: the random choices of each
 //! fault depend only on the seed and the number of the fault.
 //!
 //! User events, such as the restart of a client, are ordinary events of operation. They are
@@ -72,8 +72,8 @@ impl Scenario {
             scenario.plan.receiver_window = RECEIVER_WINDOWS[draw_index(&mut rng, 2)];
         }
         if scenario.fault_events.iter().any(|it| it.kind == FaultKind::ChangeMembers) {
-            // The consensus modules start with a list of one member, all but two, or all. The list
-            // is never empty, because a drawn plan has 3 or 5 members.
+            // The initial member list names one member, all members but two, or all members. The
+            // list is never empty, because a drawn plan has 3 or 5 members.
             let mut rng = Rng::new(seed, "listed");
             let listed =
                 [1, scenario.plan.members - 2, scenario.plan.members][draw_index(&mut rng, 3)];
@@ -238,9 +238,9 @@ impl FromStr for Scenario {
     }
 }
 
-/// Draws the user events of one kind: one to three if the kind is requested, otherwise only in one
-/// run of three. Events of some kinds have several steps, one after the other: see
-/// [`FaultKind::steps`].
+/// Draws one to three user events of one kind. If the kind is not requested, does so only in one
+/// run of three, and returns no events in the other runs. Events of some kinds have several steps,
+/// one after the other: see [`FaultKind::steps`].
 fn draw_events(seed: u64, kind: FaultKind, is_requested: bool) -> Vec<FaultEvent> {
     let mut rng = Rng::new(seed, kind.name());
     let is_drawn = rng.chance(0.33) || is_requested;

@@ -19,8 +19,8 @@ use super::oracle::{AppliedEvent, Event, Oracle};
 use super::service_faults::SnapshotFault;
 use crate::lock;
 
-/// Limits of the deduplication. Both are above what the clients of a run need: they have at most 16
-/// unanswered messages each.
+/// Limits of the deduplication. Both are above what the clients of a run need. Each client has at
+/// most 16 unanswered messages.
 const DEDUPLICATION_LIMITS: DeduplicationLimits = DeduplicationLimits { window: 64, clients: 256 };
 
 /// Delay in milliseconds of the many timers that a scenario schedules at once.
@@ -210,8 +210,8 @@ impl HashChain {
         }
     }
 
-    /// At some events, sends messages above the limit: one to the service itself and an answer to a
-    /// client. Both must be refused without any other effect.
+    /// At some events, sends two messages that exceed the maximum length: one to the service
+    /// itself, and one as an answer to a client. Both must be refused without any other effect.
     fn send_too_long(&self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
         let mut oracle = lock(&self.oracle);
         let now = oracle.now;

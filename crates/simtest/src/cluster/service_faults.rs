@@ -6,8 +6,8 @@
 /// The event and the members at which a failure occurs.
 #[derive(Clone, Debug, Default)]
 struct FaultTrigger {
-    /// The event count at which the failure occurs. It is chosen when the failure first becomes
-    /// possible on one of the members; `None` before that.
+    /// The event count at which the failure occurs. The first of `members` that calls `occurs` with
+    /// a count of at least `from` sets this field to its count; `None` before that.
     event: Option<u64>,
     /// The failure occurs only once a service has applied this many events. A failure on several
     /// members needs an event that none of them has applied yet, so that all fail at the same one.

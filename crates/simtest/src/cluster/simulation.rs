@@ -53,7 +53,8 @@ pub(super) struct SimulationRun {
     pub(super) members: Vec<Member>,
     pub(super) clients: Vec<ClientSlot>,
     pub(super) client_hosts: Vec<HostId>,
-    /// Per host of clients: the process through which the test reads the files of its driver.
+    /// Per host of clients: the process through which the test reads the files of the host's
+    /// driver.
     client_observers: Vec<ProcessId>,
     /// Per host of clients: the resources of its driver before there were clients.
     client_baselines: Vec<DriverResources>,
@@ -186,8 +187,9 @@ impl SimulationRun {
         Ok(())
     }
 
-    /// Ends all faults, then waits until everything is answered and all members are equal, for at
-    /// most `bound`. Returns without an error after that time if the run is hostile.
+    /// Ends all faults. Then waits, for at most `bound`, until all messages are answered and all
+    /// members have committed and applied the whole log. Returns without an error after that time
+    /// if the run is hostile.
     pub(super) fn heal(&mut self, bound: Nanos) -> Result<(), Failure> {
         self.log("faults end");
         self.world.heal();
@@ -218,11 +220,11 @@ impl SimulationRun {
                 reasons = format!("{reasons} corrupt disks: {corrupt:?}");
             }
             let waited = self.world.elapsed() - began;
-            // During the faults, a leader whose clock was ahead may have appended events that are
-            // later than all clocks now. Until the clocks have passed these events, the cluster
-            // time advances more slowly than real time, so timers fire late. To prevent this,
-            // `align_clocks` sets the clocks to a time after the last applied event. It is called
-            // in each pass, because a member may apply such an event only now.
+            // During the faults, a leader whose clock was ahead may have appended events whose time
+            // stamps are still ahead of all clocks. Until the clocks have passed these time stamps,
+            // the cluster time advances more slowly than real time, so timers fire late. To prevent
+            // this, `align_clocks` sets the clocks to a time after the last applied event. It is
+            // called in each pass, because a member may apply such an event only now.
             self.align_clocks();
             if reasons.is_empty() {
                 return Ok(());
@@ -459,8 +461,8 @@ impl SimulationRun {
         self.remove_dead()
     }
 
-    /// Reads the votes in all datagrams. Call this again after [`World::heal`], which removes the
-    /// filter.
+    /// Installs a network filter that reads the votes in all datagrams. Call this again after
+    /// [`World::heal`], which removes the filter.
     fn observe_votes(&mut self) {
         let votes = Arc::clone(&self.votes);
         self.world.set_filter(move |passing| {

@@ -16,16 +16,16 @@ use super::service_faults::SnapshotFault;
 use super::simulation::SimulationRun;
 use crate::lock;
 
-/// Longest time in milliseconds until a member that ended starts again. While a disk is replaced,
-/// other members stay down for up to twice this time.
+/// Longest time in milliseconds until a member that ended starts again. `replace_disk` also kills
+/// members that keep their disks; these stay down for up to twice this time.
 const DOWN_TIME_MAX_MS: u64 = 3_000;
 /// Duration of a disk fault that makes a snapshot fail.
 const SNAPSHOT_FAULT_SPAN: Nanos = Nanos::from_millis(800);
 
 impl SimulationRun {
     /// First step: kills a follower for a while. Second step: restarts a member, usually another
-    /// one, with an empty disk, and mostly kills the leader too. The remaining members may lack
-    /// committed entries.
+    /// one, with an empty disk, and in most cases also kills the leader. The remaining members may
+    /// lack committed entries.
     ///
     /// Fewer than half of the disks may be lost at a time. A disk counts as lost until all members
     /// have every committed entry again. The second step does nothing if the cluster might not
@@ -47,7 +47,8 @@ impl SimulationRun {
         let now = self.world.elapsed();
         let replaced = self.members.iter().filter(|it| it.has_lost_disk).count();
         let is_any_corrupt = !self.checker.update_corrupt_members(now).is_empty();
-        // A lying disk ignores syncs. Meanwhile `last_synced` has a copy of its earlier content.
+        // A lying disk is one that ignores syncs. A member has `last_synced` only while its disk
+        // does so.
         let has_lying_disk = self.members.iter().any(|it| it.last_synced.is_some());
         let was_replaced = self.members[member].has_lost_disk;
         let has_unlisted_member = self.plan.listed_member_count() < self.members.len();
@@ -115,8 +116,10 @@ impl SimulationRun {
         for member in members.collect::<Vec<_>>() {
             let mut options =
                 if rng.chance(0.7) { options.clone() } else { self.draw_options(rng) };
-            // Without checksums a member finds neither earlier corruption nor torn blocks. So a
-            // member whose disk was corrupt keeps its checksums, and power cuts tear no blocks.
+            // The new options may switch off checksums. Without them, a member detects neither
+            // earlier corruption nor torn blocks. So a member whose disk was corrupt keeps its
+            // checksums. And from now on, power cuts tear no blocks on the disk of any member that
+            // gets new options.
             options.checksums |= self.checker.was_corrupt(member);
             self.world.disk_faults(self.members[member].host).tear_blocks(false);
             self.members[member].options = Some(options);
@@ -131,8 +134,8 @@ impl SimulationRun {
     }
 
     /// Changes the list of members: adds members or removes the last one. All members of the old
-    /// list stop. Those of the new list start with it, in any order. New members have empty disks,
-    /// or the files that they had when they were removed.
+    /// list stop. Then the members of the new list start in any order, configured with the new
+    /// list. New members have empty disks, or the files that they had when they were removed.
     pub(super) fn change_members(&mut self, rng: &mut Rng) {
         let (before, all) = (self.plan.listed_member_count(), self.members.len());
         let after = match before {
@@ -177,7 +180,8 @@ impl SimulationRun {
 
     fn draw_options(&self, rng: &mut Rng) -> Plan {
         let mut options = self.plan.clone();
-        // Power cuts occur only in runs whose plan has syncs. There all members must sync.
+        // If the plan of the run has syncs, power cuts can occur, so the new options must have
+        // syncs too. Other runs have no power cuts.
         if self.plan.sync == SyncLevel::None {
             options.sync = [SyncLevel::None, SyncLevel::Data, SyncLevel::All][draw_index(rng, 3)];
         } else {
@@ -191,8 +195,8 @@ impl SimulationRun {
         options
     }
 
-    /// Counts the snapshot failures that have occurred. Also records them as faults of the members,
-    /// because they may end the processes of these members.
+    /// Counts the snapshot failures that have occurred. Also records each failure as a fault of its
+    /// member, because the failure may end the member's process.
     pub(super) fn note_snapshot_faults(&mut self) {
         let failed = std::mem::take(&mut lock(&self.oracle).service_faults.failed_snapshots);
         for (member, fault) in failed {
@@ -237,8 +241,8 @@ impl SimulationRun {
         self.count_fault(FaultKind::PauseClient);
     }
 
-    /// For a while, gives messages any length up to the limit, or also sends messages above the
-    /// limit.
+    /// Changes the lengths of messages for a while. With `MessageLengths`, messages have any length
+    /// up to the limit. With the other kind, some messages exceed the limit.
     pub(super) fn change_lengths(&mut self, kind: FaultKind, rng: &mut Rng) {
         let until = self.world.elapsed() + draw_span(rng, 300, 3_000);
         let mut oracle = lock(&self.oracle);

@@ -1,6 +1,6 @@
-//! The protocols that write the cluster directory (terms and snapshots in `recording.log`, votes in
-//! `node-state.dat`) and the mark files of cluster and archive. The module [`crash_images`](super)
-//! explains protocols.
+//! The protocols that write `recording.log` (leadership terms and snapshots), `node-state.dat`
+//! (votes), and the mark files of cluster and archive. The module [`crash_images`](super) explains
+//! protocols.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -277,8 +277,9 @@ fn archive_config(seed: u64) -> archive::Config {
 }
 
 /// The protocol "mark files": five processes take over the directories of a node, one after the
-/// other. The first one leaves the cluster directory of an old release of Aeron, with the vote in
-/// the mark file. Of the others, every second one ends in an orderly way.
+/// other. After the first process, the cluster directory is changed to the format of an old release
+/// of Aeron, with the vote in the mark file. The third and the fifth process end in an orderly way;
+/// the others are killed.
 pub(super) fn mark_files(seed: u64) -> Result<RecordedRun, CheckFailure> {
     let mut world = World::new(seed);
     let host = world.add_host("host", &[IpAddr::from([10, 0, 0, 1])]);

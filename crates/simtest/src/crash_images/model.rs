@@ -54,8 +54,9 @@ pub(super) enum Change {
         id: i64,
         text: String,
     },
-    /// The second recording begins at `join`. Its content is moved to the end of the first one,
-    /// which then ends at `stop`. The second one is then empty: it ends at `join` too.
+    /// The content of the recording `second`, from `join` to `stop`, is moved to the end of the
+    /// recording `first`. Afterwards `first` ends at `stop`, and `second` is empty: it begins and
+    /// ends at `join`.
     Migrate {
         first: i64,
         second: i64,
@@ -168,8 +169,9 @@ impl Model {
         let has_checksums = self.config.storage.record_checksum.is_some();
         let compared_end =
             if has_checksums { stop } else { expected.acknowledged.clamp(start, stop) };
-        // Whether the recording can come from `known`, which may begin earlier and end later: the
-        // recording is not longer, and its data up to `compared_end` is the same.
+        // Whether the recovered recording is a part of `known`, which may begin earlier and end
+        // later. The recording must not extend beyond `known`, and both must have the same data up
+        // to `compared_end`.
         let matches_content = |known: &KnownContent| {
             let skipped = usize::try_from(start - known.start).unwrap_or(usize::MAX);
             let count = usize::try_from(compared_end - start).unwrap_or(0);

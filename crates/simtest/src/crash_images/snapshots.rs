@@ -1,5 +1,5 @@
-//! The protocol "snapshot": consensus module, service and archive of a node write the log, the
-//! recordings of the snapshot, the catalog and `recording.log`. For the term "protocol" see
+//! The protocol "snapshot": a whole node runs and takes snapshots. It writes the log, the
+//! recordings of the snapshots, the catalog and `recording.log`. For the word "protocol" see
 //! [`crash_images`](super).
 //!
 //! The tests in `damaged_files` also use this module: they damage the files of nodes that

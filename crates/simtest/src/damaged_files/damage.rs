@@ -61,8 +61,9 @@ pub(super) fn draw(node: &UndamagedNode, file_kind: FileKind, rng: &mut Rng) -> 
             }
             ("block", format!("{length} bytes overwritten at {begin}"))
         }
-        // As if a write to another file had changed this one. Frames begin at multiples of 32
-        // bytes, so the misdirected bytes can look like valid frames.
+        // A misdirected write: bytes that belong to a random file are written into this file.
+        // Frames begin at multiples of 32 bytes, so the misdirected bytes can look like valid
+        // frames.
         3 => {
             let (from, source) = files[draw_index(rng, files.len())];
             let source_offset = draw_offset(source, rng) / 32 * 32;

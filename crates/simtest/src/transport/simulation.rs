@@ -20,7 +20,7 @@ use crate::lock;
 /// How long faults are injected, in virtual time.
 const FAULTS_DURATION: Nanos = Nanos::from_secs(6);
 
-/// Longest delay of a late copy of a datagram. In this time a stream can advance by several terms.
+/// Longest delay of a late copy of a datagram. In this time a stream can fill several term buffers.
 /// So the copy may belong to a term that is no longer in the log buffer.
 const LATE_SPAN: Nanos = Nanos::from_secs(1);
 

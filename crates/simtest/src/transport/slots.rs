@@ -193,7 +193,7 @@ impl PublisherSlot {
     }
 
     /// Offers up to ten messages. Then drops the publication if it is closed or a destination was
-    /// refused, and sometimes at random while faults are injected. Returns how many messages were
+    /// refused. While faults are injected, also drops it at random. Returns how many messages were
     /// published, and when to publish again.
     fn publish(&mut self, ledger: &mut Ledger, rng: &mut Rng, now: Nanos) -> (usize, Nanos) {
         let PublisherState::Open { output, destination_requests, next } = &mut self.state else {
@@ -209,7 +209,7 @@ impl PublisherSlot {
             let number = ledger.take_number();
             ledger.fill(number, length, &mut self.content);
             let mut offered = output.offer(&self.content);
-            // At the end of a term the first offer only rotates the log.
+            // At the end of a term buffer, the first offer only rotates the log to the next buffer.
             if offered == Err(OfferError::AdminAction) {
                 offered = output.offer(&self.content);
             }

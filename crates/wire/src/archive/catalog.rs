@@ -87,7 +87,8 @@ message! {
 message! {
     /// The beginning of a frame (template 21, written without a message header).
     DescriptorHeader {
-        /// Number of bytes after this header, filling zeros included; 0 at the end of the catalog.
+        /// Number of bytes of the frame after this header, including the zeros at its end; 0 at the
+        /// end of the catalog.
         length: i32,
         state: RecordingState,
         /// Checksum of the bytes after this header; 0 if the archive is configured without

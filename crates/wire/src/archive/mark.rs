@@ -40,8 +40,8 @@ messages! {
             version: i32,
             gap: Padding<4>,
             /// Time of the last heartbeat in epoch milliseconds; -1 after the owner has terminated.
-            /// While a new owner takes the file over, it is `i64::MAX` if that owner is Aeron's
-            /// archive, and a time in the future if it is Coracle's.
+            /// While a new owner takes the file over, the value is `i64::MAX` if that owner is
+            /// Aeron's archive, and a time in the future if it is Coracle's.
             activity_timestamp: i64,
             /// Start of the owner in epoch milliseconds.
             start_timestamp: i64,

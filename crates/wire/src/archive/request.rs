@@ -279,8 +279,8 @@ messages! {
             /// Maximum number of bytes that the source archive reads at a time; -1 for its own
             /// limit.
             file_io_max_length: i32 = -1,
-            /// Session id of the replay. With -1 or a `live_destination`, it is that of the source
-            /// recording.
+            /// Session id of the replay. If this is -1, or if there is a `live_destination`, the
+            /// replay uses the session id of the source recording.
             replication_session_id: i32 = -1,
         } [
             src_control_channel,

@@ -10,8 +10,8 @@
 //!   |<------------- segment file length -------->|<---- segment file length ----->|
 //! ```
 //!
-//! The first segment begins with the term that contains the start position. So segments need not
-//! begin at multiples of the segment length (docs/archive-files.md).
+//! The first segment begins at the first byte of the stream's term that contains the start
+//! position. So segments need not begin at multiples of the segment length (docs/archive-files.md).
 
 use core::fmt;
 

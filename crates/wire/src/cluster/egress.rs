@@ -9,9 +9,9 @@ use crate::open_enum::open_enum;
 open_enum! {
     /// What a session event reports.
     pub enum EventCode {
-        /// The session is open. The leader of Coracle that opened the session writes
-        /// `longest-message=` and the longest payload in bytes into the detail. Later leaders, and
-        /// leaders of Aeron, leave it empty.
+        /// The session is open. If the leader that opened the session runs Coracle, it writes
+        /// `longest-message=N` into `detail`, where N is the maximum payload length in bytes. Later
+        /// leaders, and leaders that run Aeron, leave `detail` empty.
         Ok = 0,
         /// The request for a session was refused, or a message was too long. After a message that
         /// is too long, the session stays open. The detail has the reason.

@@ -9,7 +9,8 @@ use crate::open_enum::open_enum;
 /// three `i64` of [`SessionMessageHeader`].
 pub const SESSION_HEADER_LENGTH: usize = HEADER_LENGTH + 24;
 
-/// The longest payload of a session message in bytes, if the terms of the log have this length.
+/// The longest payload of a session message in bytes, if the term buffers of the log have this
+/// length.
 #[must_use]
 pub const fn payload_length_max(term_length: i32) -> usize {
     (message_length_max(term_length).unsigned_abs() as usize).saturating_sub(SESSION_HEADER_LENGTH)
@@ -33,8 +34,9 @@ messages! {
         SessionMessageHeader = 1 {
             leadership_term_id: i64,
             /// Session of the client that sends or receives the message; ids begin with 1. In a
-            /// message from a service to the consensus module, this is the id of the service. In
-            /// the log, such a message has a negative number that identifies it.
+            /// message from a service to the consensus module, this is the id of the service. When
+            /// the module appends a service's message to the log, it writes a negative number here,
+            /// which identifies the message.
             cluster_session_id: i64,
             /// Cluster time, in the log and in messages to clients. Clients send 0.
             timestamp: i64,

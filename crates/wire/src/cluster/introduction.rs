@@ -5,9 +5,9 @@
 //! of members with their incarnations (docs/membership.md).
 //!
 //! Members append an introduction to messages of four types: canvass position, vote request, vote
-//! and new leadership term. It begins after the fixed block of the message, where members of Aeron
-//! ignore it. Each member also stores its incarnation and its memberships in this format in
-//! `membership.dat`.
+//! and new leadership term. The introduction begins after the fixed block of the message, so
+//! members of Aeron ignore it. Each member also stores its incarnation and its memberships in this
+//! format in `membership.dat`.
 //!
 //! ```text
 //! 0        4              6         8
@@ -27,7 +27,7 @@ const PREFIX_LENGTH: usize = 8;
 /// Value of [`Seat::list`] for the settled membership: the newest one under which a log entry was
 /// committed.
 pub const SETTLED: u8 = 0;
-/// Value of [`Seat::list`] for a membership that a candidate has proposed since then.
+/// Value of [`Seat::list`] for a membership that a candidate has proposed after the settled one.
 pub const PROPOSED: u8 = 1;
 /// Value of [`Seat::list`] for the sender's own membership: the one that it proposes as a
 /// candidate, or under which it leads.

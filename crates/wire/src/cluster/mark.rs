@@ -36,7 +36,8 @@ pub const MEMBER_ID_OFFSET: usize = HEADER_LENGTH + offset(MarkFileHeader::FIELD
 /// Offset of a snapshot's log position (`i64`) in the file. Only services of Coracle use this
 /// field. While a service writes a snapshot, the field has the position of that snapshot. At other
 /// times, it has the position of the last snapshot during which the service crashed or failed; 0 if
-/// there was none. The field is in the last 8 of the 52 reserved bytes, because these are aligned.
+/// there was none. The field uses the last 8 of the 52 reserved bytes, so that its offset is a
+/// multiple of 8.
 pub const SNAPSHOT_POSITION_OFFSET: usize =
     HEADER_LENGTH + offset(MarkFileHeader::FIELDS, "reserved") + 44;
 
@@ -65,8 +66,8 @@ messages! {
             version: i32,
             component_type: ComponentType,
             /// Time of the last heartbeat in epoch milliseconds; -1 after the owner has terminated.
-            /// While a new owner takes the file over, it is `i64::MAX` if that owner is of Aeron,
-            /// and a time in the future if it is of Coracle.
+            /// While a new owner takes the file over, the value is `i64::MAX` if that owner runs
+            /// Aeron, and a time in the future if it runs Coracle.
             activity_timestamp: i64,
             /// Epoch milliseconds.
             start_timestamp: i64,

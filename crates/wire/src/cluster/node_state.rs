@@ -13,8 +13,9 @@
 //! and a zero (`i32`). Records begin at multiples of 8. The footer is the last record, and has no
 //! body.
 //!
-//! A member writes position and time before the term. So a process that maps the file and reads a
-//! new term also finds the position and time of that term (docs/cluster-protocol.md).
+//! A member first writes the log position and the time, and then the term. So a process that maps
+//! the file and reads a new term also finds the position and time of that term
+//! (docs/cluster-protocol.md).
 
 use crate::bytes::{DecodeError, EncodeError, Reader, SemanticVersion, Writer};
 use crate::message::{Body, MessageHeader, message, offset};

@@ -1,7 +1,7 @@
 //! Proofs, with which members of Coracle show each other that they know the cluster's secret.
 //!
 //! A member with a secret appends a proof to each message for another member, after the
-//! introduction if there is one. Members of Aeron ignore it there.
+//! introduction if there is one. Members of Aeron ignore these extra bytes.
 //!
 //! ```text
 //! 0            8       9                25

@@ -109,8 +109,8 @@ impl<'a> Entry<'a> {
             2 => EntryKind::StandbySnapshot { archive_endpoint: read_endpoint(&mut ahead)? },
             _ => EntryKind::Unknown(code),
         };
-        // The length of an entry depends on whether it has an endpoint, which its type tells. The
-        // removal of an entry overwrites this type. For removed entries, `used` is therefore the
+        // Only the type of an entry shows whether an endpoint follows, and so how long the entry
+        // is. Removing an entry overwrites its type. For removed entries, `used` is therefore the
         // length without an endpoint, as in Aeron 1.51.0.
         let used = entry_bytes.len() - ahead.rest().len();
         reader.take(used.next_multiple_of(ENTRY_ALIGNMENT))?;

@@ -79,9 +79,9 @@ messages! {
             member_id: i32,
             log_session_id: i32,
             log_stream_id: i32,
-            /// If true, services do not connect to the clients of open sessions. True while the
-            /// services replay the log. Also true if this member won the first election after its
-            /// start, because the member then closes all open sessions.
+            /// If true, services do not connect to the clients of open sessions. It is true while
+            /// the services replay the log. It is also true if this member won the first election
+            /// after its start, because the member then closes all open sessions.
             is_startup: bool,
             /// The new role of the member.
             role: Role,
@@ -112,9 +112,9 @@ messages! {
     }
 }
 
-/// Encodes the log position of a service as the reserved value of the frames in which it sends a
-/// message to the module. The module needs this position to order timer requests and events of
-/// the log (docs/cluster-protocol.md, "Timers").
+/// Encodes the log position of a service. The service writes the result into the reserved value of
+/// the frames that it sends to the module. The module needs this position to order timer requests
+/// and events of the log (docs/cluster-protocol.md, "Timers").
 ///
 /// The value is the position plus one, so that it differs from the 0 that services of Aeron write.
 /// Modules of Aeron do not read the value.

@@ -2,8 +2,8 @@
 //!
 //! A snapshot is a recording. It begins with the messages declared here. The first is a
 //! [`SnapshotMarker`] with the mark [`Begin`](SnapshotMark::Begin), and the last one with the mark
-//! [`End`](SnapshotMark::End). In the snapshot of a service, the state of the application follows.
-//! docs/cluster-protocol.md lists the order of the messages.
+//! [`End`](SnapshotMark::End). In the snapshot of a service, the state of the application follows
+//! the `End` marker. docs/cluster-protocol.md lists the order of the messages.
 
 use crate::bytes::SemanticVersion;
 use crate::cluster::ingress::SessionMessageHeader;

@@ -75,8 +75,8 @@ pub enum Event<'a> {
         /// The counter.
         counter_id: CounterId,
     },
-    /// A receiver or an IPC subscriber rejected a publication, the receiver's host refuses
-    /// datagrams, or a publication waits for space for its log buffer.
+    /// One of three problems of a publication: a receiver or an IPC subscriber has rejected it; the
+    /// receiver's host refuses datagrams; or it waits for space for its log buffer.
     PublicationError(PublicationError<'a>),
     /// A session id that is not in use.
     NextAvailableSessionId {
@@ -172,8 +172,8 @@ impl From<SocketAddr> for Source {
     }
 }
 
-/// A receiver or an IPC subscriber rejected a publication, the receiver's host refuses datagrams,
-/// or a publication waits for space for its log buffer.
+/// One of three problems of a publication: a receiver or an IPC subscriber has rejected it; the
+/// receiver's host refuses datagrams; or it waits for space for its log buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublicationError<'a> {
     /// The publication: [`PublicationReady::registration_id`].

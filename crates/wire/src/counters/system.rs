@@ -1,4 +1,4 @@
-//! System counters, which every driver has once.
+//! System counters. Every driver has exactly one of each.
 
 /// A counter of the whole driver. Its counter id, key and registration id are the number of the
 /// variant. Its type id is 0 and its owner -1.
@@ -34,8 +34,8 @@ pub enum SystemCounter {
     RetransmitsSent = 11,
     /// Datagrams below the position up to which subscribers have consumed the stream.
     FlowControlUnderRuns = 12,
-    /// Datagrams too far beyond the position up to which subscribers have consumed the stream, or
-    /// for which the log buffer has no disk space yet.
+    /// Datagrams that are too far ahead of the position up to which subscribers have consumed the
+    /// stream. Also counts datagrams for which the log buffer has no disk space yet.
     FlowControlOverRuns = 13,
     /// Datagrams that are not valid frames.
     InvalidPackets = 14,
