@@ -290,7 +290,10 @@ impl Session {
             return Ok(());
         }
         let max = self.longest_message + SESSION_HEADER_LENGTH;
-        Err(OfferError::MessageTooLong { length: length + SESSION_HEADER_LENGTH, max })
+        Err(OfferError::MessageTooLong {
+            length: length.saturating_add(SESSION_HEADER_LENGTH),
+            max,
+        })
     }
 
     /// Calls `offer` with the ingress publication and the session's header.
@@ -320,6 +323,7 @@ impl Session {
     /// Claims space for a message. If the publication cannot be used any more, a later call of
     /// [`Session::do_work`] changes the session's state.
     pub(crate) fn try_claim(&mut self, length: usize) -> Result<IngressClaim<'_>, OfferError> {
+        self.check_length(length)?;
         let publication = match &mut self.state {
             State::Connected(publication) => publication,
             State::Ended(_) => return Err(OfferError::Closed),
