@@ -298,3 +298,13 @@ fn an_option_on_the_command_line_overrides_the_variable_with_the_directory() {
         );
     }
 }
+
+#[test]
+fn the_event_log_uses_standard_output_as_in_aeron() {
+    let base = std::env::temp_dir().join(format!("coracle-events-{}", std::process::id()));
+    std::fs::create_dir_all(&base).unwrap();
+    let driver = Program::start(&base, &["driver"], &[("AERON_EVENT_LOG", "FRAME_IN")]);
+    let printed = driver.stop();
+    std::fs::remove_dir_all(&base).unwrap();
+    assert!(printed.iter().any(|line| line.ends_with("not logged: FRAME_IN")), "{printed:?}");
+}

@@ -50,7 +50,8 @@ pub struct EventLogWriter {
 /// The file in the options cannot be opened, or the system provides no thread or no signal handler.
 pub fn start(options: &EventOptions) -> io::Result<EventLogWriter> {
     let target: Box<dyn Write + Send> = match &options.file {
-        None => Box::new(io::stderr()),
+        // As in Aeron. Scripts may take any output on standard error for a failure.
+        None => Box::new(io::stdout()),
         Some(path) => {
             // Only the user of the process can read the file, like the other files of a node.
             let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path);
@@ -158,9 +159,9 @@ impl Writer {
     }
 }
 
-/// Writes a message for the operator to standard error. If that fails, the message is lost.
+/// Writes a message for the operator to standard output. If that fails, the message is lost.
 fn report(text: &str) {
-    let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
+    let _ = io::stdout().write_all(format!("{text}\n").as_bytes());
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ crate::config! {
         /// Events of the consensus module not to log.
         cluster_disabled: EventSet<CLUSTER> = EventSet::default(),
             "aeron.event.cluster.log.disable";
-        /// File to which the events are appended. Without it they go to standard error.
+        /// File to which the events are appended. Without it they go to standard output.
         file: Option<PathBuf> = None, "aeron.event.log.filename";
     }
 }
