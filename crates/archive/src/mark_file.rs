@@ -289,7 +289,7 @@ mod tests {
         assert_eq!(
             MarkFileHeader::decode(taken_over.header()).unwrap().pid,
             -1,
-            "the process id -1 means the owner of the lock"
+            "a take-over sets the process id to -1, a placeholder for the lock's holder"
         );
         // The take-over has written an activity time 60 s in the future, which expires 10 s after
         // that.

@@ -570,6 +570,9 @@ mod tests {
         for name in [NODE_STATE_FILE, MARK_FILE_NAME] {
             ports.files.remove(&path.join(name)).unwrap();
         }
-        assert_ne!(open(&ports, &config()).unwrap().recovery(1, None).0.incarnation, before);
+        // The simulated random numbers repeat, so only the time makes the incarnations differ.
+        let later = Now { epoch: EpochNanos(1_000), ..Now::default() };
+        let directory = Directory::open(&ports, &config(), Path::new("/aeron"), 10, "", later);
+        assert_ne!(directory.unwrap().recovery(1, None).0.incarnation, before);
     }
 }

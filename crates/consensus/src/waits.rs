@@ -146,9 +146,9 @@ impl Waits {
     /// intervals, because other members may not be able to receive its request yet. All other
     /// members wait longer, up to a whole ballot.
     pub(crate) fn nomination_delay(&mut self, is_first: bool, is_node_start: bool) -> Nanos {
-        // The delays grow with failed ballots, up to the heartbeat timeout. If the last sync took
-        // long, the limit is four times as long as that: another candidate sends its request only
-        // after its own sync, so the delays must differ by more than one sync.
+        // The delays grow with failed elections, up to a limit: the heartbeat timeout, or four
+        // times `vote_sync_time` if that is longer. A candidate requests votes only after it has
+        // synced its term, so the delays of two members must differ by more than one sync.
         let delay_max = self.timeouts.leader_heartbeat_timeout.0.max(4 * self.vote_sync_time.0);
         let half = self.length(Wait::Ballot).0.min(delay_max) / 2;
         match (is_first, self.failures) {

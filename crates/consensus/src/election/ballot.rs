@@ -54,7 +54,8 @@ impl BallotTimer {
 }
 
 /// Becomes candidate for the next term, which is durable before votes are requested (rule P1 in
-/// docs/election.md). Returns to the canvass if there is no higher term, or if [`propose`] fails.
+/// docs/election.md). Returns to the canvass if the term id would overflow, or if [`propose`]
+/// fails.
 pub(crate) fn become_candidate(ctx: &mut Context) -> Election {
     let Some(term) = ctx.votes.candidate().next() else { return canvass::enter(ctx) };
     // Gives up the membership that this member proposed last. Otherwise that membership would count
