@@ -203,7 +203,7 @@ fn rejection(context: &TestContext, sides: (Side, Side)) -> Result<String, Strin
     }
     wait_for("the end of the connection", || (!publication.is_connected()).then_some(()))?;
     let directory = DriverDirectory::open(drivers.directory(sides.1)).map_err(text)?;
-    if !is_ipc && !directory.errors().any(|error| error.text.contains(REASON)) {
+    if !directory.errors().any(|error| error.text.contains(REASON)) {
         return Err("the error log of the publisher's driver does not have the reason".into());
     }
     drivers.close_despite_errors()?;

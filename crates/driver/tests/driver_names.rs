@@ -42,6 +42,7 @@ fn a_channel_can_have_the_name_of_a_driver_that_is_known_through_another_one() {
     let mut subscriber = Client::connect(&mut world, hosts[2], DIRECTORY);
     assert_eq!(publisher.values(CounterTypeId::RESOLVER_CACHE_ENTRIES), [2]);
     assert_eq!(publisher.values(CounterTypeId::BOOTSTRAP_NEIGHBOR), [1]);
+    assert!(publisher.labels(CounterTypeId::BOOTSTRAP_NEIGHBOR)[0].contains(" resolved=10.0.0.1:"));
     let subscription = subscriber.add_subscription(&mut world, "aeron:udp?endpoint=gamma:20000");
     let channel = "aeron:udp?endpoint=gamma:20000|term-length=64k";
     let publication = publisher.add_publication(&mut world, channel);

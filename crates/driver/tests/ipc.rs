@@ -208,6 +208,7 @@ fn a_rejected_image_becomes_available_again_after_the_image_liveness_time_out() 
     let events = client.run(&mut world, Nanos::from_secs(3));
     assert_eq!(kinds(&events), ["image"]);
     assert_eq!(client.system(SystemCounter::ImagesRejected), 1);
+    assert_eq!(client.system(SystemCounter::Errors), 1);
 }
 
 #[test]

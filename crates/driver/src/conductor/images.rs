@@ -563,15 +563,16 @@ impl Conductor {
         now: Now,
     ) -> Result<(), Refusal> {
         if reason.len() > wire::control::REASON_LENGTH_MAX {
-            return Err(Refusal::generic(
-                "reason for rejecting an image is longer than 1023 bytes",
-            ));
+            let text = "reason for rejecting an image is longer than 1023 bytes";
+            return Err(Refusal::generic(text));
         }
         if let Some(image) = self.images.get(&id) {
             let endpoint = image.endpoint;
             let change = ImageChange::Reject { reason: reason.to_string() };
             self.to_receiver.push(ReceiverCommand::Image { endpoint, correlation_id: id, change });
-        } else if self.publications.get(&id).is_some_and(|record| record.is_ipc()) {
+        } else if let Some(record) = self.publications.get(&id).filter(|record| record.is_ipc()) {
+            let stream = record.shape.stream.0;
+            self.proxy.error(&format!("a subscriber has rejected IPC stream {stream}: {reason}"));
             let until = now.mono + self.config.timeouts.image_liveness;
             self.report_local_error(id, ErrorCode::IMAGE_REJECTED, reason);
             self.reject_publication(id, until);

@@ -84,10 +84,9 @@ impl Exchange {
         };
         let neighbors = format!("Resolver neighbors: bound {local}");
         let names = format!("Resolver cache entries: name={}", config.name);
-        let bootstrap = (0_i32..).zip(config.bootstrap_neighbors()).map(|(index, text)| {
-            let label = format!("Bootstrap neighbor: name={text}");
-            (index.to_le_bytes(), label)
-        });
+        let bootstrap = (0_i32..)
+            .zip(config.bootstrap_neighbors())
+            .map(|(index, text)| (index.to_le_bytes(), bootstrap_label(text, None)));
         Ok(Self {
             neighbor_count: allocate(CounterTypeId::RESOLVER_NEIGHBORS, &[], neighbors)?,
             name_count: allocate(CounterTypeId::RESOLVER_CACHE_ENTRIES, &[], names)?,
@@ -137,15 +136,24 @@ impl Exchange {
         }
     }
 
-    fn update_counters(&mut self, bootstrap_neighbors: &[HostPort]) {
+    fn update_counters(&mut self, bootstrap_neighbors: &[HostPort], proxy: &mut ClientProxy) {
         let count = |length: usize| i64::try_from(length).unwrap_or(i64::MAX);
         self.neighbor_count.set_release(count(self.names.neighbors().len()));
         self.name_count.set_release(count(self.names.count()));
         for (counter, neighbor) in self.are_known.iter_mut().zip(bootstrap_neighbors) {
             let is_known = neighbor.address.is_some_and(|address| self.names.is_neighbor(address));
             counter.set_release(i64::from(is_known));
+            proxy
+                .counters
+                .set_label(counter.id(), &bootstrap_label(&neighbor.text, neighbor.address));
         }
     }
+}
+
+/// The label of a bootstrap neighbour's counter. `address` is `None` until its name is resolved.
+fn bootstrap_label(name: &str, address: Option<SocketAddr>) -> String {
+    let address = address.map(|address| address.to_string()).unwrap_or_default();
+    format!("Bootstrap neighbor: name={name} resolved={address}")
 }
 
 /// Sends and receives names at regular intervals.
@@ -209,7 +217,7 @@ impl NameResolver {
             let bootstrap = self.bootstrap_neighbors.iter().filter_map(|host| host.address);
             let targets: BTreeSet<_> = bootstrap.chain(exchange.names.neighbors()).collect();
             exchange.send(&exchange.names.own_frame(), targets.into_iter(), proxy);
-            exchange.update_counters(&self.bootstrap_neighbors);
+            exchange.update_counters(&self.bootstrap_neighbors, proxy);
         }
         if self.names_due <= now {
             self.names_due = now + config.neighbor_interval;

@@ -93,6 +93,17 @@ impl CountersManager {
         self.allocate(type_id, key.as_bytes(), label, now_ms)
     }
 
+    /// Replaces the label of a counter. Does nothing if the counter is not in use, or if the label
+    /// is too long. As in Aeron, a reader may see a mix of both labels at that moment.
+    pub fn set_label(&mut self, id: CounterId, label: &str) {
+        let (Ok(index), ..=LABEL_LENGTH_MAX) = (self.reader.allocated(id), label.len()) else {
+            return;
+        };
+        let (metadata, at) = (&self.reader.metadata, index * METADATA_LENGTH);
+        metadata.copy_in(at + LABEL_OFFSET, label.as_bytes());
+        metadata.store_i32_release(at + LABEL_LENGTH_OFFSET, label.len() as i32);
+    }
+
     /// Returns a freed id whose delay is over, or else a new one.
     fn next_id(&mut self, now_ms: i64) -> Result<CounterId, CounterError> {
         if let Some(at) = self.free.iter().position(|&(_, deadline)| deadline <= now_ms)
