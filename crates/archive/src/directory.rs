@@ -145,7 +145,8 @@ impl Directory {
             directory: Arc::from(path),
             checksum: storage.record_checksum,
             is_synced: storage.file_sync_level.kind().is_some(),
-            // `guards` is the former name of the option `coracle.archive.wal`.
+            // The option `coracle.archive.wal` (the field `guards`) also enables checksums of frame
+            // headers, which are stored in `.sum` files.
             has_sums: storage.guards,
         };
         let unwritten = UnwrittenRecordings::new(last_with_files);

@@ -279,18 +279,15 @@ mod tests {
     }
 
     #[test]
-    fn a_take_over_that_was_not_completed_does_not_block_later_starts() {
+    fn an_incomplete_take_over_blocks_later_starts_for_at_most_70_s() {
         let disk = Disk::new();
         drop(create(&disk, at(1_000_000), false).unwrap());
         let path = Path::new(DIRECTORY).join(MARK_FILE_NAME);
         let old = EarlierMark::read(&*disk.files(), &path, &KIND).unwrap().unwrap();
         old.take_over(&*disk.files(), false, at(1_010_000)).unwrap().unwrap();
         let taken_over = EarlierMark::read(&*disk.files(), &path, &KIND).unwrap().unwrap();
-        assert_eq!(
-            MarkFileHeader::decode(taken_over.header()).unwrap().pid,
-            -1,
-            "a take-over sets the process id to -1, a placeholder for the lock's holder"
-        );
+        // During a take-over, the process id in the old file is -1.
+        assert_eq!(MarkFileHeader::decode(taken_over.header()).unwrap().pid, -1);
         // The take-over has written an activity time 60 s in the future, which expires 10 s after
         // that.
         assert!(create(&disk, at(1_079_999), false).is_err());

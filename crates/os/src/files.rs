@@ -308,15 +308,15 @@ impl File for OsFile {
 
     #[cfg(target_os = "linux")]
     fn reserve(&self, length: u64) -> io::Result<()> {
-        // A file in memory needs no blocks. Pages are cheaper to allocate when they are written,
-        // and to allocate those of a whole segment at once would keep a core busy for milliseconds.
+        // A file on tmpfs needs no disk blocks, so this only sets its length. Allocating the pages
+        // of a whole segment at once would keep a core busy for milliseconds.
         if file_system::type_of(&self.0).is_ok_and(|kind| kind == file_system::TMPFS) {
             return self.0.set_len(length);
         }
         let before = self.length()?;
         if fallocate(&self.0, length).is_err() {
-            // Frees the blocks that were reserved before the space ran out. The call still
-            // succeeds: see `File::reserve`.
+            // Frees any blocks that `fallocate` reserved before it failed. This function does not
+            // return that error: see `File::reserve`.
             self.0.set_len(before.min(length))?;
         }
         self.0.set_len(length)

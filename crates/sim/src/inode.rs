@@ -226,8 +226,8 @@ impl Inode {
         Ok(())
     }
 
-    /// Drops the cached pages in a range. Reads then return what is on the disk, except for bytes
-    /// that no sync has tried to write.
+    /// Drops the cached pages in a range. Blocks that a failed sync did not write go back to their
+    /// content on the disk, unless a process has written to them since. Other blocks do not change.
     pub(crate) fn drop_pages(&self, range: Range<u64>) {
         lock(&self.state).drop_pages(range);
     }
