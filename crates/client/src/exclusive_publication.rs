@@ -48,9 +48,9 @@ impl ExclusivePublication {
     /// No message was published: see [`OfferError`].
     ///
     /// # Panics
-    /// When a message changes its length during the call. The unfinished batch then blocks all
-    /// later messages. Once this publication is closed, the driver skips the batch, and subscribers
-    /// receive the later messages.
+    /// May panic if `as_ref` returns slices of different lengths for the same message. The
+    /// unfinished batch then blocks all later messages. Once this publication is closed, the driver
+    /// skips the batch, and subscribers receive the later messages.
     #[inline]
     pub fn offer_batch<M: AsRef<[u8]>>(&mut self, messages: &[M]) -> Result<usize, OfferError> {
         let limit = self.setup.open_limit()?;

@@ -272,7 +272,7 @@ impl Publication {
     /// No message was published: see [`OfferError`].
     ///
     /// # Panics
-    /// When a message changes its length during the call.
+    /// May panic if `as_ref` returns slices of different lengths for the same message.
     #[inline]
     pub fn offer_batch<M: AsRef<[u8]>>(&self, messages: &[M]) -> Result<usize, OfferError> {
         let limit = self.setup.open_limit()?;

@@ -17,9 +17,9 @@
 //! send them to each other ([`wire::cluster::introduction`]). The length is that of the
 //! introduction in bytes. The checksum covers all other fields.
 //!
-//! A directory without this file comes from Aeron or from an earlier version of Coracle, if it has
-//! a `recording.log` and at least one term or vote, and was not copied from a backup. It then gets
-//! incarnation 1.
+//! If this file is missing, but the directory has a `recording.log` and at least one term or vote,
+//! then Aeron or an earlier version of Coracle wrote the directory. Such a directory gets
+//! incarnation 1, unless it was copied from a backup (see below).
 //!
 //! A directory counts as new, and gets a random incarnation, in each of these cases:
 //!

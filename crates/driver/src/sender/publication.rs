@@ -158,7 +158,8 @@ pub(crate) struct SenderPublication {
     /// or, before the first one, to the channel's endpoint. Other publications do not use it.
     pub(crate) requester: Option<SocketAddr>,
     receivers: Vec<KnownReceiver>,
-    /// The setups since the publication or its last destination was added.
+    /// How many setups were sent, and when the last one was sent. Reset when a destination is added
+    /// before any receiver has answered.
     setups: Setups,
     /// When the last data or heartbeat was sent.
     last_send: Option<Nanos>,
@@ -395,7 +396,8 @@ impl SenderPublication {
         }
     }
 
-    /// Stores whether there are receivers, for the conductor, and their number in the counter.
+    /// Stores for the conductor whether there are receivers, and whether flow control has enough of
+    /// them. Sets the counter `receivers` to the number of receivers that flow control tracks.
     fn publish_receivers(&mut self) {
         let has_required = self.flow.has_required_receivers();
         self.shared.set_receivers(!self.receivers.is_empty(), has_required);

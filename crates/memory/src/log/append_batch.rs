@@ -39,8 +39,8 @@ impl LogBuffer {
     /// Nothing was appended: see [`AppendError`].
     ///
     /// # Panics
-    /// When a message changes its length during the call. Readers then stop before the batch until
-    /// the driver unblocks the log.
+    /// May panic if `as_ref` returns slices of different lengths for the same message. Readers then
+    /// stop before the batch until the driver unblocks the log.
     #[inline]
     pub fn append_batch<M: AsRef<[u8]>>(
         &self,

@@ -67,7 +67,8 @@ pub(super) struct MemberChecker {
     members: Vec<MemberRecord>,
     /// The leader of each term.
     leaders: BTreeMap<i64, usize>,
-    /// The committed log from position 0 on, made comparable: see [`super::frames`].
+    /// The committed log from position 0 on. Bytes that may differ between members, such as session
+    /// ids, are set to zero: see [`super::frames`].
     committed: Vec<u8>,
     /// By leadership term: the end of the entries that were first committed in this term.
     committed_in: BTreeMap<i64, i64>,
@@ -494,5 +495,5 @@ fn as_index(position: i64) -> usize {
 fn difference(log: Option<Vec<u8>>, committed: &[u8], from: i64) -> String {
     let Some(log) = log else { return format!("the committed log from {from} on is missing") };
     let same = log.iter().zip(committed).take_while(|(left, right)| left == right).count();
-    format!("it differs from the committed log at {}", from + as_position(same))
+    format!("the log differs from the committed one at position {}", from + as_position(same))
 }
