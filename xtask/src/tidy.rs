@@ -81,7 +81,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
 }
 
 /// Extensions of the files that are checked.
-const EXTENSIONS: [&str; 6] = ["rs", "toml", "md", "java", "txt", "sh"];
+const EXTENSIONS: [&str; 7] = ["rs", "toml", "md", "java", "txt", "sh", "svg"];
 
 /// Reads all text files in the directory `below`, a path relative to `root`, and in its
 /// subdirectories. Leaves out build output and directories whose names begin with a dot.
