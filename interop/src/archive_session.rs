@@ -1,6 +1,7 @@
 //! Coracle's archive with its driver, and sessions of Coracle's archive client.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicI32, Ordering};
 
 use coracle::archive::checksum::Checksum;
 use coracle::archive::{self, AllowAll, Authenticator};
@@ -17,7 +18,7 @@ use coracle::{client, os};
 use crate::content::Content;
 use crate::coracle_side::{self, Deadline, Publisher, STREAM, Verifier};
 
-/// The stream of all replays.
+/// The stream of the first replay.
 const REPLAY_STREAM: StreamId = StreamId(7_777);
 
 /// Coracle's driver and archive, each on its own thread.
@@ -285,8 +286,9 @@ impl Session {
     ) -> Result<(), String> {
         let parameters =
             ReplayParameters { length: ReplayLength::UntilNow, ..ReplayParameters::default() };
-        let mut verifier = Verifier::add_on(&self.client, channel, REPLAY_STREAM, content)?;
-        let request = self.archive.replay(recording, channel, REPLAY_STREAM, &parameters);
+        let stream = unused_replay_stream();
+        let mut verifier = Verifier::add_on(&self.client, channel, stream, content)?;
+        let request = self.archive.replay(recording, channel, stream, &parameters);
         self.wait(request)?;
         verifier.expect(count)
     }
@@ -304,11 +306,12 @@ impl Session {
         const CHANNEL: &str = "aeron:ipc";
         let request = self.archive.stop_position(recording);
         let stop = self.wait(request)?;
-        let verifier = Verifier::add_on(&self.client, CHANNEL, REPLAY_STREAM, content)?;
+        let stream = unused_replay_stream();
+        let verifier = Verifier::add_on(&self.client, CHANNEL, stream, content)?;
         let mut verifier = verifier.expecting_from(first);
         let parameters =
             ReplayParameters { length: ReplayLength::UntilNow, ..ReplayParameters::default() };
-        let request = self.archive.replay(recording, CHANNEL, REPLAY_STREAM, &parameters);
+        let request = self.archive.replay(recording, CHANNEL, stream, &parameters);
         self.wait(request)?;
         let deadline = Deadline::new();
         while verifier.position() != stop {
@@ -322,4 +325,11 @@ impl Session {
         }
         Ok(verifier.next_number())
     }
+}
+
+/// A stream id for one replay. With the id of an earlier replay, a new subscription could receive
+/// the last messages of that replay, whose publication may not have ended yet.
+fn unused_replay_stream() -> StreamId {
+    static COUNT: AtomicI32 = AtomicI32::new(0);
+    StreamId(REPLAY_STREAM.0 + COUNT.fetch_add(1, Ordering::Relaxed))
 }
