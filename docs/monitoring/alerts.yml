@@ -72,6 +72,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The archive of {{ $labels.instance }} has a corrupt recording"
+      - alert: CoracleSessionLimit
+        expr: increase(coracle_member_sessions_over_limit_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} refuses clients, because too many sessions are open"
       - alert: CoraclePacketLoss
         expr: rate(coracle_driver_sent_naks_total[5m]) > 10
         for: 10m

@@ -66,6 +66,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let _event_log = coracle::os::event_log::start(&events)?;
     let archive = Archive::launch_with(config, client_config, &thread)?;
     output::report(format_args!("archive in {}", archive.directory().display()));
+    coracle::os::systemd::notify("READY=1");
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && archive.is_running() {
         coracle::os::thread::sleep(INTERVAL);

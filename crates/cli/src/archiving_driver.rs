@@ -94,6 +94,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let archive = Archive::launch_with(config.archive, config.client, &config.archive_thread)?;
     let (driver_path, archive_path) = (driver.directory().display(), archive.directory().display());
     output::report(format_args!("driver in {driver_path}, archive in {archive_path}"));
+    coracle::os::systemd::notify("READY=1");
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && driver.is_running() && archive.is_running() {
         coracle::os::thread::sleep(INTERVAL);

@@ -21,6 +21,7 @@ use coracle::wire::bytes::Reader;
 use coracle::wire::cluster::recording_log::{ENTRY_ALIGNMENT, Entry, EntryKind};
 
 use crate::member::{Mark, Member, MemberSelector};
+use crate::place::check_member;
 use crate::{Failure, log_end, output};
 
 /// How often `--wait` checks whether the member, archive or driver is ready.
@@ -33,8 +34,8 @@ pub(crate) struct Arguments {
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
-    /// Exit with 1 unless all parts run, the member leads or follows, and the cluster is not
-    /// suspended.
+    /// Also exit with 1 if the cluster is suspended, or if a driver or an archive without a member
+    /// does not run.
     #[arg(long)]
     check: bool,
     /// Like --check, but first wait up to SECONDS for the check to pass.
@@ -63,12 +64,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         _ => description(&arguments.member.find()?, os::clock::now())?,
     };
     let printed = output::print(format_args!("{text}"));
-    match status.problem {
-        // A failed check takes precedence over a failure to print, for example to `head`.
+    // A failed check takes precedence over a failure to print, for example to `head`.
+    match &status.problem {
         Some(problem) if arguments.check || arguments.wait.is_some() => {
-            Err(format!("not ready: {}", output::printable(&problem)).into())
+            Err(format!("not ready: {}", output::printable(problem)).into())
         }
-        _ => printed,
+        _ => check_member(&status).and(printed),
     }
 }
 

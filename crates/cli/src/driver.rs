@@ -45,6 +45,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let _event_log = coracle::os::event_log::start(&events)?;
     let driver = Driver::launch(config)?;
     output::report(format_args!("driver in {}", driver.directory().display()));
+    coracle::os::systemd::notify("READY=1");
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && driver.is_running() {
         coracle::os::thread::sleep(INTERVAL);

@@ -43,7 +43,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             report.item(json, || error_text(part, error))?;
         }
         report.end_list(&format!("{} distinct errors observed", errors.len()))
-    })
+    })?;
+    arguments.place.report_member()
 }
 
 /// An error as Aeron's `ErrorStat` prints it. `part` is the component that recorded the error. The

@@ -20,6 +20,11 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    print(arguments)?;
+    arguments.place.report_member()
+}
+
+fn print(arguments: &Arguments) -> Result<(), Failure> {
     let losses = arguments.place.find()?.losses()?;
     if arguments.json {
         let losses: Vec<Value> = losses.iter().map(loss_json).collect();

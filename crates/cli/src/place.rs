@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
-use coracle::monitor::Place;
+use coracle::monitor::{Observer, Phase, Place, Status};
+use coracle::os;
 
-use crate::{Directory, Failure};
+use crate::{Directory, Failure, output};
 
 /// Selects a driver, and perhaps its archive and its member.
 #[derive(clap::Args)]
@@ -25,5 +26,34 @@ impl PlaceSelector {
         let mut place = Place::default();
         place.aeron_directory = self.directory.path();
         Ok(place)
+    }
+
+    /// If PLACE has a member, names its leader on standard error. Call this after the command has
+    /// printed its result.
+    ///
+    /// # Errors
+    /// See [`check_member`].
+    pub(crate) fn report_member(&self) -> Result<(), Failure> {
+        let Some(path) = &self.place else { return Ok(()) };
+        let status = Observer::at_path(path, None).status(os::clock::now());
+        check_member(&status)?;
+        if let Some(leader) = status.consensus().and_then(|it| it.leader_member_id) {
+            output::report_error(format_args!("the leader is member {leader}"));
+        }
+        Ok(())
+    }
+}
+
+/// Succeeds if the place has no member, or one that leads or follows.
+///
+/// # Errors
+/// The member does not run, or is in an election.
+pub(crate) fn check_member(status: &Status) -> Result<(), Failure> {
+    let is_in_service = status.consensus().is_some_and(|it| it.phase == Phase::InService);
+    match &status.problem {
+        Some(problem) if status.member.is_some() && !is_in_service => {
+            Err(format!("not ready: {}", output::printable(problem)).into())
+        }
+        _ => Ok(()),
     }
 }

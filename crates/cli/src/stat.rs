@@ -33,7 +33,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         } else {
             output::print(format_args!("{}", table(&directory, now)))?;
         }
-        let Some(seconds) = arguments.watch else { return Ok(()) };
+        let Some(seconds) = arguments.watch else { return arguments.place.report_member() };
         os::thread::sleep(Nanos::from_secs(i64::from(seconds.max(1))));
         if !arguments.json {
             output::print(format_args!("\n"))?;

@@ -20,6 +20,11 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    print(arguments)?;
+    arguments.place.report_member()
+}
+
+fn print(arguments: &Arguments) -> Result<(), Failure> {
     let streams = streams(&DriverDirectory::open(&arguments.place.find()?.aeron_directory)?);
     if arguments.json {
         return output::print(format_args!("{}\n", json!({"streams": streams})));

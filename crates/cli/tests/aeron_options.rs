@@ -255,7 +255,7 @@ fn members_and_their_backup_start_from_property_files_alone() {
         (0..3)
             .any(|id| output_of(&base, &["snapshot", &format!("{id}/aeron.cluster.dir")]).is_some())
     });
-    let state = output_of(&base, &["describe", "2/aeron.cluster.dir"]).unwrap();
+    let state = output_of(&base, &["describe", "2/aeron.cluster.dir", "--wait=30"]).unwrap();
     assert!(state.starts_with("member 2 of cluster 3: "), "{state}");
     let own = "aeron.cluster.consensus.endpoints=127.0.0.1:31602,127.0.0.1:31612\n\
                aeron.cluster.consensus.channel=aeron:udp?endpoint=127.0.0.1:31641\n\

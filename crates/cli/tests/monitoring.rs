@@ -5,7 +5,8 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream, UdpSocket};
-use std::path::PathBuf;
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output};
 use std::time::{Duration, Instant};
 
@@ -69,6 +70,13 @@ impl Host {
     fn text(&self, arguments: &str) -> String {
         let output = self.run(arguments);
         assert!(output.status.success(), "{arguments}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// The standard output of a command that must exit with 1.
+    fn text_of_failure(&self, arguments: &str) -> String {
+        let output = self.run(arguments);
+        assert_eq!(output.status.code(), Some(1), "{arguments}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -169,8 +177,10 @@ fn a_member_without_a_quorum_is_healthy_but_not_ready() {
     assert!(get(&address, "/health").starts_with("HTTP/1.1 200"));
     assert!(get(&address, "/ready").ends_with("the member knows no leader\n"));
     assert!(get(&address, "/metrics").contains("\ncoracle_ready 0\n"));
-    assert_eq!(host.run(&format!("describe {leader} --check")).status.code(), Some(1));
-    assert!(host.text(&format!("errors {leader}")).contains("\n consensus module: "));
+    for command in ["describe", "stat", "loss", "streams"] {
+        assert!(!host.text_of_failure(&format!("{command} {leader}")).is_empty());
+    }
+    assert!(host.text_of_failure(&format!("errors {leader}")).contains("\n consensus module: "));
     wait_for("ERROR: consensus module: ", || host.output_of("monitor"));
     host.start(&follower.to_string(), &format!("node --config {follower}.toml"));
     wait_for("HTTP/1.1 200", || get(&address, "/ready"));
@@ -189,8 +199,7 @@ fn a_monitor_starts_before_its_node_and_outlives_it() {
         wait_for(&format!("NEW_LEADER: member 0 leads term {term}"), || host.output_of("monitor"));
         wait_for("\ncoracle_ready 1\n", || get(&address, "/metrics"));
         host.kill("node");
-        assert_eq!(host.run("describe 0 --check").status.code(), Some(1));
-        assert!(host.text("describe 0").contains("not running"));
+        assert!(host.text_of_failure("describe 0").contains("not running"));
         let metrics = wait_for("\ncoracle_healthy 0\n", || get(&address, "/metrics"));
         assert!(!metrics.contains("is_leader"), "a dead member has no role: {metrics}");
         wait_for("STOPPED: the driver is not running", || host.output_of("monitor"));
@@ -210,6 +219,7 @@ fn the_commands_take_every_kind_of_place() {
         assert!(host.json(&format!("streams {place}"))["streams"][0]["position"].is_i64());
         assert_eq!(host.text(&format!("loss {place}")), "no loss observed\n");
     }
+    assert!(host.run("stat 0").stderr.ends_with(b"the leader is member 0\n"));
     for command in ["describe", "stat", "errors", "streams", "loss"] {
         let output = host.run(&format!("{command} elsewhere"));
         assert_eq!(output.status.code(), Some(1));
@@ -289,4 +299,53 @@ fn the_directory_of_a_node_is_not_ready_while_only_its_archive_runs() {
     assert_eq!(host.json("describe node")["is_ready"], false);
     host.kill("archive");
     assert_eq!(host.json("describe node/archive")["archive"]["is_running"], false);
+}
+
+#[test]
+fn a_node_reports_to_systemd_and_leaves_nothing_in_shared_memory() {
+    let mut host = Host::new("systemd");
+    let base_port = host.configure_cluster(1, 27_200);
+    let socket_path = host.directory.join("notify");
+    let systemd = UnixDatagram::bind(&socket_path).unwrap();
+    systemd.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    let flags = "--directory 0 --member-id 0 --hosts 127.0.0.1 --term-length 64k";
+    let mut command = host.command(&format!("node {flags} --base-port {base_port}"));
+    host.processes
+        .push(("node".into(), command.env("NOTIFY_SOCKET", socket_path).spawn().unwrap()));
+    let text = wait_for("READY=1", || {
+        let mut buffer = [0; 1024];
+        let length = systemd.recv(&mut buffer).unwrap();
+        String::from_utf8_lossy(&buffer[..length]).into_owned()
+    });
+    assert_eq!(text, "STATUS=leader in term 0\nWATCHDOG=1\nREADY=1\n");
+    let status = host.json("describe 0");
+    let driver = Path::new(status["driver"]["directory"].as_str().unwrap());
+    assert!(driver.starts_with("/dev/shm") && driver.exists(), "{driver:?}");
+    host.text("abort 0");
+    assert!(host.processes[0].1.wait().unwrap().success());
+    assert!(!driver.exists());
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_status_page_shows_the_member_its_plots_and_its_events_in_a_browser() {
+    let mut host = Host::new("browser");
+    host.configure_cluster(1, 27_300);
+    host.start("node", "node --config 0.toml --monitor 0");
+    let address = host.monitor_address("node");
+    wait_for("NEW_LEADER", || get(&address, "/events"));
+    host.text("snapshot 0");
+    wait_for("SNAPSHOT", || get(&address, "/events"));
+    let mut browser = Command::new("chromium");
+    // The page must work without other hosts, so the browser cannot resolve any name.
+    browser.arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1");
+    browser.arg(format!("--user-data-dir={}", host.directory.join("browser").display()));
+    browser.args(["--headless", "--no-sandbox", "--virtual-time-budget=3000", "--dump-dom"]);
+    browser.arg(format!("http://{address}"));
+    let page =
+        wait_for("\u{25cf} Ready", || String::from_utf8(browser.output().unwrap().stdout).unwrap());
+    let (content, _script) = page.split_once("<script>").unwrap();
+    for expected in [">Member 0 of cluster 0<", ">leader<", "<canvas", ">SNAPSHOT<"] {
+        assert!(content.contains(expected), "expected {expected} in {content}");
+    }
 }

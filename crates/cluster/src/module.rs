@@ -41,6 +41,7 @@ use crate::peers::Peers;
 use crate::persist::Persister;
 use crate::services::Services;
 use crate::session_counters::SessionCounters;
+use crate::statistics::Statistics;
 use crate::storage::StorageWatch;
 use corruption::ReportTimer;
 use event_log::LoggedState;
@@ -72,6 +73,7 @@ pub(crate) struct Module {
     pub(crate) sessions: SessionCounters,
     pub(crate) ingress: Ingress,
     pub(crate) gauges: Gauges,
+    pub(crate) statistics: Statistics,
     pub(crate) recovery: RecoveryCounter,
     pub(crate) persister: Persister,
     pub(crate) authenticator: Box<dyn Authenticator>,
@@ -184,6 +186,7 @@ impl Module {
             let done = self.client.do_work(now).map_err(failed)?;
             work = done.due(self.mark.beat(now)).due(now.mono + TICK_IN_SERVICE);
             self.measure(now);
+            self.statistics.show(&self.core, now.mono);
             self.check_storage(now);
             self.recovery.advance(&self.core).map_err(failed)?;
         }
@@ -203,6 +206,7 @@ impl Module {
         work = work.and(Work::done(self.perform_actions(now)?)).due(self.next_timer(now));
         work = work.due(self.core.tick_due().unwrap_or(now.mono + TICK));
         self.gauges.show(&self.core);
+        self.statistics.measure(&self.core, now.mono);
         self.log_changes();
         self.record_findings(now);
         self.check_end(now)?;

@@ -114,6 +114,8 @@ pub(crate) struct Sessions {
     /// How long a client may be silent, and how long it may take to accept its last event.
     timeout: Nanos,
     pub(crate) timed_out: u64,
+    /// Number of clients that were refused because of `max`.
+    pub(crate) over_limit: u64,
 }
 
 impl Sessions {
@@ -133,6 +135,7 @@ impl Sessions {
             max,
             timeout,
             timed_out: 0,
+            over_limit: 0,
         }
     }
 
@@ -227,6 +230,7 @@ impl Sessions {
         } else if self.sessions.len() >= self.max {
             let property = "aeron.cluster.max.sessions";
             let max = self.max;
+            self.over_limit += 1;
             Some(alloc::format!("concurrent session limit of {max} is reached, see {property}"))
         } else {
             None

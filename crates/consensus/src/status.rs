@@ -107,6 +107,12 @@ impl Consensus {
         self.ctx.state.sessions.timed_out
     }
 
+    /// Clients that were refused since the start, because too many sessions were open.
+    #[must_use]
+    pub fn sessions_over_limit(&self) -> u64 {
+        self.ctx.state.sessions.over_limit
+    }
+
     /// Returns three values for each member:
     ///
     /// - Its id.

@@ -15,6 +15,7 @@ mod http;
 mod marks;
 mod member;
 mod metrics;
+mod notification;
 mod observer;
 mod options;
 mod peers;
@@ -35,8 +36,8 @@ pub use observer::Observer;
 pub use options::{EventFormat, ListenAddress, MonitorOptions};
 pub use place::Place;
 pub use status::{
-    ArchiveStatus, ConsensusStatus, DriverStatus, Follower, MemberStatus, Phase, ServiceStatus,
-    Status,
+    ArchiveStatus, CommitLatency, ConsensusStatus, DriverStatus, Follower, MemberStatus, Phase,
+    ServiceStatus, Status,
 };
 pub use streams::{Stream, StreamKind, Subscriber, streams};
 
@@ -56,7 +57,9 @@ impl Monitor {
     pub fn start(observer: &Observer, options: &MonitorOptions) -> io::Result<Self> {
         let listener = options.listen.as_ref().map(listen).transpose()?;
         let recent = RecentEvents::default();
-        let needs_events = listener.is_some() || options.event_format != EventFormat::None;
+        let needs_events = listener.is_some()
+            || options.event_format != EventFormat::None
+            || options.notifies_systemd;
         let start_events = || EventWriter::start(observer.clone(), options, recent.clone());
         let events = needs_events.then(start_events).transpose()?;
         let start_server =
@@ -84,7 +87,7 @@ mod tests {
     #[test]
     fn a_monitor_can_be_shared_by_threads_and_frees_its_port_when_dropped() {
         let (listen, event_format) = ("0".parse().ok(), EventFormat::None);
-        let options = MonitorOptions { listen, event_format, event_file: None };
+        let options = MonitorOptions { listen, event_format, ..MonitorOptions::default() };
         let monitor = Monitor::start(&Observer::new(Place::default()), &options).unwrap();
         let address = std::thread::scope(|scope| scope.spawn(|| monitor.address()).join());
         let address = address.unwrap().unwrap();

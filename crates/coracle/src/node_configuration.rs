@@ -135,6 +135,7 @@ impl NodeConfiguration {
             listen: run.monitor_address.clone(),
             event_format: run.event_format,
             event_file: config.events.file.clone(),
+            notifies_systemd: true,
         };
         let mut node = Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)?;
         node.monitor = Some(Monitor::start(&observer, &options)?);

@@ -38,6 +38,11 @@ pub fn in_memory(node: &Path) -> PathBuf {
     Path::new(SHARED_MEMORY).join(format!("coracle-{name}-{hash:08x}"))
 }
 
+/// Whether a directory is in shared memory.
+pub(crate) fn is_in_memory(directory: &Path) -> bool {
+    directory.parent().is_some_and(|parent| parent.starts_with(SHARED_MEMORY))
+}
+
 /// Chooses the driver's directory of a node. It is in shared memory if `bytes` bytes are free
 /// there, or if an earlier run of the node has left its directory there. Otherwise it is on disk.
 ///

@@ -308,6 +308,8 @@ impl Settings {
         let aeron = self.aeron_directory.clone();
         config.driver.directory.path =
             aeron.unwrap_or_else(|| driver_directory::on_disk(&self.directory));
+        config.driver.directory.delete_on_shutdown =
+            self.aeron_directory.as_deref().is_some_and(driver_directory::is_in_memory);
         config.archive.storage.directory = self.directory.join("archive");
         config.cluster.member.directory = self.directory.join("cluster");
     }

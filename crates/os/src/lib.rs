@@ -31,6 +31,7 @@ pub mod read_only;
 #[cfg(target_os = "linux")]
 mod readiness;
 pub mod signal;
+pub mod systemd;
 pub mod thread;
 pub mod udp;
 #[cfg(target_os = "linux")]

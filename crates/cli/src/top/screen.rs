@@ -51,6 +51,13 @@ impl Reading {
         (is_same_run && increase >= 0 && elapsed_ms > 0)
             .then(|| increase as f64 * 1000.0 / elapsed_ms as f64)
     }
+
+    /// The mean since the previous status; `None` if the member has measured none.
+    fn commit_latency_ns(&self) -> Option<f64> {
+        let sum = self.rate(|status| Some(status.consensus()?.commit_latency?.sum_ns))?;
+        let count = self.rate(|status| Some(status.consensus()?.commit_latency?.sample_count))?;
+        (count > 0.0).then(|| sum / count)
+    }
 }
 
 pub(super) fn render(readings: &[Reading], now_ms: i64) -> String {
@@ -96,6 +103,7 @@ fn members_table(readings: &[Reading]) -> String {
         ("TERM", Right),
         ("LOG POSITION", Right),
         ("COMMIT/s", Right),
+        ("LATENCY", Right),
         ("LAG", Right),
         ("SESSIONS", Right),
     ];
@@ -107,7 +115,7 @@ fn member_row(
     (cluster_id, member_id): (i32, Option<i32>),
     reading: Option<&Reading>,
     follower: Option<&Follower>,
-) -> [String; 8] {
+) -> [String; 9] {
     let consensus = reading.and_then(|reading| reading.present.consensus());
     let role = match (consensus, reading) {
         (Some(consensus), _) => role_or_phase(consensus),
@@ -125,6 +133,7 @@ fn member_row(
         cell(consensus, |it| it.leadership_term_id.to_string()),
         cell(position.or_else(|| follower.map(|it| it.log_position)), group_digits),
         cell(reading.and_then(commit_rate), bytes),
+        cell(reading.and_then(Reading::commit_latency_ns), |ns| format!("{:.2} ms", ns / 1e6)),
         cell(follower, |it| bytes(it.lag_bytes as f64)),
         cell(consensus.filter(|it| it.is_leader), |it| it.session_count.to_string()),
     ]

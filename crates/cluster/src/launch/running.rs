@@ -15,6 +15,7 @@ use crate::log_archive::LogArchive;
 use crate::members;
 use crate::module::{Module, RecoveryCounter, State};
 use crate::session_counters::SessionCounters;
+use crate::statistics::Statistics;
 
 impl ConsensusModule {
     /// Creates the running module from the results of the earlier stages. `recording` is that of
@@ -53,6 +54,7 @@ impl ConsensusModule {
             sessions: SessionCounters::new(handle.clone(), self.config.member.cluster_id),
             ingress: Ingress::new(&handle, &settings, &self.config.channels),
             gauges,
+            statistics: Statistics::new(&handle, self.config.member.cluster_id),
             recovery,
             persister,
             authenticator,

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::events::{Event, EventDetector, Level};
 use super::marks::with_path;
+use super::notification;
 use super::observer::Observer;
 use super::options::{EventFormat, MonitorOptions};
 use super::status::{Phase, Status};
@@ -82,6 +83,7 @@ impl EventWriter {
             detector: EventDetector::default(),
             errors: NewErrors::since(os::clock::now()),
             format: options.event_format,
+            notifies_systemd: options.notifies_systemd,
             target,
             recent,
         };
@@ -107,6 +109,7 @@ struct Watcher {
     detector: EventDetector,
     errors: NewErrors,
     format: EventFormat,
+    notifies_systemd: bool,
     target: Box<dyn Write + Send>,
     recent: RecentEvents,
 }
@@ -121,6 +124,9 @@ impl Watcher {
                 continue;
             }
             let status = self.write_events(now);
+            if self.notifies_systemd {
+                os::systemd::notify(&notification::assignments(&status));
+            }
             let consensus = status.consensus();
             let is_in_election = consensus.is_some_and(|it| it.phase != Phase::InService);
             let is_settled = status.is_healthy

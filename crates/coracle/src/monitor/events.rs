@@ -14,6 +14,9 @@ use crate::cluster_control::state_name;
 const NO_QUORUM_MS: i64 = 3_000;
 /// The leader's monitor reports a follower that has sent nothing for this many milliseconds.
 const SILENCE_MS: i64 = 3_000;
+/// Clients that are refused at the session limit are reported at most once in this many
+/// milliseconds.
+const SESSION_LIMIT_INTERVAL_MS: i64 = 10_000;
 
 /// Something that an operator wants to find in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +89,8 @@ struct MemberHistory {
     /// The leadership term and the leader that were reported last.
     reported_leader: Option<(i64, i32)>,
     silent_followers: BTreeSet<i32>,
+    /// How many clients over the session limit were reported, and the time of the last report.
+    reported_over_limit: Option<(i64, i64)>,
 }
 
 impl EventDetector {
@@ -133,6 +138,26 @@ impl MemberHistory {
         self.find_leader_changes(present, changes);
         if let Some(previous) = &previous {
             find_request_results(previous, present, changes);
+        }
+        self.find_refused_clients(present, now_ms, changes);
+    }
+
+    fn find_refused_clients(
+        &mut self,
+        present: &ConsensusStatus,
+        now_ms: i64,
+        changes: &mut Vec<Change>,
+    ) {
+        let total = present.session_over_limit_count;
+        let (reported, report_ms) =
+            *self.reported_over_limit.get_or_insert((total, now_ms - SESSION_LIMIT_INTERVAL_MS));
+        if total > reported && (now_ms - report_ms).abs() >= SESSION_LIMIT_INTERVAL_MS {
+            self.reported_over_limit = Some((total, now_ms));
+            let text = format!(
+                "clients refused: {}; to allow more sessions, raise aeron.cluster.max.sessions",
+                total - reported
+            );
+            changes.push((Level::Warning, "SESSION_LIMIT", text));
         }
     }
 
@@ -317,6 +342,15 @@ mod tests {
         assert_eq!(fixture.after(1, |it| it.followers = vec![silent]), "FOLLOWER_SILENT");
         assert_eq!(fixture.after(1, |_| {}), "");
         assert_eq!(fixture.after(1, |it| it.followers[0].silence_ms = 0), "FOLLOWER_BACK");
+    }
+
+    #[test]
+    fn refused_clients_are_reported_at_once_and_then_every_ten_seconds() {
+        let mut fixture = Fixture::new();
+        assert_eq!(fixture.after(1, |it| it.session_over_limit_count += 1), "SESSION_LIMIT");
+        assert_eq!(fixture.after(9_999, |it| it.session_over_limit_count += 1), "");
+        assert_eq!(fixture.after(1, |_| {}), "SESSION_LIMIT");
+        assert_eq!(fixture.after(60_000, |_| {}), "");
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use cluster::counters::{Gauge, SESSION_TYPE};
+use cluster::statistics;
 use consensus::ElectionState;
 use memory::counters::CounterRecord;
 use runtime::Now;
@@ -14,7 +15,7 @@ use wire::counters::CounterTypeId;
 
 use super::counters::{Counters, key_i32};
 use super::peers::Peers;
-use super::status::{ConsensusStatus, Phase, ServiceStatus};
+use super::status::{CommitLatency, ConsensusStatus, Phase, ServiceStatus};
 use crate::cluster_control::{election_name, role_name, state_name};
 
 /// Type of the counter with the errors of a service. Each service has one.
@@ -52,7 +53,19 @@ impl<'a> MemberCounters<'a> {
     }
 
     fn value(&self, gauge: Gauge) -> Option<i64> {
-        self.counters.value(gauge.type_id(), &self.cluster_id().to_le_bytes())
+        self.value_of_type(gauge.type_id())
+    }
+
+    fn value_of_type(&self, type_id: CounterTypeId) -> Option<i64> {
+        self.counters.value(type_id, &self.cluster_id().to_le_bytes())
+    }
+
+    fn commit_latency(&self) -> Option<CommitLatency> {
+        Some(CommitLatency {
+            sum_ns: self.value_of_type(statistics::COMMIT_LATENCY_SUM_TYPE)?,
+            sample_count: self.value_of_type(statistics::COMMIT_LATENCY_COUNT_TYPE)?,
+            peak_ns: self.value_of_type(statistics::COMMIT_LATENCY_PEAK_TYPE)?,
+        })
     }
 
     /// The state of the member with the id `member_id`. Does not set `snapshot_position`.
@@ -70,6 +83,7 @@ impl<'a> MemberCounters<'a> {
         let (commit_position, recorded_position) =
             (value(Gauge::CommitPosition), self.recorded_position());
         let log_end = recorded_position.unwrap_or(commit_position);
+        let count = |type_id| self.value_of_type(type_id).unwrap_or(0);
         let sessions = self.counters.of_type(SESSION_TYPE);
         ConsensusStatus {
             role: role_name(role),
@@ -92,6 +106,8 @@ impl<'a> MemberCounters<'a> {
             election_count: value(Gauge::ElectionCount),
             snapshot_count: value(Gauge::SnapshotCount),
             timed_out_client_count: value(Gauge::TimedOutClients),
+            session_over_limit_count: count(statistics::SESSIONS_OVER_LIMIT_TYPE),
+            commit_latency: self.commit_latency(),
             error_count: value(Gauge::Errors),
             services: self.services(commit_position),
             followers: if is_leader { peers.followers(log_end, now) } else { Vec::new() },

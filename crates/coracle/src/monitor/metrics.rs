@@ -142,6 +142,7 @@ fn add_member(metrics: &mut Metrics, member: &MemberStatus, counters: &Counters)
     let Some(consensus) = &member.consensus else { return };
     let key = member.cluster_id.to_le_bytes();
     metrics.add_rows(tables::MEMBER, labels, |gauge| counters.value(gauge.type_id(), &key));
+    metrics.add_rows(tables::CORACLE_MEMBER, labels, |type_id| counters.value(type_id, &key));
     add_consensus(metrics, consensus, labels);
     for service in &consensus.services {
         let labels = &[labels, &[("service_id", &service.service_id)]].concat();

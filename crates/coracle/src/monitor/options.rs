@@ -16,6 +16,9 @@ pub struct MonitorOptions {
     pub event_format: EventFormat,
     /// File to which events are appended; `None` for standard error.
     pub event_file: Option<PathBuf>,
+    /// Whether to report readiness, health and role to systemd. Set this only if the monitored node
+    /// runs in this process.
+    pub notifies_systemd: bool,
 }
 
 /// A TCP address, parsed from `HOST:PORT` or from `PORT`. A port alone is on the loopback

@@ -34,6 +34,9 @@ pub(super) struct Routes {
 struct Point {
     time_ms: i64,
     commit_position: Option<i64>,
+    commit_latency_sum_ns: Option<i64>,
+    commit_latency_sample_count: Option<i64>,
+    commit_latency_peak_ns: Option<i64>,
     /// How far the slowest service is behind the commit position.
     service_lag_bytes: Option<i64>,
     /// How far the slowest follower is behind the leader.
@@ -115,9 +118,13 @@ impl Point {
         let driver = Some(&status.driver).filter(|driver| driver.is_running);
         let archive = status.archive.as_ref().filter(|archive| archive.is_running);
         let consensus = status.consensus();
+        let latency = consensus.filter(|it| it.is_leader).and_then(|it| it.commit_latency);
         Self {
             time_ms: status.time_ms,
             commit_position: consensus.map(|it| it.commit_position),
+            commit_latency_sum_ns: latency.map(|it| it.sum_ns),
+            commit_latency_sample_count: latency.map(|it| it.sample_count),
+            commit_latency_peak_ns: latency.map(|it| it.peak_ns).filter(|peak| *peak > 0),
             service_lag_bytes: consensus
                 .and_then(|it| it.services.iter().filter_map(|service| service.lag_bytes).max()),
             follower_lag_bytes: consensus

@@ -128,10 +128,27 @@ pub struct ConsensusStatus {
     pub election_count: i64,
     pub snapshot_count: i64,
     pub timed_out_client_count: i64,
+    /// Number of clients that were refused because of `aeron.cluster.max.sessions`. Only members of
+    /// Coracle count them.
+    #[serde(default)]
+    pub session_over_limit_count: i64,
+    /// `None` for a member of Aeron.
+    pub commit_latency: Option<CommitLatency>,
     pub error_count: i64,
     pub services: Vec<ServiceStatus>,
     /// On the leader, the other members from which it has received messages. Empty elsewhere.
     pub followers: Vec<Follower>,
+}
+
+/// The time from the append of a message to its commit. The member measures it while it leads, for
+/// one message at a time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CommitLatency {
+    pub sum_ns: i64,
+    pub sample_count: i64,
+    /// The longest latency of the last one to two seconds.
+    pub peak_ns: i64,
 }
 
 /// What a member is doing. Summarizes the state of its election.

@@ -1,6 +1,7 @@
 //! The metrics that each have the value of one counter. docs/counters.md describes the counters.
 
 use cluster::counters::Gauge;
+use cluster::statistics;
 use wire::counters::{CounterTypeId as Type, SystemCounter as System};
 
 /// A counter, the name of its metric without the prefix `coracle_`, and the help text. If the name
@@ -75,6 +76,30 @@ pub(super) const MEMBER: &[Row<Gauge>] = &[
     (Gauge::Errors, "member_errors_total", ERRORS),
     (Gauge::MaxCycleTime, "member_max_cycle_seconds", MAX_CYCLE),
     (Gauge::CyclesExceeded, "member_slow_cycles_total", SLOW_CYCLES),
+];
+
+/// The counters that only members of Coracle have.
+pub(super) const CORACLE_MEMBER: &[Row<Type>] = &[
+    (
+        statistics::COMMIT_LATENCY_SUM_TYPE,
+        "member_commit_latency_seconds_total",
+        "Sum of the measured times from append to commit.",
+    ),
+    (
+        statistics::COMMIT_LATENCY_COUNT_TYPE,
+        "member_commit_latency_samples_total",
+        "Messages whose time from append to commit was measured.",
+    ),
+    (
+        statistics::COMMIT_LATENCY_PEAK_TYPE,
+        "member_commit_latency_peak_seconds",
+        "Longest time from append to commit in the last one to two seconds.",
+    ),
+    (
+        statistics::SESSIONS_OVER_LIMIT_TYPE,
+        "member_sessions_over_limit_total",
+        "Clients refused because of aeron.cluster.max.sessions.",
+    ),
 ];
 
 pub(super) const SERVICE: &[Row<Type>] = &[

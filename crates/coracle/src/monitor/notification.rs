@@ -1,0 +1,43 @@
+//! What a node reports to systemd: see docs/deployment.md, "systemd".
+
+use runtime::event_log::printable;
+
+use super::status::{Phase, Status};
+
+/// The assignments for [`os::systemd::notify`].
+pub(super) fn assignments(status: &Status) -> String {
+    let consensus = status.consensus().filter(|it| it.phase == Phase::InService);
+    let state = match (&status.problem, consensus) {
+        (Some(problem), _) => printable(problem).to_string(),
+        (None, Some(it)) => format!("{} in term {}", it.role, it.leadership_term_id),
+        (None, None) => "running".to_string(),
+    };
+    let mut text = format!("STATUS={state}\n");
+    if status.is_healthy {
+        text += "WATCHDOG=1\n";
+        // Unlike `Status::is_ready`, this also holds in a suspended cluster. Otherwise the restart
+        // of a member would not complete until the cluster is resumed.
+        if status.is_ready || consensus.is_some_and(|it| it.leader_member_id.is_some()) {
+            text += "READY=1\n";
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_without_a_leader_feeds_the_watchdog_but_is_not_ready() {
+        let problem = Some("the member knows no leader".to_string());
+        let status = Status { is_healthy: true, problem, ..Status::default() };
+        assert_eq!(assignments(&status), "STATUS=the member knows no leader\nWATCHDOG=1\n");
+    }
+
+    #[test]
+    fn the_text_of_a_problem_cannot_add_an_assignment() {
+        let status = Status { problem: Some("a\nREADY=1".to_string()), ..Status::default() };
+        assert_eq!(assignments(&status), "STATUS=a\\nREADY=1\n");
+    }
+}
