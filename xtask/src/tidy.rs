@@ -80,8 +80,9 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
     Ok(problems)
 }
 
-/// Extensions of the files that are checked.
-const EXTENSIONS: [&str; 7] = ["rs", "toml", "md", "java", "txt", "sh", "svg"];
+/// Endings of the names of the files that are checked.
+const ENDINGS: [&str; 10] =
+    [".rs", ".toml", ".md", ".java", ".txt", ".sh", ".svg", ".service", ".yaml", "Dockerfile"];
 
 /// Reads all text files in the directory `below`, a path relative to `root`, and in its
 /// subdirectories. Leaves out build output and directories whose names begin with a dot.
@@ -98,8 +99,7 @@ fn collect(root: &Path, below: &str, files: &mut Vec<File>) -> Result<(), TidyEr
         let kind = entry.file_type().map_err(failed(&entry.path()))?;
         if kind.is_dir() && name != "target" && !name.starts_with('.') {
             collect(root, &path, files)?;
-        } else if kind.is_file() && EXTENSIONS.iter().any(|end| name.ends_with(&format!(".{end}")))
-        {
+        } else if kind.is_file() && ENDINGS.iter().any(|ending| name.ends_with(ending)) {
             let bytes = std::fs::read(entry.path()).map_err(failed(&entry.path()))?;
             files.push(File { path, text: String::from_utf8_lossy(&bytes).into_owned() });
         }
