@@ -49,6 +49,8 @@ fn client(port: u16, words: &[&str]) -> Output {
         let output = Command::new(program)
             .arg(&endpoint)
             .args(words)
+            // No driver runs there, so the client starts its own.
+            .env("AERON_DIR", std::env::temp_dir().join("coracle-example-no-driver"))
             .stderr(Stdio::inherit())
             .output()
             .unwrap();

@@ -1,5 +1,8 @@
 //! Layer 7 of ARCHITECTURE.md: the library that programs import.
 //!
+//! [`ClusterConnection`] is the client of a cluster that most programs need: it connects by the
+//! names of the members, and has each message executed exactly once.
+//!
 //! [`Driver`], [`Archive`], [`Client`] and [`Node`] run on threads of their own. [`Wait`] blocks
 //! until a request is answered. [`ArchiveSession`] and [`ClusterSession`] are sessions with an
 //! archive and a cluster, with methods that block.
@@ -42,6 +45,7 @@ mod backup_configuration;
 mod client_thread;
 pub mod cluster_control;
 mod cluster_session;
+pub mod connection;
 pub mod directory;
 mod directory_warning;
 mod driver_threads;
@@ -76,6 +80,7 @@ pub use archive_thread::{Archive, ArchiveStartError, ArchiveThreadOptions};
 pub use backup_configuration::{BackupConfiguration, BackupFlags};
 pub use client_thread::{Client, ClientStartError};
 pub use cluster_session::{ClusterSession, ClusterSessionError};
+pub use connection::{ClusterConnection, ConnectOptions, ConnectionError};
 pub use directory_warning::directory_warning;
 #[allow(deprecated)] // For programs that use the earlier name.
 pub use directory_warning::unused_options_warning;

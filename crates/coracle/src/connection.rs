@@ -1,0 +1,281 @@
+//! [`ClusterConnection`]: a client of a cluster that needs only the names of the members.
+//! docs/clients.md is its manual.
+//!
+//! ```text
+//! callers <--> mailbox <--> worker thread: exchange <--> session <--> driver <--> cluster
+//! ```
+//! Callers only use the mailbox. The worker thread does all I/O, and wakes the callers. So the
+//! futures of this module work with every async runtime.
+
+mod blocking;
+mod error;
+mod exchange;
+mod inbox;
+mod mailbox;
+mod media_driver;
+mod members;
+mod options;
+mod worker;
+
+use std::fmt;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+pub use blocking::block_on;
+pub use error::{ConnectionError, ConnectionStatus};
+pub use inbox::Received;
+pub use options::{ConnectOptions, DriverChoice};
+
+use mailbox::{Call, Mailbox};
+use worker::WorkerThread;
+
+/// A connection to a cluster. It follows the leader, replaces lost sessions, and by default makes
+/// sure that the service executes each message exactly once.
+///
+/// ```no_run
+/// # fn main() -> Result<(), coracle::ConnectionError> {
+/// let cluster = coracle::ClusterConnection::connect("host1,host2,host3")?;
+/// let answer = cluster.request(b"hello")?;
+/// cluster.close()
+/// # }
+/// ```
+///
+/// Clones share the connection, and any number of threads and tasks may use it at the same time.
+/// Dropping the last clone closes it without waiting for answers.
+///
+/// The methods that block give up after [`ConnectOptions::timeout`]. Their `_async` counterparts
+/// have no time limit: use that of your runtime.
+#[derive(Clone)]
+pub struct ClusterConnection {
+    mailbox: Arc<Mailbox>,
+    worker: Arc<WorkerThread>,
+    timeout: Duration,
+    is_numbered: bool,
+}
+
+impl ClusterConnection {
+    /// Connects with the default options. `members` has one of these forms:
+    ///
+    /// - `host1,host2,host3`: the `hosts` of the nodes, in the same order
+    /// - `host1:9002,host2:9102,host3:9202`: their ingress endpoints
+    /// - `0=host1:9002,1=host2:9102,2=host3:9202`: the same with member ids, as in Aeron
+    ///
+    /// # Errors
+    /// The list is invalid, the cluster opens no session within 10 s, or its service does not use
+    /// numbered messages: see [`ConnectOptions::numbered`].
+    pub fn connect(members: &str) -> Result<Self, ConnectionError> {
+        Self::connect_with(members, ConnectOptions::new())
+    }
+
+    /// Like [`ClusterConnection::connect`], with options.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::connect`], or an option is invalid.
+    pub fn connect_with(members: &str, options: ConnectOptions) -> Result<Self, ConnectionError> {
+        // The worker thread enforces the connect timeout.
+        let result = block_on(pin!(Self::connect_async(members, options)), Duration::MAX);
+        result.unwrap_or(Err(ConnectionError::Closed))
+    }
+
+    /// Like [`ClusterConnection::connect_with`]. Dropping the future ends the attempt.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::connect_with`].
+    pub async fn connect_async(
+        members: &str,
+        options: ConnectOptions,
+    ) -> Result<Self, ConnectionError> {
+        options.check()?;
+        let members = members::parse(members, options.base_port)?;
+        let (timeout, is_numbered) = (options.timeout, options.is_numbered);
+        let (worker, mailbox) = WorkerThread::spawn(members, options)?;
+        Call::new(&mailbox).wait_until_open().await?;
+        Ok(Self { mailbox, worker: Arc::new(worker), timeout, is_numbered })
+    }
+
+    /// Sends a message, and returns the service's answer to it.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::start_request`] and [`PendingAnswer::wait`].
+    pub fn request(&self, message: &[u8]) -> Result<Vec<u8>, ConnectionError> {
+        let deadline = blocking::Deadline::after(self.timeout);
+        let mut pending = self.start_request(message)?;
+        let answer = block_on(Pin::new(&mut pending), deadline.remaining());
+        answer.unwrap_or_else(|| Err(answer_timeout(&self.mailbox, self.timeout)))
+    }
+
+    /// Like [`ClusterConnection::request`]. If the future is dropped, the message is executed once
+    /// or not at all, its answer is discarded, and other requests are not affected.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::request`], except for the timeouts.
+    pub async fn request_async(&self, message: &[u8]) -> Result<Vec<u8>, ConnectionError> {
+        self.start_request_async(message).await?.await
+    }
+
+    /// Sends a message, and returns without waiting for the answer. Waits only while the
+    /// [window](ConnectOptions::window) is full.
+    ///
+    /// # Errors
+    /// The message is too long, the window stayed full, the connection has ended, or it does not
+    /// number its messages. The message was not sent.
+    pub fn start_request(&self, message: &[u8]) -> Result<PendingAnswer, ConnectionError> {
+        self.block_until_accepted(self.start_request_async(message))
+    }
+
+    /// Like [`ClusterConnection::start_request`]. If the future is dropped, nothing was sent.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::start_request`], except for the timeout.
+    pub async fn start_request_async(
+        &self,
+        message: &[u8],
+    ) -> Result<PendingAnswer, ConnectionError> {
+        if !self.is_numbered {
+            return Err(ConnectionError::RequestWithoutNumbers);
+        }
+        let call = Call::new(&self.mailbox);
+        call.submit_request(message).await?;
+        Ok(PendingAnswer { call, timeout: self.timeout })
+    }
+
+    /// Sends a message, and returns its number. [`ClusterConnection::receive`] returns the answer
+    /// with the same number. Waits while the [window](ConnectOptions::window) is full, or while
+    /// 16 MiB of answers wait for `receive`.
+    ///
+    /// # Errors
+    /// The message is too long, the wait took too long, or the connection has ended. The message
+    /// was not sent.
+    pub fn send(&self, message: &[u8]) -> Result<u64, ConnectionError> {
+        self.block_until_accepted(self.send_async(message))
+    }
+
+    /// Like [`ClusterConnection::send`]. If the future is dropped, nothing was sent.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::send`], except for the timeout.
+    pub async fn send_async(&self, message: &[u8]) -> Result<u64, ConnectionError> {
+        Call::new(&self.mailbox).send(message).await
+    }
+
+    /// Returns the next answer to [`ClusterConnection::send`], other message of the service, or
+    /// event of the connection. Returns `None` if nothing arrives within `timeout`.
+    ///
+    /// # Errors
+    /// The connection has ended, and everything that arrived before was returned.
+    pub fn receive(&self, timeout: Duration) -> Result<Option<Received>, ConnectionError> {
+        block_on(pin!(self.receive_async()), timeout).transpose()
+    }
+
+    /// Like [`ClusterConnection::receive`]. If the future is dropped, nothing is lost.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::receive`].
+    pub async fn receive_async(&self) -> Result<Received, ConnectionError> {
+        Call::new(&self.mailbox).receive().await
+    }
+
+    /// Waits until no message lacks its answer. Without numbered messages, waits until the media
+    /// driver has taken all messages.
+    ///
+    /// # Errors
+    /// The connection ended before that.
+    pub async fn flush_async(&self) -> Result<(), ConnectionError> {
+        Call::new(&self.mailbox).flush().await
+    }
+
+    /// Waits as [`ClusterConnection::flush_async`] does, and then closes the connection for all
+    /// clones. Calls that still wait return [`ConnectionError::Closed`].
+    ///
+    /// # Errors
+    /// Some messages have no answer, so they may not have been executed. The connection is closed
+    /// nevertheless.
+    pub fn close(&self) -> Result<(), ConnectionError> {
+        let flushed = block_on(pin!(self.flush_async()), self.timeout);
+        let flushed = flushed.unwrap_or_else(|| Err(answer_timeout(&self.mailbox, self.timeout)));
+        self.worker.stop();
+        flushed
+    }
+
+    /// A clone whose blocking methods have another time limit.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
+    }
+
+    /// The time limit of the blocking methods.
+    #[must_use]
+    pub const fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Whether a leader is connected at the moment, and if not, why.
+    #[must_use]
+    pub fn status(&self) -> ConnectionStatus {
+        self.mailbox.status()
+    }
+
+    /// The longest message that can be sent, in bytes.
+    #[must_use]
+    pub fn longest_message(&self) -> usize {
+        self.mailbox.longest_message()
+    }
+
+    fn block_until_accepted<T>(
+        &self,
+        accepted: impl Future<Output = Result<T, ConnectionError>>,
+    ) -> Result<T, ConnectionError> {
+        block_on(pin!(accepted), self.timeout).unwrap_or_else(|| {
+            Err(ConnectionError::SendTimeout { waited: self.timeout, status: self.status() })
+        })
+    }
+}
+
+impl fmt::Debug for ClusterConnection {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "ClusterConnection({})", self.status())
+    }
+}
+
+/// The answer to a message that is on its way: await it, or call [`PendingAnswer::wait`].
+///
+/// Dropping it discards the answer. The message is still executed.
+#[must_use = "dropping it discards the answer"]
+pub struct PendingAnswer {
+    call: Call,
+    timeout: Duration,
+}
+
+impl PendingAnswer {
+    /// Blocks until the answer has arrived. After a timeout, call it again to wait longer: a new
+    /// request with the same content would be executed a second time.
+    ///
+    /// # Errors
+    /// No answer arrived in time, the service has forgotten the client, or the connection has
+    /// ended. The message may or may not have been executed.
+    pub fn wait(&mut self) -> Result<Vec<u8>, ConnectionError> {
+        let timeout = self.timeout;
+        let answer = block_on(Pin::new(&mut *self), timeout);
+        answer.unwrap_or_else(|| Err(answer_timeout(self.call.mailbox(), timeout)))
+    }
+}
+
+impl Future for PendingAnswer {
+    type Output = Result<Vec<u8>, ConnectionError>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.call.poll_answer(context)
+    }
+}
+
+impl fmt::Debug for PendingAnswer {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("PendingAnswer").finish_non_exhaustive()
+    }
+}
+
+fn answer_timeout(mailbox: &Mailbox, waited: Duration) -> ConnectionError {
+    ConnectionError::AnswerTimeout { waited, status: mailbox.status() }
+}

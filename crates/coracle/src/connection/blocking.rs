@@ -1,0 +1,53 @@
+//! Blocks a thread until a future is ready.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+use runtime::Nanos;
+
+/// Polls `future` on this thread until it is ready, or returns `None` after `timeout`. The caller
+/// may then pass the same future again, for example after it has checked for signals.
+pub fn block_on<F: Future>(mut future: Pin<&mut F>, timeout: Duration) -> Option<F::Output> {
+    let deadline = Deadline::after(timeout);
+    let waker = Waker::from(Arc::new(ParkedThread(thread::current())));
+    loop {
+        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return Some(output);
+        }
+        let remaining = deadline.remaining();
+        if remaining.is_zero() {
+            return None;
+        }
+        thread::park_timeout(remaining);
+    }
+}
+
+/// A time of the monotonic clock.
+pub(super) struct Deadline(Nanos);
+
+impl Deadline {
+    pub(super) fn after(timeout: Duration) -> Self {
+        Self(os::clock::now_mono() + to_nanos(timeout))
+    }
+
+    /// Zero once the deadline has passed.
+    pub(super) fn remaining(&self) -> Duration {
+        Duration::from_nanos((self.0 - os::clock::now_mono()).0.max(0).cast_unsigned())
+    }
+}
+
+/// Spans of more than 292 years become [`Nanos::MAX`].
+pub(super) fn to_nanos(span: Duration) -> Nanos {
+    i64::try_from(span.as_nanos()).map_or(Nanos::MAX, Nanos)
+}
+
+struct ParkedThread(Thread);
+
+impl Wake for ParkedThread {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}

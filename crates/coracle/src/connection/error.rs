@@ -1,0 +1,78 @@
+//! The errors and the status of a connection.
+
+use std::fmt;
+use std::time::Duration;
+
+/// Why a connection could not be opened, or a call failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs)] // The message of each variant explains its fields.
+pub enum ConnectionError {
+    /// The list of members or an option is invalid. The text names the value and the rule.
+    #[error("{0}")]
+    InvalidArgument(String),
+    /// No session was opened within the connect timeout.
+    #[error("cannot connect to the cluster within {waited:?}: {cause}")]
+    ConnectTimeout { waited: Duration, cause: String },
+    /// The cluster demands a secret, and the client has none or another one.
+    #[error("the cluster refused the credentials ({detail}): set the option secret or secret_file")]
+    Rejected { detail: String },
+    /// A session was opened, but the service does not answer as `Deduplication` does.
+    #[error(
+        "the service does not use numbered messages ({evidence}): add Deduplication to the \
+         service, or connect with the option numbered set to false"
+    )]
+    ServiceNotNumbered { evidence: &'static str },
+    /// `request` was called on a connection without numbered messages.
+    #[error(
+        "without numbered messages, no answer can be matched to a request: use send and receive"
+    )]
+    RequestWithoutNumbers,
+    /// The message was not sent. Both lengths are in bytes.
+    #[error("message of {length} bytes exceeds the limit of {max}")]
+    MessageTooLong { length: usize, max: usize },
+    /// The message was not sent, so it is safe to send it again.
+    #[error(
+        "message not sent within {waited:?}: too many earlier messages lack answers, or too many \
+         answers wait for receive ({status})"
+    )]
+    SendTimeout { waited: Duration, status: ConnectionStatus },
+    /// The connection keeps sending the message until it is answered or the connection is closed.
+    #[error("no answer within {waited:?}, but the message may still be executed ({status})")]
+    AnswerTimeout { waited: Duration, status: ConnectionStatus },
+    /// The service has dropped its record of this client, usually to make room for other clients.
+    /// The connection continues as a new client.
+    #[error("the service has forgotten this client: the message may or may not have been executed")]
+    Forgotten,
+    /// The connection was closed, or the answer was already returned.
+    #[error("the connection is closed")]
+    Closed,
+    /// The connection cannot continue, for example because its media driver cannot start.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// Whether a connection can reach the leader at the moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub enum ConnectionStatus {
+    /// A session is open, and the leader is connected.
+    Connected { session_id: i64, leader_member_id: i32 },
+    /// The connection waits for a leader or for a new session, and keeps unsent messages.
+    Reconnecting { cause: String },
+    /// The connection was closed, or has failed.
+    Closed,
+}
+
+impl fmt::Display for ConnectionStatus {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Connected { session_id, leader_member_id } => {
+                write!(formatter, "session {session_id}, leader {leader_member_id}")
+            }
+            Self::Reconnecting { cause } => write!(formatter, "reconnecting: {cause}"),
+            Self::Closed => formatter.write_str("closed"),
+        }
+    }
+}

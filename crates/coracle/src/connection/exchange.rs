@@ -1,0 +1,266 @@
+//! [`Exchange`]: decides which bytes go to the cluster, and what the cluster's messages mean for
+//! the callers. It does no I/O, and outlives sessions.
+
+use std::collections::VecDeque;
+
+use cluster_client::OfferError;
+use cluster_client::numbered::{Answer, Numbered};
+use runtime::{Nanos, Work};
+use wire::numbered::{AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, OpenEpoch};
+
+use super::mailbox::Report;
+use super::{ConnectionError, Received};
+
+/// Time until a message without an answer is sent again.
+const RESEND_AFTER: Nanos = Nanos::from_secs(1);
+/// Time until a message is offered again after back pressure.
+const BACK_PRESSURE_INTERVAL: Nanos = Nanos::from_millis(1);
+/// A service does not use numbered messages if it replies with something else to this many requests
+/// for an epoch. One reply is no proof: the service may greet each new session.
+const FOREIGN_REPLIES_MAX: u32 = 3;
+
+pub(super) struct Exchange {
+    /// Accepted messages that are neither offered nor in the window of `numbering`.
+    pub(super) unsent: VecDeque<Vec<u8>>,
+    /// For the mailbox, in the order in which they occurred.
+    pub(super) reports: Vec<Report>,
+    /// `None` if messages are sent without numbers.
+    numbering: Option<Numbering>,
+}
+
+struct Numbering {
+    /// The name by which the service knows this client.
+    client: i64,
+    window: usize,
+    numbered: Numbered,
+    /// How many messages were submitted, under all names of this client.
+    submitted: u64,
+    /// How many of them were submitted under earlier names. `numbered` counts from 1 for each name.
+    number_offset: u64,
+    /// `None` once the service has shown that it uses numbered messages.
+    handshake: Option<Handshake>,
+}
+
+#[derive(Default)]
+struct Handshake {
+    /// Whether no message has arrived since the last request for an epoch.
+    is_reply_due: bool,
+    foreign_replies: u32,
+}
+
+impl Exchange {
+    pub(super) const fn without_numbers() -> Self {
+        Self { unsent: VecDeque::new(), reports: Vec::new(), numbering: None }
+    }
+
+    /// `client` must be a random number: it is the name of this client.
+    pub(super) fn with_numbers(client: i64, window: usize) -> Self {
+        let numbering = Numbering {
+            client,
+            window,
+            numbered: Numbered::new(client, window, RESEND_AFTER),
+            submitted: 0,
+            number_offset: 0,
+            handshake: Some(Handshake::default()),
+        };
+        Self { numbering: Some(numbering), ..Self::without_numbers() }
+    }
+
+    /// Whether the service is known to understand the messages of this exchange.
+    pub(super) fn is_ready(&self) -> bool {
+        self.numbering.as_ref().is_none_or(|numbering| numbering.handshake.is_none())
+    }
+
+    /// How many bytes the exchange adds to each message.
+    pub(super) const fn header_length(&self) -> usize {
+        if self.numbering.is_some() { MARKED_HEADER_LENGTH } else { 0 }
+    }
+
+    /// Makes all messages without answers due. Called for each new session and leadership term.
+    pub(super) fn on_new_leader(&mut self) {
+        if let Some(numbering) = &mut self.numbering {
+            numbering.numbered.on_new_leader();
+        }
+    }
+
+    /// Offers the messages that are due, until `offer` refuses one.
+    ///
+    /// # Errors
+    /// An accepted message is too long, so the cluster's limit is lower than it was.
+    pub(super) fn send(
+        &mut self,
+        now: Nanos,
+        mut offer: impl FnMut(&[u8]) -> Result<(), OfferError>,
+    ) -> Result<Work, ConnectionError> {
+        let mut refusal = None;
+        let mut try_offer = |message: &[u8]| {
+            refusal = offer(message).err();
+            refusal.is_none()
+        };
+        let mut work = Work::NONE;
+        if let Some(numbering) = &mut self.numbering {
+            work = numbering.send(&mut self.unsent, now, try_offer);
+        } else {
+            while self.unsent.front().is_some_and(|message| try_offer(message)) {
+                self.unsent.pop_front();
+                self.reports.push(Report::Offered);
+                work.done += 1;
+            }
+        }
+        match refusal {
+            None => Ok(work),
+            Some(error @ OfferError::MessageTooLong { .. }) => {
+                Err(ConnectionError::Failed(format!("the cluster has lowered its limit: {error}")))
+            }
+            Some(_) => Ok(Work::done(work.done).due(now + BACK_PRESSURE_INTERVAL)),
+        }
+    }
+
+    /// Handles a message of the service.
+    ///
+    /// # Errors
+    /// The message shows that the service does not use numbered messages.
+    pub(super) fn on_message(
+        &mut self,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ConnectionError> {
+        let foreign = || Report::Received(Received::Message { timestamp, payload: message.into() });
+        let Some(numbering) = &mut self.numbering else {
+            self.reports.push(foreign());
+            return Ok(());
+        };
+        match numbering.numbered.on_message(message) {
+            Answer::Executed { number, payload } => {
+                let number = numbering.number_offset + number.cast_unsigned();
+                let answer = Received::Answer { number, payload: payload.into() };
+                self.reports.push(Report::Received(answer));
+            }
+            Answer::Foreign if numbering.is_for_earlier_name(message) => {}
+            Answer::Foreign => self.reports.push(foreign()),
+            Answer::Forgotten { .. } => numbering.continue_under_new_name(&mut self.reports),
+            Answer::Nothing => {}
+        }
+        numbering.check_handshake(message)
+    }
+}
+
+impl Numbering {
+    fn send(
+        &mut self,
+        unsent: &mut VecDeque<Vec<u8>>,
+        now: Nanos,
+        offer: impl FnMut(&[u8]) -> bool,
+    ) -> Work {
+        while unsent.front().is_some_and(|message| self.numbered.submit(message).is_ok()) {
+            unsent.pop_front();
+            self.submitted += 1;
+        }
+        let sent = self.numbered.poll_send(now, offer);
+        if let Some(handshake) = &mut self.handshake {
+            handshake.is_reply_due |= sent > 0;
+        }
+        Work::done(sent).due(self.numbered.next_deadline())
+    }
+
+    /// Ends the handshake if `message` shows whether the service uses numbered messages.
+    fn check_handshake(&mut self, message: &[u8]) -> Result<(), ConnectionError> {
+        let Some(handshake) = &mut self.handshake else { return Ok(()) };
+        // A service with the first version of the message format refuses to open an epoch.
+        let is_first_version = AnswerHeader::decode(message).is_some_and(|(header, _)| {
+            header.client == self.client && header.status == AnswerStatus::Forgotten
+        });
+        if self.numbered.epoch().is_some() || is_first_version {
+            self.handshake = None;
+            return Ok(());
+        }
+        handshake.foreign_replies += u32::from(std::mem::take(&mut handshake.is_reply_due));
+        let evidence = if OpenEpoch::decode(message).is_some_and(|it| it.client == self.client) {
+            "it sent the client's opening message back"
+        } else if handshake.foreign_replies >= FOREIGN_REPLIES_MAX {
+            "it replies to the client's opening message with other data"
+        } else {
+            return Ok(());
+        };
+        Err(ConnectionError::ServiceNotNumbered { evidence })
+    }
+
+    /// Gives up the messages in the window, because the service no longer knows which of them it
+    /// has executed. Under a new name, late refusals of those messages cannot affect later ones.
+    fn continue_under_new_name(&mut self, reports: &mut Vec<Report>) {
+        reports.extend(self.numbered.unanswered().map(|(number, _)| {
+            let number = self.number_offset + number.cast_unsigned();
+            Report::Received(Received::Unanswered { number })
+        }));
+        self.number_offset = self.submitted;
+        // The neighbour of a random name is as unlikely to be in use as another random name.
+        self.client = self.client.wrapping_add(1);
+        self.numbered = Numbered::new(self.client, self.window, RESEND_AFTER);
+    }
+
+    /// Whether `message` is a late refusal of a message that was sent under the previous name.
+    fn is_for_earlier_name(&self, message: &[u8]) -> bool {
+        self.number_offset > 0
+            && AnswerHeader::decode(message)
+                .is_some_and(|(header, _)| header.client == self.client.wrapping_sub(1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_service::{Admission, Deduplication};
+
+    use super::*;
+
+    /// Passes the due messages to an echo service with this state, and its replies back.
+    fn round_trip(exchange: &mut Exchange, service: &mut Deduplication) {
+        let mut replies = Vec::new();
+        let sent = exchange.send(Nanos(0), |message| {
+            match service.admit(message) {
+                Admission::Execute { header, payload } => {
+                    replies.push(service.answer(header, payload).to_vec());
+                }
+                Admission::Reply(reply) => replies.push(reply.to_vec()),
+                Admission::Ignore => {}
+            }
+            Ok(())
+        });
+        assert!(sent.is_ok());
+        replies.iter().for_each(|reply| exchange.on_message(0, reply).unwrap());
+    }
+
+    #[test]
+    fn a_forgotten_client_gives_up_its_window_and_continues_with_the_next_number() {
+        let mut exchange = Exchange::with_numbers(77, 2);
+        round_trip(&mut exchange, &mut Deduplication::default());
+        assert!(exchange.is_ready());
+        exchange.unsent.extend([b"a".to_vec(), b"b".to_vec(), b"c".to_vec()]);
+        let mut forgetful = Deduplication::default();
+        (0..3).for_each(|_| round_trip(&mut exchange, &mut forgetful));
+        let expected = [
+            Received::Unanswered { number: 1 },
+            Received::Unanswered { number: 2 },
+            Received::Answer { number: 3, payload: b"c".to_vec() },
+        ];
+        assert_eq!(exchange.reports, expected.map(Report::Received));
+    }
+
+    #[test]
+    fn only_repeated_foreign_replies_show_that_a_service_has_no_numbers() {
+        let mut exchange = Exchange::with_numbers(77, 2);
+        let mut greet_twice = |second| {
+            assert_eq!(exchange.send(Nanos::from_secs(second), |_| Ok(())).unwrap().done, 1);
+            (0..2).try_for_each(|_| exchange.on_message(0, b"hello"))
+        };
+        assert_eq!((greet_twice(0), greet_twice(1)), (Ok(()), Ok(())));
+        assert!(matches!(greet_twice(2), Err(ConnectionError::ServiceNotNumbered { .. })));
+    }
+
+    #[test]
+    fn a_service_with_the_first_message_format_is_accepted() {
+        let mut exchange = Exchange::with_numbers(77, 2);
+        let refusal = AnswerHeader { client: 77, number: 1, status: AnswerStatus::Forgotten };
+        assert_eq!(exchange.on_message(0, &refusal.encode()), Ok(()));
+        assert!(exchange.is_ready());
+    }
+}

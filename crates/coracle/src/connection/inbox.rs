@@ -1,0 +1,103 @@
+//! [`Inbox`]: stores what has arrived until the caller of `receive` takes it.
+
+use std::collections::VecDeque;
+
+/// The inbox holds about this many bytes of answers, and as many of other messages.
+const LENGTH_MAX: usize = 16 << 20;
+
+/// What [`ClusterConnection::receive`](super::ClusterConnection::receive) returns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs)] // The comment of each variant explains its fields.
+pub enum Received {
+    /// The answer to the message for which `send` returned `number`. It is returned once.
+    Answer { number: u64, payload: Vec<u8> },
+    /// Any other message of the service. `timestamp` is the cluster's time when the service sent
+    /// it, by default in milliseconds since 1970.
+    Message { timestamp: i64, payload: Vec<u8> },
+    /// An election has taken place. Messages without numbers may have been lost, in both
+    /// directions.
+    NewLeader { leader_member_id: i32 },
+    /// The session was lost, and this one replaces it. Messages without numbers may have been lost.
+    /// Repeat subscriptions that the service stores per session.
+    NewSession { session_id: i64 },
+    /// The message with this number gets no answer, because the service has forgotten the client.
+    /// It may or may not have been executed.
+    Unanswered { number: u64 },
+    /// At this place, `count` messages and events were dropped, because 16 MiB of them waited for
+    /// `receive`. Answers are never dropped.
+    Dropped { count: u64 },
+}
+
+impl Received {
+    const fn is_result_of_send(&self) -> bool {
+        matches!(self, Self::Answer { .. } | Self::Unanswered { .. })
+    }
+
+    /// The memory that this takes in the inbox, in bytes.
+    const fn stored_length(&self) -> usize {
+        match self {
+            Self::Answer { payload, .. } | Self::Message { payload, .. } => {
+                size_of::<Self>() + payload.len()
+            }
+            _ => size_of::<Self>(),
+        }
+    }
+}
+
+/// The connection never stops reading, because answers to requests arrive on the same stream as
+/// everything else. So the inbox limits itself: it drops messages, and makes `send` wait.
+#[derive(Default)]
+pub(super) struct Inbox {
+    queue: VecDeque<Received>,
+    answers_bytes: usize,
+    others_bytes: usize,
+}
+
+impl Inbox {
+    pub(super) fn push(&mut self, mut received: Received) {
+        if !received.is_result_of_send() && self.others_bytes >= LENGTH_MAX {
+            if let Some(Received::Dropped { count }) = self.queue.back_mut() {
+                *count += 1;
+                return;
+            }
+            received = Received::Dropped { count: 1 };
+        }
+        *self.bytes_of_kind(&received) += received.stored_length();
+        self.queue.push_back(received);
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Received> {
+        let received = self.queue.pop_front()?;
+        *self.bytes_of_kind(&received) -= received.stored_length();
+        Some(received)
+    }
+
+    pub(super) const fn has_room_for_answers(&self) -> bool {
+        self.answers_bytes < LENGTH_MAX
+    }
+
+    const fn bytes_of_kind(&mut self, received: &Received) -> &mut usize {
+        if received.is_result_of_send() { &mut self.answers_bytes } else { &mut self.others_bytes }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_inbox_counts_dropped_messages_and_keeps_answers() {
+        let mut inbox = Inbox::default();
+        for _ in 0..4 {
+            inbox.push(Received::Message { timestamp: 0, payload: vec![0; LENGTH_MAX] });
+        }
+        assert!(inbox.has_room_for_answers());
+        inbox.push(Received::Answer { number: 1, payload: vec![0; LENGTH_MAX] });
+        assert!(!inbox.has_room_for_answers());
+        assert!(matches!(inbox.pop(), Some(Received::Message { .. })));
+        assert_eq!(inbox.pop(), Some(Received::Dropped { count: 3 }));
+        assert!(matches!(inbox.pop(), Some(Received::Answer { number: 1, .. })));
+        assert_eq!((inbox.answers_bytes, inbox.others_bytes), (0, 0));
+    }
+}

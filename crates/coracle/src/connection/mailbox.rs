@@ -1,0 +1,443 @@
+//! [`Mailbox`]: the state that the callers of a connection share with its worker thread.
+//!
+//! A message needs a *slot* of the window from the moment it is accepted until it is finished:
+//! answered, or without numbers, passed to the driver. Callers get free slots in the order in which
+//! they asked. A message is accepted within one poll of its future, so dropping a future never
+//! leaves half an operation behind.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::future::poll_fn;
+use std::mem;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
+
+use super::inbox::Inbox;
+use super::{ConnectionError, ConnectionStatus, Received};
+
+/// What the worker thread reports to the callers.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Report {
+    Status(ConnectionStatus),
+    /// The connection can take messages of up to this many bytes.
+    Open {
+        longest_message: usize,
+    },
+    /// An answer, another message or an event. The mailbox passes answers to requests to their
+    /// callers, and everything else to the inbox.
+    Received(Received),
+    /// The driver has taken a message without a number.
+    Offered,
+}
+
+pub(super) struct Mailbox {
+    state: Mutex<State>,
+    wake_worker: Box<dyn Fn() + Send + Sync>,
+}
+
+type CallId = u64;
+
+struct State {
+    status: ConnectionStatus,
+    /// In bytes; `None` until the connection is open.
+    longest_message: Option<usize>,
+    /// Why the connection has ended.
+    ended: Option<ConnectionError>,
+    /// Accepted messages that the worker has not taken yet.
+    outgoing: VecDeque<Vec<u8>>,
+    /// Messages are numbered from 1, in the order of `outgoing`.
+    last_number: u64,
+    unfinished_messages: usize,
+    free_slots: usize,
+    /// The calls that wait for answers, by the numbers of their messages.
+    requests: BTreeMap<u64, CallId>,
+    inbox: Inbox,
+    last_call: CallId,
+    calls: BTreeMap<CallId, CallState>,
+    waiting_for_slot: BTreeSet<CallId>,
+    waiting_for_inbox: BTreeSet<CallId>,
+    waiting_for_flush: BTreeSet<CallId>,
+    /// Woken once the lock is released, because a waker may run any code.
+    due_wakers: Vec<Waker>,
+}
+
+#[derive(Default)]
+struct CallState {
+    waker: Option<Waker>,
+    has_slot: bool,
+    answer: Option<Result<Vec<u8>, ConnectionError>>,
+}
+
+impl Mailbox {
+    pub(super) fn new(window: usize, wake_worker: Box<dyn Fn() + Send + Sync>) -> Self {
+        let state = State {
+            status: ConnectionStatus::Closed,
+            longest_message: None,
+            ended: None,
+            outgoing: VecDeque::new(),
+            last_number: 0,
+            unfinished_messages: 0,
+            free_slots: window,
+            requests: BTreeMap::new(),
+            inbox: Inbox::default(),
+            last_call: 0,
+            calls: BTreeMap::new(),
+            waiting_for_slot: BTreeSet::new(),
+            waiting_for_inbox: BTreeSet::new(),
+            waiting_for_flush: BTreeSet::new(),
+            due_wakers: Vec::new(),
+        };
+        Self { state: Mutex::new(state), wake_worker }
+    }
+
+    pub(super) fn status(&self) -> ConnectionStatus {
+        self.with_state(|state| state.status.clone())
+    }
+
+    pub(super) fn longest_message(&self) -> usize {
+        self.with_state(|state| state.longest_message.unwrap_or(0))
+    }
+
+    /// For the worker: delivers `reports`, and appends the newly accepted messages to `unsent`.
+    /// Returns how many it appended.
+    pub(super) fn synchronize(
+        &self,
+        reports: &mut Vec<Report>,
+        unsent: &mut VecDeque<Vec<u8>>,
+    ) -> usize {
+        self.with_state(|state| {
+            reports.drain(..).for_each(|report| state.on_report(report));
+            let count = state.outgoing.len();
+            unsent.append(&mut state.outgoing);
+            count
+        })
+    }
+
+    /// Makes all present and later calls fail with `error`, unless the connection has ended before.
+    pub(super) fn end(&self, error: ConnectionError) {
+        self.with_state(|state| {
+            state.ended.get_or_insert(error);
+            state.status = ConnectionStatus::Closed;
+            state.wake_all();
+        });
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.with_state(|state| state.ended.is_some())
+    }
+
+    pub(super) fn wake_worker(&self) {
+        (self.wake_worker)();
+    }
+
+    fn with_state<T>(&self, action: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = action(&mut state);
+        let wakers = mem::take(&mut state.due_wakers);
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
+        result
+    }
+}
+
+impl State {
+    fn on_report(&mut self, report: Report) {
+        match report {
+            Report::Status(status) if self.ended.is_none() => self.status = status,
+            Report::Status(_) => {}
+            Report::Open { longest_message } => {
+                self.longest_message = Some(longest_message);
+                self.wake_all();
+            }
+            Report::Received(received) => self.on_received(received),
+            Report::Offered => self.finish_message(),
+        }
+    }
+
+    fn on_received(&mut self, received: Received) {
+        if let Received::Answer { number, .. } | Received::Unanswered { number } = received {
+            self.finish_message();
+            if let Some(id) = self.requests.remove(&number) {
+                // If the call was dropped, so is its answer.
+                let Some(call) = self.calls.get_mut(&id) else { return };
+                call.answer = Some(match received {
+                    Received::Answer { payload, .. } => Ok(payload),
+                    _ => Err(ConnectionError::Forgotten),
+                });
+                self.due_wakers.extend(call.waker.take());
+                return;
+            }
+        }
+        self.inbox.push(received);
+        self.wake(|state| &mut state.waiting_for_inbox);
+    }
+
+    fn finish_message(&mut self) {
+        self.unfinished_messages -= 1;
+        self.release_slot();
+        if self.unfinished_messages == 0 {
+            self.wake(|state| &mut state.waiting_for_flush);
+        }
+    }
+
+    /// Gives a slot to the oldest call that waits for one, or keeps it as free.
+    fn release_slot(&mut self) {
+        match self.waiting_for_slot.pop_first().and_then(|id| self.calls.get_mut(&id)) {
+            Some(call) => {
+                call.has_slot = true;
+                self.due_wakers.extend(call.waker.take());
+            }
+            None => self.free_slots += 1,
+        }
+    }
+
+    /// Accepts the message and returns its number, or returns `None` if no slot is free.
+    fn accept(&mut self, id: CallId, message: &[u8]) -> Option<Result<u64, ConnectionError>> {
+        if let Some(error) = &self.ended {
+            return Some(Err(error.clone()));
+        }
+        let max = self.longest_message.unwrap_or(0);
+        if message.len() > max {
+            return Some(Err(ConnectionError::MessageTooLong { length: message.len(), max }));
+        }
+        if !mem::take(&mut self.calls.get_mut(&id)?.has_slot) {
+            if self.free_slots == 0 {
+                self.waiting_for_slot.insert(id);
+                return None;
+            }
+            self.free_slots -= 1;
+        }
+        self.outgoing.push_back(message.to_vec());
+        self.unfinished_messages += 1;
+        self.last_number += 1;
+        Some(Ok(self.last_number))
+    }
+
+    /// Wakes the calls in one of the sets of waiting calls, and empties the set.
+    fn wake(&mut self, set: impl FnOnce(&mut Self) -> &mut BTreeSet<CallId>) {
+        for id in mem::take(set(self)) {
+            self.due_wakers.extend(self.calls.get_mut(&id).and_then(|call| call.waker.take()));
+        }
+    }
+
+    fn wake_all(&mut self) {
+        self.due_wakers.extend(self.calls.values_mut().filter_map(|call| call.waker.take()));
+    }
+
+    /// The result of a call that cannot complete yet: an error if the connection has ended,
+    /// otherwise `None`.
+    fn error_if_ended<T>(&self) -> Option<Result<T, ConnectionError>> {
+        self.ended.clone().map(Err)
+    }
+}
+
+/// One call of a method of the connection. Dropping it removes the call from the mailbox.
+pub(super) struct Call {
+    mailbox: Arc<Mailbox>,
+    id: CallId,
+}
+
+impl Call {
+    pub(super) fn new(mailbox: &Arc<Mailbox>) -> Self {
+        let id = mailbox.with_state(|state| {
+            state.last_call += 1;
+            state.calls.insert(state.last_call, CallState::default());
+            state.last_call
+        });
+        Self { mailbox: Arc::clone(mailbox), id }
+    }
+
+    pub(super) fn mailbox(&self) -> &Mailbox {
+        &self.mailbox
+    }
+
+    pub(super) async fn wait_until_open(&self) -> Result<(), ConnectionError> {
+        self.until(|state| state.error_if_ended().or_else(|| state.longest_message.map(|_| Ok(()))))
+            .await
+    }
+
+    /// Submits a message whose answer goes to the inbox.
+    pub(super) async fn send(&self, message: &[u8]) -> Result<u64, ConnectionError> {
+        self.until(|state| {
+            if state.inbox.has_room_for_answers() {
+                return Some(Ok(()));
+            }
+            state.waiting_for_inbox.insert(self.id);
+            state.error_if_ended()
+        })
+        .await?;
+        self.submit(message, false).await
+    }
+
+    /// Submits a message whose answer goes to [`Call::poll_answer`].
+    pub(super) async fn submit_request(&self, message: &[u8]) -> Result<u64, ConnectionError> {
+        self.submit(message, true).await
+    }
+
+    async fn submit(&self, message: &[u8], is_request: bool) -> Result<u64, ConnectionError> {
+        let mut is_first_outgoing = false;
+        let accepted = self.until(|state| {
+            let result = state.accept(self.id, message)?;
+            if let (Ok(number), true) = (&result, is_request) {
+                state.requests.insert(*number, self.id);
+            }
+            is_first_outgoing = state.outgoing.len() == 1;
+            Some(result)
+        });
+        let number = accepted.await?;
+        // One system call is enough for all messages that the worker takes together.
+        if is_first_outgoing {
+            self.mailbox.wake_worker();
+        }
+        Ok(number)
+    }
+
+    pub(super) fn poll_answer(
+        &self,
+        context: &Context<'_>,
+    ) -> Poll<Result<Vec<u8>, ConnectionError>> {
+        self.poll(context, |state| match &mut state.calls.get_mut(&self.id)?.answer {
+            // The error stays behind, so that a second wait does not block.
+            Some(answer) => Some(mem::replace(answer, Err(ConnectionError::Closed))),
+            None => state.error_if_ended(),
+        })
+    }
+
+    pub(super) async fn receive(&self) -> Result<Received, ConnectionError> {
+        self.until(|state| {
+            let had_room = state.inbox.has_room_for_answers();
+            let Some(received) = state.inbox.pop() else {
+                state.waiting_for_inbox.insert(self.id);
+                return state.error_if_ended();
+            };
+            if !had_room && state.inbox.has_room_for_answers() {
+                state.wake(|state| &mut state.waiting_for_inbox);
+            }
+            Some(Ok(received))
+        })
+        .await
+    }
+
+    pub(super) async fn flush(&self) -> Result<(), ConnectionError> {
+        self.until(|state| {
+            if state.unfinished_messages == 0 {
+                return Some(Ok(()));
+            }
+            state.waiting_for_flush.insert(self.id);
+            state.error_if_ended()
+        })
+        .await
+    }
+
+    /// Calls `attempt` now, and again each time this call is woken, until it returns a value.
+    async fn until<T>(&self, mut attempt: impl FnMut(&mut State) -> Option<T>) -> T {
+        poll_fn(|context| self.poll(context, &mut attempt)).await
+    }
+
+    fn poll<T>(
+        &self,
+        context: &Context<'_>,
+        attempt: impl FnOnce(&mut State) -> Option<T>,
+    ) -> Poll<T> {
+        self.mailbox.with_state(|state| {
+            let result = attempt(state);
+            if let (None, Some(call)) = (&result, state.calls.get_mut(&self.id)) {
+                call.waker = Some(context.waker().clone());
+            }
+            result.map_or(Poll::Pending, Poll::Ready)
+        })
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        // The call's waker is dropped here, after the lock is released.
+        let _call = self.mailbox.with_state(|state| {
+            state.waiting_for_slot.remove(&self.id);
+            state.waiting_for_inbox.remove(&self.id);
+            state.waiting_for_flush.remove(&self.id);
+            let call = state.calls.remove(&self.id);
+            if call.as_ref().is_some_and(|call| call.has_slot) {
+                state.release_slot();
+            }
+            call
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::{Pin, pin};
+    use std::time::Duration;
+
+    use super::super::block_on;
+    use super::*;
+
+    fn open_mailbox(window: usize) -> Arc<Mailbox> {
+        let mailbox = Arc::new(Mailbox::new(window, Box::new(|| ())));
+        report(&mailbox, Report::Open { longest_message: 100 });
+        mailbox
+    }
+
+    /// Delivers a report; returns the messages that were accepted since the last one.
+    fn report(mailbox: &Mailbox, report: Report) -> VecDeque<Vec<u8>> {
+        let mut unsent = VecDeque::new();
+        mailbox.synchronize(&mut vec![report], &mut unsent);
+        unsent
+    }
+
+    fn answer(number: u64, length: usize) -> Report {
+        Report::Received(Received::Answer { number, payload: vec![0; length] })
+    }
+
+    fn poll_once<F: Future>(future: Pin<&mut F>) -> Option<F::Output> {
+        block_on(future, Duration::ZERO)
+    }
+
+    fn send(mailbox: &Arc<Mailbox>, message: &'static [u8]) -> Pin<Box<impl Future<Output = u64>>> {
+        let call = Call::new(mailbox);
+        Box::pin(async move { call.send(message).await.unwrap() })
+    }
+
+    #[test]
+    fn a_cancelled_send_sends_nothing_and_passes_its_slot_to_the_next_in_line() {
+        let mailbox = open_mailbox(1);
+        let [mut first, mut cancelled, mut third, mut late] =
+            [b"1", b"2", b"3", b"4"].map(|message| send(&mailbox, message));
+        assert_eq!(poll_once(first.as_mut()), Some(1));
+        assert_eq!((poll_once(cancelled.as_mut()), poll_once(third.as_mut())), (None, None));
+        assert_eq!(report(&mailbox, answer(1, 0)), [b"1"]);
+        drop(cancelled);
+        assert_eq!((poll_once(late.as_mut()), poll_once(third.as_mut())), (None, Some(2)));
+        assert_eq!(report(&mailbox, answer(2, 0)), [b"3"]);
+    }
+
+    #[test]
+    fn the_answer_to_a_cancelled_request_is_discarded() {
+        let mailbox = open_mailbox(1);
+        assert_eq!(poll_once(pin!(Call::new(&mailbox).submit_request(b"1"))), Some(Ok(1)));
+        report(&mailbox, answer(1, 0));
+        assert_eq!(poll_once(pin!(Call::new(&mailbox).receive())), None);
+        mailbox.with_state(|state| assert!(state.calls.is_empty() && state.requests.is_empty()));
+    }
+
+    #[test]
+    fn send_waits_while_too_many_answers_are_not_received() {
+        let mailbox = open_mailbox(4);
+        assert_eq!(poll_once(send(&mailbox, b"1").as_mut()), Some(1));
+        report(&mailbox, answer(1, 16 << 20));
+        let mut second = send(&mailbox, b"2");
+        assert_eq!(poll_once(second.as_mut()), None);
+        assert!(poll_once(pin!(Call::new(&mailbox).receive())).is_some());
+        assert_eq!(poll_once(second.as_mut()), Some(2));
+    }
+
+    #[test]
+    fn after_the_end_receive_returns_what_has_arrived_and_then_the_error() {
+        let mailbox = open_mailbox(1);
+        let event = Received::NewSession { session_id: 2 };
+        report(&mailbox, Report::Received(event.clone()));
+        mailbox.end(ConnectionError::Closed);
+        let receive = || poll_once(pin!(Call::new(&mailbox).receive()));
+        assert_eq!((receive(), receive()), (Some(Ok(event)), Some(Err(ConnectionError::Closed))));
+    }
+}

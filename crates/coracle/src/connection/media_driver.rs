@@ -1,0 +1,180 @@
+//! [`MediaDriver`]: finds a running media driver for a connection, or runs an embedded one.
+
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use runtime::config::default_directory;
+use runtime::files::Files as _;
+use runtime::invoker::Invoker;
+use runtime::{Now, Ports, Work};
+
+use super::{ConnectionError, DriverChoice};
+use crate::directory::DriverDirectory;
+
+/// The directory of each embedded driver has this prefix, and then a random number.
+const DIRECTORY_PREFIX: &str = "coracle-embedded-";
+/// With less free shared memory, the files go to the temporary directory. With the default terms,
+/// each direction takes up to 48 MiB, and twice that for some seconds after an election.
+const SHARED_MEMORY_BYTES_MIN: u64 = 256 << 20;
+/// A driver whose heartbeat is older counts as dead, as in Aeron.
+const HEARTBEAT_AGE_MAX_MS: i64 = 10_000;
+/// No driver needs this long to create its `cnc.dat`.
+const START_DURATION_MAX: Duration = Duration::from_secs(60);
+
+pub(super) struct MediaDriver {
+    choice: DriverChoice,
+    /// Once started, it is used until the connection ends.
+    embedded: Option<EmbeddedDriver>,
+}
+
+impl MediaDriver {
+    pub(super) const fn new(choice: DriverChoice) -> Self {
+        Self { choice, embedded: None }
+    }
+
+    /// The directory of the driver for the next session. Starts the embedded driver if necessary.
+    /// The inner error says that an external driver does not run, which may change.
+    pub(super) fn find(
+        &mut self,
+        ports: &Ports,
+        now: Now,
+    ) -> Result<Result<PathBuf, String>, ConnectionError> {
+        if let Some(embedded) = &self.embedded {
+            return Ok(Ok(embedded.directory.clone()));
+        }
+        let parent = match &self.choice {
+            DriverChoice::External(path) if is_running(path, now) => return Ok(Ok(path.clone())),
+            DriverChoice::External(path) => {
+                return Ok(Err(format!("no media driver runs in {}", path.display())));
+            }
+            DriverChoice::Automatic => {
+                let usual =
+                    std::env::var_os("AERON_DIR").map_or_else(default_directory, Into::into);
+                if is_running(&usual, now) {
+                    return Ok(Ok(usual));
+                }
+                default_parent(ports)
+            }
+            DriverChoice::Embedded => default_parent(ports),
+            DriverChoice::EmbeddedIn(parent) => parent.clone(),
+        };
+        let embedded = EmbeddedDriver::launch(&parent, ports, now).map_err(|cause| {
+            ConnectionError::Failed(format!("the embedded media driver cannot start: {cause}"))
+        })?;
+        Ok(Ok(self.embedded.insert(embedded).directory.clone()))
+    }
+
+    pub(super) const fn is_embedded(&self) -> bool {
+        self.embedded.is_some()
+    }
+
+    /// One pass of the embedded driver, if there is one.
+    pub(super) fn do_work(&mut self, now: Now) -> Result<Work, ConnectionError> {
+        let Some(EmbeddedDriver { agents, .. }) = &mut self.embedded else { return Ok(Work::NONE) };
+        let work = agents.step(now);
+        match agents.halted() {
+            None => Ok(work),
+            Some(halt) => Err(ConnectionError::Failed(format!("the embedded media driver {halt}"))),
+        }
+    }
+}
+
+/// Dropping it removes its directory.
+struct EmbeddedDriver {
+    directory: PathBuf,
+    agents: Invoker,
+}
+
+impl EmbeddedDriver {
+    fn launch(parent: &Path, ports: &Ports, now: Now) -> Result<Self, String> {
+        remove_leftovers(parent);
+        let directory = parent.join(format!("{DIRECTORY_PREFIX}{:016x}", ports.seed));
+        // Fails if the path exists, so another user cannot prepare the directory.
+        let created = DirBuilder::new().mode(0o700).create(&directory);
+        created.map_err(|error| format!("{}: {error}", directory.display()))?;
+        match driver::launch(driver::Config::small(&directory), ports, now) {
+            Ok(agents) => Ok(Self { directory, agents: Invoker::new(Box::new(agents.together())) }),
+            Err(error) => {
+                let _ = fs::remove_dir_all(&directory);
+                Err(error.to_string())
+            }
+        }
+    }
+}
+
+impl Drop for EmbeddedDriver {
+    fn drop(&mut self) {
+        self.agents.close(os::clock::now());
+        // If this fails, the next embedded driver removes the directory.
+        let _ = os::files::OsFiles.remove_tree(&self.directory);
+    }
+}
+
+fn is_running(directory: &Path, now: Now) -> bool {
+    let age_ms = DriverDirectory::open(directory).ok().and_then(|it| it.heartbeat_age_ms(now));
+    age_ms.is_some_and(|age_ms| age_ms < HEARTBEAT_AGE_MAX_MS) && !is_unlocked(directory)
+}
+
+/// Whether the directory has the lock file of a Coracle driver, and no process holds the lock.
+fn is_unlocked(directory: &Path) -> bool {
+    os::read_only::is_unlocked(&directory.join(driver::LOCK_FILE_NAME))
+}
+
+fn default_parent(ports: &Ports) -> PathBuf {
+    let shared_memory = Path::new("/dev/shm");
+    match ports.files.usable_space(shared_memory) {
+        Ok(free) if free >= SHARED_MEMORY_BYTES_MIN => shared_memory.to_path_buf(),
+        _ => std::env::temp_dir(),
+    }
+}
+
+/// Removes the directories of embedded drivers whose processes were killed. The lock decides, not
+/// a process id, because containers may share the directory.
+fn remove_leftovers(parent: &Path) {
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        let is_embedded = entry.file_name().to_string_lossy().starts_with(DIRECTORY_PREFIX)
+            && entry.file_type().is_ok_and(|kind| kind.is_dir());
+        if is_embedded && is_abandoned(&entry.path()) {
+            let _ = fs::remove_dir_all(entry.path());
+        }
+    }
+}
+
+fn is_abandoned(directory: &Path) -> bool {
+    // A driver takes its lock before it creates `cnc.dat`. Without that file, it may be starting.
+    if directory.join(wire::cnc::FILE_NAME).exists() {
+        return is_unlocked(directory);
+    }
+    let age = fs::metadata(directory).and_then(|it| it.modified()).map(|time| time.elapsed());
+    matches!(age, Ok(Ok(age)) if age > START_DURATION_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_directories_of_dead_embedded_drivers_are_removed() {
+        let parent = std::env::temp_dir().join(format!("coracle-leftovers-{}", std::process::id()));
+        let create = |name: &str, files: &[&str]| {
+            let directory = parent.join(name);
+            fs::create_dir_all(&directory).unwrap();
+            files.iter().for_each(|file| fs::write(directory.join(file), []).unwrap());
+            directory
+        };
+        let files = [driver::LOCK_FILE_NAME, wire::cnc::FILE_NAME];
+        let dead = create("coracle-embedded-dead", &files);
+        let starting = create("coracle-embedded-starting", &files[..1]);
+        let of_node = create("coracle-orders", &files);
+        let launch =
+            || EmbeddedDriver::launch(&parent, &os::ports(None).unwrap(), os::clock::now());
+        let (first, _second) = (launch().unwrap(), launch().unwrap());
+        let running = first.directory.clone();
+        assert!(!dead.exists() && starting.exists() && of_node.exists() && running.exists());
+        drop(first);
+        assert!(!running.exists());
+        fs::remove_dir_all(&parent).unwrap();
+    }
+}

@@ -1,0 +1,241 @@
+//! [`ConnectOptions`]: the options of a connection.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use archive_client::secret::{SECRET_BYTES_MAX, Secret};
+use runtime::Nanos;
+use runtime::config::Setting;
+use wire::position::is_term_length;
+
+use super::ConnectionError;
+
+/// The default of `DeduplicationLimits::window`: a service stores no more answers for one client.
+const WINDOW_MAX: usize = 4_096;
+
+/// Which media driver a connection uses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DriverChoice {
+    /// The driver in the directory that `AERON_DIR` names, or in Aeron's default directory. If none
+    /// runs there, an embedded one.
+    #[default]
+    Automatic,
+    /// A driver on the connection's own thread. Its files are in `/dev/shm`, or in the temporary
+    /// directory if `/dev/shm` is small. They are removed when the connection ends.
+    Embedded,
+    /// An embedded driver with its files below this directory.
+    EmbeddedIn(PathBuf),
+    /// The driver, of Coracle or Aeron, that runs in this directory.
+    External(PathBuf),
+}
+
+/// Options of a [`ClusterConnection`](super::ClusterConnection). They are checked when it connects.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct ConnectOptions {
+    pub(super) is_numbered: bool,
+    pub(super) secret: Secret,
+    pub(super) connect_timeout: Duration,
+    pub(super) timeout: Duration,
+    pub(super) window: usize,
+    pub(super) base_port: u16,
+    pub(super) local_address: Option<String>,
+    pub(super) term_length: Option<i32>,
+    pub(super) driver: DriverChoice,
+    pub(super) name: String,
+}
+
+impl Default for ConnectOptions {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl ConnectOptions {
+    /// The defaults, which each method names.
+    pub fn new() -> Self {
+        Self {
+            is_numbered: true,
+            secret: Secret::default(),
+            connect_timeout: Duration::from_secs(10),
+            timeout: Duration::from_secs(30),
+            window: 64,
+            base_port: node::settings::BASE_PORT,
+            local_address: None,
+            term_length: None,
+            driver: DriverChoice::Automatic,
+            name: String::new(),
+        }
+    }
+
+    /// Whether messages are numbered, so that each is executed exactly once; true by default. The
+    /// service must then use `Deduplication`.
+    ///
+    /// With false, each message is sent once and unchanged, as any service expects. A message may
+    /// be lost when the leader changes, and `request` is not available.
+    pub fn numbered(self, is_numbered: bool) -> Self {
+        Self { is_numbered, ..self }
+    }
+
+    /// The cluster's secret; none by default.
+    pub fn secret(self, secret: impl Into<Vec<u8>>) -> Self {
+        Self { secret: Secret::new(secret), ..self }
+    }
+
+    /// A copy of the nodes' `secret_file`, from which the connection reads the secret.
+    pub fn secret_file(self, path: impl Into<PathBuf>) -> Self {
+        // As an option's value, a secret is the path of its file. Every path is valid.
+        let secret = Secret::parse(&path.into().to_string_lossy()).unwrap_or_default();
+        Self { secret, ..self }
+    }
+
+    /// How long to try to open the first session; 10 s by default. Later sessions are requested
+    /// without a time limit.
+    pub fn connect_timeout(self, connect_timeout: Duration) -> Self {
+        Self { connect_timeout, ..self }
+    }
+
+    /// How long `request`, `send` and `close` may block; 30 s by default.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// How many messages may wait for answers: from 1 to 4096, 64 by default. It must not exceed
+    /// `DeduplicationLimits::window` of the service.
+    pub fn window(self, window: usize) -> Self {
+        Self { window, ..self }
+    }
+
+    /// The `base_port` of the nodes, for members that are listed without a port; 9000 by default.
+    pub fn base_port(self, base_port: u16) -> Self {
+        Self { base_port, ..self }
+    }
+
+    /// Where this client receives, as `host` or `host:port`. By default it is a free port at the
+    /// address from which this host reaches the members.
+    pub fn local_address(self, address: impl Into<String>) -> Self {
+        Self { local_address: Some(address.into()), ..self }
+    }
+
+    /// The term length in bytes of the streams to and from the cluster. Messages and answers must
+    /// be shorter than an eighth of it. By default it is 16 MiB to the cluster, and the cluster
+    /// chooses it for answers.
+    pub fn term_length(self, length: i32) -> Self {
+        Self { term_length: Some(length), ..self }
+    }
+
+    /// Which media driver to use; [`DriverChoice::Automatic`] by default.
+    pub fn driver(self, driver: DriverChoice) -> Self {
+        Self { driver, ..self }
+    }
+
+    /// The name of this client in the cluster's tools; empty by default.
+    pub fn name(self, name: impl Into<String>) -> Self {
+        Self { name: name.into(), ..self }
+    }
+
+    /// Sets an option from text, as the libraries for C and Python do. The options have the names
+    /// of the methods: see docs/clients.md, "Options".
+    ///
+    /// # Errors
+    /// There is no such option, or the text is not a value for it.
+    pub fn set(self, option: &str, text: &str) -> Result<Self, ConnectionError> {
+        self.parse_option(option, text).map_err(|rule| {
+            // A misspelled option may have the secret as its value.
+            let shown = if option.contains("secret") { "..." } else { text };
+            invalid(option, shown, &rule)
+        })
+    }
+
+    fn parse_option(self, option: &str, text: &str) -> Result<Self, String> {
+        Ok(match option {
+            "numbered" => self.numbered(Setting::parse(text)?),
+            "secret" => self.secret(text),
+            "secret_file" => self.secret_file(text),
+            "connect_timeout" => self.connect_timeout(parse_duration(text)?),
+            "timeout" => self.timeout(parse_duration(text)?),
+            "window" => self.window(Setting::parse(text)?),
+            "base_port" => self.base_port(text.parse().map_err(|_| "expected a port")?),
+            "local_address" => self.local_address(text),
+            "term_length" => self.term_length(Setting::parse(text)?),
+            "driver" => self.driver(parse_driver(text)?),
+            "name" => self.name(text),
+            _ => {
+                return Err("unknown option, expected numbered, secret, secret_file, \
+                            connect_timeout, timeout, window, base_port, local_address, \
+                            term_length, driver or name"
+                    .to_string());
+            }
+        })
+    }
+
+    pub(super) fn check(&self) -> Result<(), ConnectionError> {
+        if !(1..=WINDOW_MAX).contains(&self.window) {
+            return Err(invalid("window", self.window, &format!("expected 1 to {WINDOW_MAX}")));
+        }
+        if let Some(length) = self.term_length.filter(|length| !is_term_length(*length)) {
+            return Err(invalid("term_length", length, "expected a power of two from 64k to 1g"));
+        }
+        if self.secret.bytes().len() > SECRET_BYTES_MAX {
+            let rule = format!("expected at most {SECRET_BYTES_MAX} bytes");
+            return Err(invalid("secret", "...", &rule));
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn invalid(option: &str, value: impl std::fmt::Display, rule: &str) -> ConnectionError {
+    ConnectionError::InvalidArgument(format!("{option}={value}: {rule}"))
+}
+
+/// Demands a unit. Aeron's options take a bare number as nanoseconds, which no caller means here.
+fn parse_duration(text: &str) -> Result<Duration, String> {
+    let nanos = Nanos::parse(text).ok().filter(|_| text.ends_with('s'));
+    let nanos = nanos.and_then(|nanos| u64::try_from(nanos.0).ok());
+    Ok(Duration::from_nanos(nanos.ok_or("expected a time with a unit, such as 500ms or 10s")?))
+}
+
+fn parse_driver(text: &str) -> Result<DriverChoice, String> {
+    match text.split_once(':') {
+        None if text == "automatic" => Ok(DriverChoice::Automatic),
+        None if text == "embedded" => Ok(DriverChoice::Embedded),
+        Some(("embedded", path)) if !path.is_empty() => Ok(DriverChoice::EmbeddedIn(path.into())),
+        Some(("external", path)) if !path.is_empty() => Ok(DriverChoice::External(path.into())),
+        _ => Err("expected automatic, embedded, embedded:DIRECTORY or external:DIRECTORY".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn error_of(option: &str, text: &str) -> String {
+        ConnectOptions::new().set(option, text).and_then(|it| it.check()).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn options_are_read_from_text() {
+        let texts = [("timeout", "250ms"), ("term_length", "64k"), ("driver", "external:/a:b")];
+        let set = |options: ConnectOptions, (name, text)| options.set(name, text).unwrap();
+        let options = texts.into_iter().fold(ConnectOptions::new(), set);
+        assert_eq!(options.timeout, Duration::from_millis(250));
+        assert_eq!(options.term_length, Some(65_536));
+        assert_eq!(options.driver, DriverChoice::External("/a:b".into()));
+    }
+
+    #[test]
+    fn an_error_names_option_value_and_rule() {
+        assert_eq!(error_of("window", "0"), "window=0: expected 1 to 4096");
+        assert!(error_of("timeout", "5").starts_with("timeout=5: expected a time with a unit"));
+        assert!(error_of("term_length", "70000").contains("power of two"));
+        assert!(error_of("colour", "red").starts_with("colour=red: unknown option"));
+    }
+
+    #[test]
+    fn the_secret_appears_in_no_text() {
+        assert!(!error_of("secrets", "sesame").contains("sesame"));
+        assert!(!error_of("secret", &"sesame".repeat(200)).contains("sesame"));
+        assert!(!format!("{:?}", ConnectOptions::new().secret("sesame")).contains("sesame"));
+    }
+}

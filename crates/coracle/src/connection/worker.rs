@@ -1,0 +1,375 @@
+//! The thread of a connection. It keeps a session open, moves messages between mailbox and
+//! session, and runs the embedded media driver.
+//!
+//! ```text
+//! Pausing --driver found--> FindingDriver --driver's client created--> Session
+//!    ^_____________________________|______any error that may pass_________|
+//! ```
+//! Each session gets a new client of the driver. So the same steps recover from a lost session, a
+//! restarted driver, a suspended process and a new address of the host.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, JoinHandle};
+
+use cluster_client::{ClusterClient, EgressEvent, FixedCredentials, SessionError};
+use runtime::idle::{Idle, IdleStrategy};
+use runtime::{Nanos, Now, Ports, Work};
+
+use super::blocking::to_nanos;
+use super::exchange::Exchange;
+use super::mailbox::{Mailbox, Report};
+use super::media_driver::MediaDriver;
+use super::members::{LocalEndpoint, Member};
+use super::{ConnectOptions, ConnectionError, ConnectionStatus, Received};
+
+/// Time between a failure and the next attempt to open a session.
+const RETRY_INTERVAL: Nanos = Nanos::from_millis(100);
+/// Maximum number of fragments read in one pass.
+const FRAGMENT_LIMIT: usize = 256;
+/// Terms of this length in bytes allow the longest message of a cluster with the default profile.
+const INGRESS_TERM_LENGTH: i32 = 16 << 20;
+/// Datagrams and callers wake the thread, so with an embedded driver it may sleep for long.
+const EMBEDDED_IDLE: IdleStrategy =
+    IdleStrategy::Wait { yields: 50, span_max: Nanos::from_millis(10) };
+/// After the session is closed, an embedded driver sends what is left. It ends once it has had no
+/// work for `LINGER_IDLE`, and after `LINGER_MAX` at the latest.
+const LINGER_IDLE: Nanos = Nanos::from_millis(20);
+const LINGER_MAX: Nanos = Nanos::from_secs(1);
+
+/// Owns the thread. Dropping it closes the connection.
+pub(super) struct WorkerThread {
+    mailbox: Arc<Mailbox>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+    /// Set once the thread has resolved the members' names, and before it creates any file.
+    has_resolved: Arc<AtomicBool>,
+    /// The process that has the thread. A forked child has only a copy of this value.
+    process_id: u32,
+}
+
+impl WorkerThread {
+    pub(super) fn spawn(
+        members: Vec<Member>,
+        options: ConnectOptions,
+    ) -> Result<(Self, Arc<Mailbox>), ConnectionError> {
+        let cannot_start = |error| ConnectionError::Failed(format!("client cannot start: {error}"));
+        let ports = os::ports(None).map_err(cannot_start)?;
+        let network = Arc::clone(&ports.network);
+        let mailbox = Arc::new(Mailbox::new(options.window, Box::new(move || network.wake())));
+        let has_resolved = Arc::new(AtomicBool::new(false));
+        let shared = (Arc::clone(&mailbox), Arc::clone(&has_resolved));
+        let body = move || {
+            let (mailbox, has_resolved) = shared;
+            let result = catch_unwind(AssertUnwindSafe(|| {
+                let worker = Worker::new(&members, options, ports)?;
+                // Relaxed: the mailbox's lock orders this store. If `stop` does not see it, then
+                // `run` sees that the mailbox has ended, and creates nothing.
+                has_resolved.store(true, Ordering::Relaxed);
+                worker.run(&mailbox)
+            }));
+            let panicked = || ConnectionError::Failed("the client's thread panicked".to_string());
+            if let Err(error) = result.unwrap_or_else(|_| Err(panicked())) {
+                mailbox.end(error);
+            }
+        };
+        let thread = thread::Builder::new().name("coracle-client".to_string()).spawn(body);
+        let thread = Mutex::new(Some(thread.map_err(cannot_start)?));
+        let process_id = std::process::id();
+        Ok((Self { mailbox: Arc::clone(&mailbox), thread, has_resolved, process_id }, mailbox))
+    }
+
+    /// Ends the connection, and waits until the thread has removed its files.
+    pub(super) fn stop(&self) {
+        if std::process::id() != self.process_id {
+            return;
+        }
+        self.mailbox.end(ConnectionError::Closed);
+        self.mailbox.wake_worker();
+        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        // A name lookup cannot be interrupted and may take seconds, so it is not waited for. The
+        // worker itself gets here if a waker drops the last clone of the connection.
+        if let Some(thread) = thread.take()
+            && self.has_resolved.load(Ordering::Relaxed)
+            && thread.thread().id() != thread::current().id()
+        {
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Drop for WorkerThread {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+enum Phase {
+    Pausing { until: Nanos },
+    FindingDriver(Box<client::Connecting>),
+    Session(Box<ClusterClient>),
+}
+
+/// Why a pass could not continue.
+enum Failure {
+    /// The next session may work.
+    Temporary(String),
+    Permanent(ConnectionError),
+}
+
+impl From<ConnectionError> for Failure {
+    fn from(error: ConnectionError) -> Self {
+        Self::Permanent(error)
+    }
+}
+
+struct Worker {
+    options: ConnectOptions,
+    ingress_endpoints: String,
+    local_endpoint: LocalEndpoint,
+    ports: Ports,
+    phase: Phase,
+    driver: MediaDriver,
+    exchange: Exchange,
+    /// When the first attempt to connect gives up; `None` once the connection is open.
+    connect_deadline: Option<Nanos>,
+    /// The leadership term of the connected leader; `None` while none is connected.
+    leadership_term_id: Option<i64>,
+    /// Whether a leader was connected in the current session.
+    has_session: bool,
+    /// Why the last session was lost or could not be opened.
+    last_failure: Option<String>,
+}
+
+impl Worker {
+    /// Blocks to read the secret file and to resolve names.
+    fn new(
+        members: &[Member],
+        mut options: ConnectOptions,
+        mut ports: Ports,
+    ) -> Result<Self, ConnectionError> {
+        // A new thread gets new random keys from the system. Those of the caller's thread are the
+        // same in all forks of a process, which would then choose the same client name.
+        ports.seed = RandomState::new().hash_one(0);
+        let connect_deadline = Some(os::clock::now_mono() + to_nanos(options.connect_timeout));
+        let secret = options.secret.read(&os::read_only::read);
+        secret.map_err(|error| ConnectionError::InvalidArgument(error.to_string()))?;
+        let exchange = if options.is_numbered {
+            let client = ports.rng("client name").next_i64();
+            Exchange::with_numbers(client, options.window)
+        } else {
+            Exchange::without_numbers()
+        };
+        Ok(Self {
+            ingress_endpoints: members.iter().map(Member::to_string).collect::<Vec<_>>().join(","),
+            local_endpoint: LocalEndpoint::new(members, options.local_address.as_deref())?,
+            driver: MediaDriver::new(options.driver.clone()),
+            options,
+            ports,
+            phase: Phase::Pausing { until: Nanos(i64::MIN) },
+            exchange,
+            connect_deadline,
+            leadership_term_id: None,
+            has_session: false,
+            last_failure: None,
+        })
+    }
+
+    /// Runs until the mailbox has ended, or the connection fails.
+    fn run(mut self, mailbox: &Mailbox) -> Result<(), ConnectionError> {
+        let (mut embedded_idle, mut external_idle) =
+            (Idle::new(EMBEDDED_IDLE), Idle::new(IdleStrategy::WAIT));
+        let mut result = Ok(());
+        while result.is_ok() && !mailbox.has_ended() {
+            let now = os::clock::now();
+            let work = self.do_work(now);
+            let taken = mailbox.synchronize(&mut self.exchange.reports, &mut self.exchange.unsent);
+            result = work.map(|work| {
+                let is_embedded = self.driver.is_embedded();
+                let idle = if is_embedded { &mut embedded_idle } else { &mut external_idle };
+                let until_deadline = (work.next_deadline - now.mono).max(Nanos(0));
+                let action = idle.after(work.done + taken, until_deadline);
+                os::thread::perform(action, self.ports.network.as_ref());
+            });
+        }
+        self.close();
+        result
+    }
+
+    fn do_work(&mut self, now: Now) -> Result<Work, ConnectionError> {
+        let driver_work = self.driver.do_work(now)?;
+        let work = match self.step(now) {
+            Ok(work) => work,
+            Err(Failure::Permanent(error)) => return Err(error),
+            Err(Failure::Temporary(cause)) => {
+                self.close_session(now.mono + RETRY_INTERVAL);
+                self.report_disconnection(cause.clone());
+                self.last_failure = Some(cause);
+                Work::done(1)
+            }
+        };
+        match self.connect_deadline {
+            Some(deadline) if now.mono >= deadline => Err(self.connect_timeout_error()),
+            deadline => Ok(work.and(driver_work).due(deadline.unwrap_or(Nanos::MAX))),
+        }
+    }
+
+    fn step(&mut self, now: Now) -> Result<Work, Failure> {
+        match &mut self.phase {
+            Phase::Pausing { until } if now.mono < *until => return Ok(Work::NONE.due(*until)),
+            Phase::Pausing { .. } => {
+                let directory = self.driver.find(&self.ports, now)?.map_err(Failure::Temporary)?;
+                let name = self.options.name.clone();
+                let config = client::Config { directory, name, ..client::Config::default() };
+                let connecting = client::Client::connect(config, &self.ports, now);
+                self.phase = Phase::FindingDriver(Box::new(connecting));
+            }
+            Phase::FindingDriver(connecting) => {
+                let client = connecting.poll(now).map_err(|it| Failure::Temporary(it.to_string()));
+                let Some(mut client) = client? else {
+                    return Ok(Work::NONE.due(connecting.next_deadline()));
+                };
+                let config = self.session_config().inspect_err(|_| client.close())?;
+                let credentials = Box::new(FixedCredentials(self.options.secret.bytes().to_vec()));
+                let session = ClusterClient::connect(config, credentials, client, now);
+                self.phase = Phase::Session(Box::new(session));
+            }
+            Phase::Session(session) => {
+                let is_first = self.connect_deadline.is_some();
+                let work = session.do_work(now).map_err(|error| classify(error, is_first))?;
+                let received = receive(session, &mut self.exchange, now)?;
+                return Ok(work.and(Work::done(received)).and(self.send(now)?));
+            }
+        }
+        Ok(Work::done(1))
+    }
+
+    /// Reports changes of the leader's connection, and sends the messages that are due.
+    fn send(&mut self, now: Now) -> Result<Work, ConnectionError> {
+        let Phase::Session(session) = &mut self.phase else { return Ok(Work::NONE) };
+        let (Some(session_id), Some(leader_member_id), Some(longest)) =
+            (session.session_id(), session.leader_member_id(), session.longest_message())
+        else {
+            if self.leadership_term_id.is_some() {
+                self.report_disconnection("waiting for a new leader".to_string());
+            }
+            return Ok(Work::NONE);
+        };
+        let exchange = &mut self.exchange;
+        if self.leadership_term_id != session.leadership_term_id() {
+            self.leadership_term_id = session.leadership_term_id();
+            exchange.on_new_leader();
+            let status = ConnectionStatus::Connected { session_id, leader_member_id };
+            exchange.reports.push(Report::Status(status));
+            if !self.has_session && self.connect_deadline.is_none() {
+                exchange.reports.push(Report::Received(Received::NewSession { session_id }));
+            }
+            self.has_session = true;
+        }
+        if exchange.is_ready() && self.connect_deadline.take().is_some() {
+            let longest_message = longest.saturating_sub(exchange.header_length());
+            exchange.reports.push(Report::Open { longest_message });
+        }
+        exchange.send(now.mono, |message| session.offer(message))
+    }
+
+    fn report_disconnection(&mut self, cause: String) {
+        self.leadership_term_id = None;
+        self.exchange.reports.push(Report::Status(ConnectionStatus::Reconnecting { cause }));
+    }
+
+    fn session_config(&self) -> Result<cluster_client::Config, Failure> {
+        let ConnectOptions { term_length, connect_timeout, name, .. } = &self.options;
+        let endpoint = self.local_endpoint.current().map_err(Failure::Temporary)?;
+        let egress_terms = term_length.map(|length| format!("|term-length={length}"));
+        let ingress_terms = term_length.unwrap_or(INGRESS_TERM_LENGTH);
+        let defaults = cluster_client::Config::default();
+        // At least one attempt should fail within the connect timeout, because its error tells
+        // which members were reached.
+        let attempt_timeout = to_nanos(*connect_timeout / 2).max(Nanos::from_secs(1));
+        Ok(cluster_client::Config {
+            ingress_channel: format!("aeron:udp?term-length={ingress_terms}"),
+            ingress_endpoints: self.ingress_endpoints.clone(),
+            egress_channel: format!(
+                "aeron:udp?endpoint={endpoint}{}",
+                egress_terms.unwrap_or_default()
+            ),
+            message_timeout: attempt_timeout.min(defaults.message_timeout),
+            name: name.clone(),
+            ..defaults
+        })
+    }
+
+    fn connect_timeout_error(&mut self) -> ConnectionError {
+        if self.leadership_term_id.is_some() {
+            let evidence = "it did not answer the client's opening message in time";
+            return ConnectionError::ServiceNotNumbered { evidence };
+        }
+        let no_answer = || format!("no leader among {} answered", self.ingress_endpoints);
+        let cause = self.last_failure.take().unwrap_or_else(no_answer);
+        ConnectionError::ConnectTimeout { waited: self.options.connect_timeout, cause }
+    }
+
+    fn close_session(&mut self, pause_until: Nanos) {
+        if let Phase::Session(session) = &mut self.phase {
+            session.close_transport();
+        }
+        self.phase = Phase::Pausing { until: pause_until };
+        self.has_session = false;
+    }
+
+    /// Closes the session, so that it does not count towards the cluster's limit until it times
+    /// out, and lets an embedded driver send the request.
+    fn close(&mut self) {
+        let had_session = self.has_session;
+        self.close_session(Nanos::MAX);
+        let mut now = os::clock::now();
+        let (deadline, mut last_work) = (now.mono + LINGER_MAX, now.mono);
+        let must_linger = had_session && self.driver.is_embedded();
+        while must_linger && now.mono < deadline.min(last_work + LINGER_IDLE) {
+            match self.driver.do_work(now) {
+                Ok(Work { done: 0, .. }) => self.ports.network.wait(Nanos::from_millis(1)),
+                Ok(_) => last_work = now.mono,
+                Err(_) => return,
+            }
+            now = os::clock::now();
+        }
+    }
+}
+
+/// Passes the session's events to `exchange`. Returns the number of fragments read.
+fn receive(
+    session: &mut ClusterClient,
+    exchange: &mut Exchange,
+    now: Now,
+) -> Result<usize, ConnectionError> {
+    let mut failure = None;
+    let fragments = session.poll(FRAGMENT_LIMIT, now, |event| match event {
+        EgressEvent::Message { timestamp, payload } => {
+            if let Err(error) = exchange.on_message(timestamp, payload) {
+                failure = Some(error);
+            }
+        }
+        EgressEvent::NewLeader { leader_member_id, .. } => {
+            exchange.reports.push(Report::Received(Received::NewLeader { leader_member_id }));
+        }
+        EgressEvent::AdminResponse { .. } => {}
+    });
+    failure.map_or(Ok(fragments), Err)
+}
+
+/// Decides whether to try again. Before the first session, an unusable channel means that an option
+/// is wrong. Later it means that the host's addresses have changed, or that the port is still in
+/// use by the last session.
+fn classify(error: SessionError, is_first_session: bool) -> Failure {
+    match error {
+        SessionError::AuthenticationRejected { detail } => {
+            Failure::Permanent(ConnectionError::Rejected { detail })
+        }
+        SessionError::Egress(_) | SessionError::Channel { .. } if is_first_session => {
+            Failure::Permanent(ConnectionError::Failed(error.to_string()))
+        }
+        _ => Failure::Temporary(error.to_string()),
+    }
+}

@@ -1,0 +1,277 @@
+//! `ClusterConnection` with real nodes, as a program uses it.
+
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use coracle::archive_client::Secret;
+use coracle::connection::{ConnectionStatus, DriverChoice, Received};
+use coracle::node::{Members, Settings};
+use coracle::service::{
+    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, SnapshotWriter, Step,
+};
+use coracle::{ClusterConnection, ConnectOptions, ConnectionError, Driver, Node, driver};
+
+const WAIT: Duration = Duration::from_secs(60);
+
+/// Answers each numbered message with the count of executed messages, followed by the message.
+/// Sends "news" after the answer to "subscribe". Closes the session instead of answering "close".
+#[derive(Default)]
+struct Counter {
+    executed: u64,
+    deduplication: Deduplication,
+}
+
+impl ClusteredService for Counter {
+    fn on_snapshot(&mut self, _: &mut Cluster<'_>, _: &[u8]) {}
+
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClusterSessionId>,
+        message: &[u8],
+    ) {
+        let session = session.unwrap();
+        match self.deduplication.admit(message) {
+            Admission::Execute { header, payload } => {
+                self.executed += 1;
+                let answer = [&self.executed.to_le_bytes(), payload].concat();
+                let answer = self.deduplication.answer(header, &answer);
+                if payload == b"close" {
+                    cluster.close_session(session);
+                    return;
+                }
+                let _ = cluster.send(session, answer);
+                if payload == b"subscribe" {
+                    let _ = cluster.send(session, b"news");
+                }
+            }
+            Admission::Reply(answer) => drop(cluster.send(session, answer)),
+            Admission::Ignore => {}
+        }
+    }
+
+    fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
+        Step::Done
+    }
+}
+
+/// Sends each message back, and knows nothing of numbers.
+struct PlainEcho;
+
+impl ClusteredService for PlainEcho {
+    fn on_snapshot(&mut self, _: &mut Cluster<'_>, _: &[u8]) {}
+
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClusterSessionId>,
+        message: &[u8],
+    ) {
+        let _ = cluster.send(session.unwrap(), message);
+    }
+
+    fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
+        Step::Done
+    }
+}
+
+/// The ports and the directory of a cluster of one member. Each test has its own `base_port`.
+struct Fixture {
+    directory: PathBuf,
+    base_port: u16,
+}
+
+impl Fixture {
+    fn new(start: u16) -> Self {
+        let is_free = |port| std::net::UdpSocket::bind(("127.0.0.1", port)).is_ok();
+        let mut candidates = (start..32_000).step_by(10);
+        let base_port = candidates.find(|base| (0..5).all(|next| is_free(base + next))).unwrap();
+        let name = format!("coracle-connection-{}-{start}", std::process::id());
+        let directory = std::env::temp_dir().join(name);
+        std::fs::create_dir_all(directory.join("clients")).unwrap();
+        Self { directory, base_port }
+    }
+
+    fn launch(&self, service: impl ClusteredService + 'static) -> Node {
+        self.launch_with_secret(service, "")
+    }
+
+    fn launch_with_secret(&self, service: impl ClusteredService + 'static, secret: &str) -> Node {
+        let members = Members::Hosts { hosts: vec!["127.0.0.1".into()], base_port: self.base_port };
+        let mut settings = Settings::new(self.directory.join("node"), 0, members);
+        settings.term_length = Some(64 << 10);
+        settings.aeron_directory = Some(self.directory.join("aeron"));
+        let mut config = settings.config().unwrap();
+        config.cluster_access.secret = Secret::new(secret);
+        Node::launch(config, vec![Box::new(service)]).unwrap()
+    }
+
+    fn options(&self) -> ConnectOptions {
+        let driver = DriverChoice::EmbeddedIn(self.directory.join("clients"));
+        ConnectOptions::new().base_port(self.base_port).driver(driver).connect_timeout(WAIT)
+    }
+
+    fn embedded_drivers(&self) -> usize {
+        std::fs::read_dir(self.directory.join("clients")).unwrap().count()
+    }
+}
+
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.directory);
+    }
+}
+
+fn connect(options: ConnectOptions) -> Result<ClusterConnection, ConnectionError> {
+    ClusterConnection::connect_with("127.0.0.1", options)
+}
+
+fn answer(count: u64, message: &[u8]) -> Vec<u8> {
+    [&count.to_le_bytes(), message].concat()
+}
+
+fn count_in(answer: &[u8]) -> u64 {
+    u64::from_le_bytes(answer[..8].try_into().unwrap())
+}
+
+#[test]
+fn answers_and_other_messages_arrive_and_no_file_is_left() {
+    let fixture = Fixture::new(26_000);
+    let _node = fixture.launch(Counter::default());
+    let cluster = connect(fixture.options()).unwrap();
+    assert_eq!(cluster.request(b""), Ok(answer(1, b"")));
+    let number = cluster.send(b"subscribe").unwrap();
+    let payload = answer(2, b"subscribe");
+    assert_eq!(cluster.receive(WAIT), Ok(Some(Received::Answer { number, payload })));
+    let news = cluster.receive(WAIT).unwrap();
+    assert!(matches!(news, Some(Received::Message { payload, .. }) if payload == b"news"));
+    assert_eq!(cluster.receive(Duration::ZERO), Ok(None));
+    let too_long = ConnectionError::MessageTooLong { length: 8_121, max: 8_120 };
+    assert_eq!(cluster.request(&[0; 8_121]), Err(too_long));
+    assert_eq!(cluster.request(&[7; 8_000]), Ok(answer(3, &[7; 8_000])));
+    assert_eq!(fixture.embedded_drivers(), 1);
+    cluster.close().unwrap();
+    assert_eq!(
+        (cluster.send(b"late"), fixture.embedded_drivers()),
+        (Err(ConnectionError::Closed), 0)
+    );
+}
+
+#[test]
+fn dropped_connections_free_their_sessions_at_once() {
+    let fixture = Fixture::new(26_020);
+    let _node = fixture.launch(Counter::default());
+    // The cluster admits 10 sessions. A refused request would use up a session id.
+    let session_ids = (0..12).map(|_| match connect(fixture.options()).unwrap().status() {
+        ConnectionStatus::Connected { session_id, .. } => session_id,
+        other => panic!("{other}"),
+    });
+    assert_eq!(session_ids.collect::<Vec<_>>(), (1..=12).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_request_survives_the_loss_of_its_session() {
+    let fixture = Fixture::new(26_040);
+    let _node = fixture.launch(Counter::default());
+    let cluster = connect(fixture.options()).unwrap();
+    assert_eq!(cluster.request(b"close"), Ok(answer(1, b"close")));
+    assert_eq!(cluster.receive(WAIT), Ok(Some(Received::NewSession { session_id: 2 })));
+    assert_eq!(cluster.request(b"next"), Ok(answer(2, b"next")));
+}
+
+#[test]
+fn timeouts_tell_whether_a_message_will_be_executed_after_a_restart_of_the_cluster() {
+    let fixture = Fixture::new(26_060);
+    let node = fixture.launch(Counter::default());
+    let cluster = connect(fixture.options().window(1).timeout(WAIT)).unwrap();
+    node.close().unwrap();
+    let impatient = cluster.with_timeout(Duration::from_millis(20));
+    assert!(matches!(impatient.request(b"a"), Err(ConnectionError::AnswerTimeout { .. })));
+    assert!(matches!(impatient.request(b"b"), Err(ConnectionError::SendTimeout { .. })));
+    let _node = fixture.launch(Counter::default());
+    assert_eq!(cluster.request(b"c"), Ok(answer(2, b"c")));
+}
+
+#[test]
+fn a_connection_continues_after_its_external_driver_was_restarted() {
+    let fixture = Fixture::new(26_080);
+    let _node = fixture.launch(Counter::default());
+    let directory = fixture.directory.join("external");
+    let driver = Driver::launch(driver::Config::small(&directory)).unwrap();
+    let options = fixture.options().driver(DriverChoice::External(directory.clone()));
+    let cluster = connect(options.timeout(WAIT)).unwrap();
+    assert_eq!(cluster.request(b"a"), Ok(answer(1, b"a")));
+    driver.close().unwrap();
+    let mut pending = cluster.start_request(b"b").unwrap();
+    let _driver = Driver::launch(driver::Config::small(&directory)).unwrap();
+    assert_eq!(pending.wait(), Ok(answer(2, b"b")));
+}
+
+#[test]
+fn tokio_tasks_get_their_own_answers_while_others_are_cancelled() {
+    let fixture = Fixture::new(26_100);
+    let _node = fixture.launch(Counter::default());
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_time().build().unwrap();
+    let connecting = ClusterConnection::connect_async("127.0.0.1", fixture.options());
+    let cluster = runtime.block_on(connecting).unwrap();
+    let spawn = |index: u64| {
+        let (cluster, message) = (cluster.clone(), index.to_le_bytes());
+        let limit = if index % 2 == 1 { Duration::from_micros(index) } else { WAIT };
+        runtime.spawn(async move {
+            let answer = tokio::time::timeout(limit, cluster.request_async(&message)).await.ok()?;
+            assert_eq!(answer.as_ref().unwrap()[8..], message);
+            Some(count_in(&answer.unwrap()))
+        })
+    };
+    let tasks: Vec<_> = (0..2_000).map(spawn).collect();
+    let counts: Vec<_> = tasks.into_iter().map(|task| runtime.block_on(task).unwrap()).collect();
+    assert!(counts.iter().step_by(2).all(Option::is_some) && counts.contains(&None));
+    let distinct: std::collections::BTreeSet<_> = counts.iter().flatten().collect();
+    assert_eq!(distinct.len(), counts.iter().flatten().count());
+    assert!(count_in(&cluster.request(b"").unwrap()) <= 2_001);
+    assert_eq!(cluster.receive(Duration::ZERO), Ok(None));
+}
+
+#[test]
+fn a_service_without_numbers_is_named_and_can_be_used_without_them() {
+    let fixture = Fixture::new(26_120);
+    let _node = fixture.launch(PlainEcho);
+    let error = connect(fixture.options()).unwrap_err();
+    assert!(matches!(error, ConnectionError::ServiceNotNumbered { .. }), "{error}");
+    let cluster = connect(fixture.options().numbered(false)).unwrap();
+    assert_eq!(cluster.request(b"a"), Err(ConnectionError::RequestWithoutNumbers));
+    cluster.send(b"b").unwrap();
+    let echo = cluster.receive(WAIT).unwrap();
+    assert!(matches!(echo, Some(Received::Message { payload, .. }) if payload == b"b"));
+}
+
+#[test]
+fn only_the_right_secret_opens_a_session() {
+    let fixture = Fixture::new(26_140);
+    let _node = fixture.launch_with_secret(Counter::default(), "sesame");
+    for options in [fixture.options(), fixture.options().secret("barley")] {
+        assert!(matches!(connect(options), Err(ConnectionError::Rejected { .. })));
+    }
+    let file = fixture.directory.join("secret");
+    let missing = connect(fixture.options().secret_file(&file)).unwrap_err();
+    assert!(missing.to_string().starts_with("secret file "), "{missing}");
+    std::fs::write(&file, "sesame\n").unwrap();
+    assert_eq!(
+        connect(fixture.options().secret_file(file)).unwrap().request(b""),
+        Ok(answer(1, b""))
+    );
+}
+
+#[test]
+fn without_a_leader_the_error_names_the_endpoints_and_no_file_is_left() {
+    let fixture = Fixture::new(26_160);
+    let _silent_member = std::net::UdpSocket::bind(("127.0.0.1", fixture.base_port + 2)).unwrap();
+    let error = connect(fixture.options().connect_timeout(Duration::from_millis(200))).unwrap_err();
+    assert!(
+        error.to_string().contains(&format!("0=127.0.0.1:{}", fixture.base_port + 2)),
+        "{error}"
+    );
+    assert_eq!(fixture.embedded_drivers(), 0);
+}
