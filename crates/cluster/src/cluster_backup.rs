@@ -14,11 +14,11 @@
 
 mod gauges;
 mod log_copy;
-mod plan;
-mod query;
+pub(crate) mod plan;
+pub(crate) mod query;
 mod running;
-mod snapshots;
-mod source_archive;
+pub(crate) mod snapshots;
+pub(crate) mod source_archive;
 mod term_scan;
 
 use std::io;
@@ -162,7 +162,7 @@ pub enum LaunchError {
 
 /// Why a copy was given up.
 #[derive(Debug, thiserror::Error)]
-enum BackupError {
+pub(crate) enum BackupError {
     #[error("no member is configured")]
     NoMembers,
     #[error("no reply from the member at {0}")]

@@ -9,7 +9,7 @@ use crate::members::{self, ClusterMember};
 
 /// What a member has replied to a query: where its log and its snapshots are.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Source {
+pub(crate) struct Source {
     /// The member that has replied.
     pub(super) member: ClusterMember,
     /// Recording of the log in the member's archive.
@@ -17,20 +17,20 @@ pub(super) struct Source {
     /// Counter with the commit position, in the member's driver.
     pub(super) commit_position: CounterId,
     pub(super) last_term: TermRecord,
-    pub(super) snapshots: Vec<Snapshot>,
+    pub(crate) snapshots: Vec<Snapshot>,
 }
 
 /// One recording of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Snapshot {
-    pub(super) entry: SnapshotEntry,
+pub(crate) struct Snapshot {
+    pub(crate) entry: SnapshotEntry,
     /// Where the term of the snapshot begins.
-    pub(super) term_base: Position,
+    pub(crate) term_base: Position,
 }
 
 /// Why a member cannot be the source of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum SourceError {
+pub(crate) enum SourceError {
     #[error("the member that replied is not in the member list of its own reply: {0}")]
     Unnamed(String),
     #[error("member {member} is in term {theirs}, and the backup has term {ours} already")]

@@ -8,6 +8,7 @@ use wire::cluster::egress::EventCode;
 use wire::cluster::ingress::ChallengeResponse;
 use wire::message::Message;
 use wire::position::StreamId;
+use wire::uri::ChannelUri;
 
 use super::plan::Source;
 use super::{BackupError, Config};
@@ -17,7 +18,7 @@ use crate::channels::destination;
 const FRAGMENT_LIMIT: usize = 10;
 
 /// A query to one member, until its reply.
-pub(super) struct Query {
+pub(crate) struct Query {
     /// Consensus endpoint of the member.
     endpoint: String,
     publication: Link,
@@ -49,17 +50,31 @@ impl Query {
         handle: &Handle,
         now: Now,
     ) -> Result<Self, BackupError> {
-        let channel = destination(&config.consensus_uri()?, endpoint).to_string();
-        let stream_id = StreamId(config.consensus_stream_id);
+        let replies = (&config.consensus_uri()?, StreamId(config.consensus_stream_id));
+        let deadline = now.mono + config.response_timeout;
+        Self::with_replies_on(replies, endpoint, credentials, handle, deadline)
+    }
+
+    /// Like [`Query::begin`], for a caller without the options of a backup. The member replies on
+    /// this channel and stream. The query is sent on the same stream.
+    pub(crate) fn with_replies_on(
+        (replies, stream_id): (&ChannelUri, StreamId),
+        endpoint: &str,
+        credentials: &[u8],
+        handle: &Handle,
+        deadline: Nanos,
+    ) -> Result<Self, BackupError> {
+        let channel = destination(replies, endpoint).to_string();
+        let response_channel = replies.to_string();
         let publication = Link::Requested(handle.add_exclusive_publication(&channel, stream_id));
         let correlation_id = handle.next_correlation_id().0;
         let query = BackupQuery {
             correlation_id,
-            response_stream_id: config.consensus_stream_id,
+            response_stream_id: stream_id.0,
             version: CLIENT_PROTOCOL_VERSION,
             // Asks for the newest snapshot.
             log_position: Some(i64::MAX),
-            response_channel: config.consensus_channel.as_bytes(),
+            response_channel: response_channel.as_bytes(),
             encoded_credentials: credentials,
         };
         Ok(Self {
@@ -67,12 +82,12 @@ impl Query {
             publication,
             message: Some(encode(&query)?),
             correlation_id,
-            deadline: now.mono + config.response_timeout,
+            deadline,
         })
     }
 
     /// Returns the reply once it has arrived. Answers a challenge with `credentials`.
-    pub(super) fn poll(
+    pub(crate) fn poll(
         &mut self,
         replies: &mut Subscription,
         assembler: &mut FragmentAssembler,

@@ -14,7 +14,7 @@ use super::plan::Snapshot;
 use super::source_archive::SourceArchive;
 
 /// The snapshots that a backup copies in one round.
-pub(super) struct SnapshotCopies {
+pub(crate) struct SnapshotCopies {
     waiting: VecDeque<Snapshot>,
     current: Option<Copying>,
     /// Complete copies. Their recording ids are those in the backup's archive.
@@ -36,29 +36,29 @@ struct Copying {
 }
 
 impl SnapshotCopies {
-    pub(super) fn new(snapshots: Vec<Snapshot>) -> Self {
+    pub(crate) fn new(snapshots: Vec<Snapshot>) -> Self {
         Self { waiting: snapshots.into(), current: None, copied: Vec::new() }
     }
 
     /// The complete copies.
-    pub(super) fn copied(&self) -> &[Snapshot] {
+    pub(crate) fn copied(&self) -> &[Snapshot] {
         &self.copied
     }
 
     /// Whether everything was copied.
-    pub(super) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.waiting.is_empty() && self.current.is_none()
     }
 
     /// The copies in the backup's archive that recording.log does not name yet.
-    pub(super) fn recordings(&self) -> impl Iterator<Item = RecordingId> {
+    pub(crate) fn recordings(&self) -> impl Iterator<Item = RecordingId> {
         let copied = self.copied.iter().map(|snapshot| snapshot.entry.recording_id);
         copied.chain(self.current.as_ref().and_then(|current| current.recording_id))
     }
 
     /// Receives the archive's answer to the current request. Call this before
     /// [`SnapshotCopies::on_signal`]: the signals contain the id that is in the answer.
-    pub(super) fn take_answer(&mut self, archive: &mut ArchiveClient) -> Result<(), BackupError> {
+    pub(crate) fn take_answer(&mut self, archive: &mut ArchiveClient) -> Result<(), BackupError> {
         if let Some(current) = &mut self.current
             && current.replication_id.is_none()
         {
@@ -67,7 +67,7 @@ impl SnapshotCopies {
         Ok(())
     }
 
-    pub(super) fn on_signal(&mut self, signal: &RecordingSignalEvent) {
+    pub(crate) fn on_signal(&mut self, signal: &RecordingSignalEvent) {
         let Some(current) = &mut self.current else { return };
         if current.replication_id != Some(signal.correlation_id) {
             return;
@@ -83,7 +83,7 @@ impl SnapshotCopies {
     }
 
     /// Begins the next copy if the last one is over. Returns true once all are complete.
-    pub(super) fn poll(
+    pub(crate) fn poll(
         &mut self,
         archive: &mut ArchiveClient,
         source: &SourceArchive,

@@ -7,23 +7,23 @@ use wire::uri::{ChannelUri, Media, key};
 use crate::members::ClusterMember;
 
 /// Channels of requests to the archive of a member, and of the archive's responses.
-pub(super) struct SourceArchive {
-    pub(super) control_channel: String,
-    pub(super) control_stream_id: StreamId,
+pub(crate) struct SourceArchive {
+    pub(crate) control_channel: String,
+    pub(crate) control_stream_id: StreamId,
     /// Channel of the responses to the backup.
     response_channel: String,
     /// Channel on which the backup's archive receives copies of snapshots.
-    pub(super) replication_channel: String,
+    pub(crate) replication_channel: String,
     /// Channel on which the member's archive responds to the backup's archive. If it is empty, the
     /// backup's archive chooses a response channel of its own.
-    pub(super) replication_response_channel: String,
-    pub(super) credentials: Vec<u8>,
+    pub(crate) replication_response_channel: String,
+    pub(crate) credentials: Vec<u8>,
 }
 
 impl SourceArchive {
     /// `host` is the address of the backup. `stream_id` is the control stream of the member's
     /// archive, and `secret` authenticates the backup there.
-    pub(super) fn new(
+    pub(crate) fn new(
         member: &ClusterMember,
         host: &str,
         stream_id: StreamId,
@@ -53,7 +53,7 @@ impl SourceArchive {
 
     /// The options with which the backup connects to this archive. `own` are the options with which
     /// it connects to its own archive.
-    pub(super) fn client_config(&self, own: &ArchiveConfig) -> ArchiveConfig {
+    pub(crate) fn client_config(&self, own: &ArchiveConfig) -> ArchiveConfig {
         ArchiveConfig {
             control_channel: self.control_channel.clone(),
             control_stream_id: self.control_stream_id.0,
