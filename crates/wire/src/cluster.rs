@@ -10,6 +10,7 @@
 //! | [`peer`] | member to member | 108 |
 //! | [`introduction`] | member to member, appended to messages of [`peer`]; only Coracle | 108 |
 //! | [`backup`] | backup or standby to member | 108; the request names the stream of the answer |
+//! | [`retention`] | member to member, and consensus module to its services; only Coracle | 108 and 104 |
 //! | [`snapshot`] | service to archive, and consensus module to archive | 106 and 107 |
 //!
 //! A message that belongs to several conversations is declared in one of them, and the others refer
@@ -30,6 +31,7 @@ pub mod node_state;
 pub mod peer;
 pub mod proof;
 pub mod recording_log;
+pub mod retention;
 pub mod service;
 pub mod snapshot;
 
