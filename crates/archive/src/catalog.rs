@@ -457,13 +457,17 @@ impl Catalog {
     /// # Errors
     /// See [`CatalogError`].
     pub fn remove(&mut self, recording_id: i64, state: RecordingState) -> Result<(), CatalogError> {
-        let entry = self.entries.get(&recording_id).ok_or(CatalogError::Unknown(recording_id))?;
-        let offset = entry.offset + STATE_OFFSET as u64;
+        let is_deleted = state == RecordingState::Deleted;
+        let retired = self.retired.get(&recording_id).filter(|_| is_deleted);
+        let entry = self.entries.get(&recording_id).or(retired);
+        let offset = entry.ok_or(CatalogError::Unknown(recording_id))?.offset + STATE_OFFSET as u64;
         self.file.write(&state.code().to_le_bytes(), offset)?;
         self.is_unsynced = true;
         let removed = self.entries.remove(&recording_id);
         if state == RecordingState::Invalid {
             self.retired.extend(removed.map(|entry| (recording_id, entry)));
+        } else if is_deleted {
+            self.retired.remove(&recording_id);
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! The archive repairs the files of earlier runs only when it starts. Every step can be repeated:
 //! after a crash the next start runs the same steps again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -115,6 +115,7 @@ impl Directory {
         }
         let (mut catalog, mut findings) = open_catalog(&ports.files, storage)?;
         remove_spares(files, path).map_err(failed)?;
+        remove_segments(files, path, &catalog.deleted_ids()?).map_err(failed)?;
         header_checksums::remove_orphans(files, path).map_err(failed)?;
         let mut records = HistoryRecords::read(files, path).map_err(failed)?;
         let run = RunInfo::current(files, storage, now);
@@ -385,6 +386,17 @@ fn sync_segments(
         }
     }
     files.sync_directory(directory)
+}
+
+/// Removes the segments of these recordings, whose deletion a crash may have interrupted.
+fn remove_segments(files: &dyn Files, directory: &Path, ids: &BTreeSet<i64>) -> io::Result<()> {
+    for entry in files.list(directory)? {
+        let name = segment::parse_name(&entry.name);
+        if matches!(name, Some(segment::Name::Segment(id, _)) if ids.contains(&id)) {
+            files.remove(&directory.join(&entry.name))?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes the catalog, the segments and the history, but not the lock file and the mark file.

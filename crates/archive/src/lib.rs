@@ -29,6 +29,7 @@ mod inventory;
 mod launch;
 mod listing;
 pub mod mark_file;
+mod pace;
 mod page_cache;
 mod payload;
 mod recorder;

@@ -3,7 +3,8 @@
 //! In each cycle the recorder writes at most one block of each recording, and publishes positions.
 //! Without syncs, it publishes a position as soon as the bytes are written. With syncs, it waits
 //! for the sync that covers them. Syncs run in the background, one at a time, and each covers
-//! everything written since the one before.
+//! everything written since the one before. Recordings with a [`Pace`] have syncs of their own, so
+//! that other recordings do not wait for their data.
 //!
 //! If a write fails, the recording ends after the last complete block. If a sync fails, all
 //! recordings that it covers end at their last published positions.
@@ -31,6 +32,7 @@ use crate::catalog::Recording;
 use crate::config::StorageConfig;
 use crate::control::refusal::Refusal;
 use crate::counters::IoTotals;
+use crate::pace::Pace;
 use crate::page_cache::{CacheLimit, PageAdvice};
 use crate::writer::{KeptSpares, Store, Writer};
 
@@ -55,6 +57,13 @@ struct Session {
     failure: Option<Refusal>,
     /// Whether a sync or a note has failed, so that no later position may be published.
     is_broken: bool,
+    pace: Option<Pace>,
+}
+
+/// A queue for syncs, which runs one at a time.
+struct SyncQueue {
+    jobs: Box<dyn Background>,
+    in_flight: Option<SyncInFlight>,
 }
 
 /// A sync in progress, which covers the files of several recordings.
@@ -72,9 +81,9 @@ pub(crate) struct Recorder {
     store: Store,
     sync_level: crate::config::SyncLevel,
     block_length_max: usize,
-    /// Queue for syncs. Separate from the queue for segments, so that syncs do not wait while
-    /// segments are filled with zeros.
-    sync_jobs: Box<dyn Background>,
+    /// The syncs of recordings without a pace, and those of recordings with one. Separate from the
+    /// queue for segments, so that syncs do not wait while segments are filled with zeros.
+    syncs: [SyncQueue; 2],
     /// Queue for creating and removing segments.
     segment_jobs: Box<dyn Background>,
     /// Prepared segments of recordings that have ended and may soon be extended.
@@ -87,7 +96,6 @@ pub(crate) struct Recorder {
     /// Whether the host caches segments in large folios: see [`folios`](crate::folios).
     uses_large_folios: bool,
     sessions: Vec<Session>,
-    in_flight: Option<SyncInFlight>,
     events: Vec<RecorderEvent>,
     written: IoTotals,
 }
@@ -103,7 +111,7 @@ impl Recorder {
             store: store.clone(),
             sync_level: config.file_sync_level,
             block_length_max: usize::try_from(config.file_io_max_length).unwrap_or(0),
-            sync_jobs: ports.background(),
+            syncs: [(); 2].map(|()| SyncQueue { jobs: ports.background(), in_flight: None }),
             segment_jobs: ports.background(),
             spares: KeptSpares::default(),
             cache_limit: CacheLimit::new(config.cached_length),
@@ -111,7 +119,6 @@ impl Recorder {
             dropping_pages: None,
             uses_large_folios,
             sessions: Vec::new(),
-            in_flight: None,
             events: Vec::new(),
             written: IoTotals::default(),
         }
@@ -133,11 +140,13 @@ impl Recorder {
         is_unwritten: bool,
         image: Image,
         counter: Counter,
+        pace: Option<Pace>,
     ) -> io::Result<()> {
         let position = image.position().0;
         let open_writer = if is_unwritten { Writer::begin } else { Writer::open };
         let mut writer = open_writer(&self.store, recording, position)?;
         writer.use_large_folios(self.uses_large_folios);
+        writer.fill_segments_ahead(pace.is_none());
         if let Some(spare) = self.spares.take(recording.id) {
             writer.take_over(spare, &mut *self.segment_jobs);
         }
@@ -150,6 +159,7 @@ impl Recorder {
             is_ending: false,
             failure: None,
             is_broken: false,
+            pace,
         });
         Ok(())
     }
@@ -170,15 +180,20 @@ impl Recorder {
 
     /// Runs one cycle.
     pub(crate) fn do_work(&mut self, now: Nanos) -> Work {
-        let mut done = self.poll_syncs() + self.poll_segments();
-        done += self.write();
+        let has_paced = self.sessions.iter().any(|session| session.pace.is_some());
+        let queues = 0..1 + usize::from(has_paced);
+        let mut done: usize = queues.clone().map(|queue| self.poll_syncs(queue)).sum();
+        done += self.poll_segments();
+        done += self.write(now);
         done += match self.sync_level.kind() {
             None => self.publish_written(),
-            Some(_) => self.submit_sync(),
+            Some(_) => queues.map(|queue| self.submit_sync(queue)).sum(),
         };
         self.drop_pages();
         done += self.remove_ended(now);
-        Work::done(done).due(self.spares.remove_old(&mut *self.segment_jobs, now))
+        let work = Work::done(done).due(self.spares.remove_old(&mut *self.segment_jobs, now));
+        let paces = self.sessions.iter().filter_map(|session| session.pace);
+        paces.fold(work, |work, pace| work.due(pace.due(now)))
     }
 
     /// Moves the events since the last call into `into`.
@@ -186,7 +201,7 @@ impl Recorder {
         into.append(&mut self.events);
     }
 
-    fn write(&mut self) -> usize {
+    fn write(&mut self, now: Nanos) -> usize {
         let mut done = 0;
         for session in &mut self.sessions {
             if session.is_ending {
@@ -197,7 +212,8 @@ impl Recorder {
                 continue;
             }
             let room = usize::try_from(session.writer.room()).unwrap_or(usize::MAX);
-            let limit = self.block_length_max.min(room);
+            let Some(paced_length) = session.paced_length(now) else { continue };
+            let limit = self.block_length_max.min(room).min(paced_length);
             let mut result = Ok(());
             let writer = &mut session.writer;
             let (segments, files) = (&mut *self.segment_jobs, &self.store.files);
@@ -211,6 +227,9 @@ impl Recorder {
                 cache_limit.on_write(block.bytes.len(), end - begin);
             });
             done += usize::from(written > 0);
+            if let Some(pace) = &mut session.pace {
+                pace.on_written(written, now);
+            }
             if let Err(error) = result {
                 session.fail(&error);
             } else if written == 0
@@ -259,16 +278,16 @@ impl Recorder {
 
     /// Starts a sync of everything written since the last sync, unless that sync is still in
     /// progress. Returns the amount of work done: 0 or 1.
-    fn submit_sync(&mut self) -> usize {
+    fn submit_sync(&mut self, queue: usize) -> usize {
         let Some(sync) = self.sync_level.kind() else { return 0 };
-        if self.in_flight.is_some() {
+        if self.syncs[queue].in_flight.is_some() {
             return 0;
         }
         let mut files: Vec<Arc<dyn File>> = Vec::new();
         let (mut positions, mut doubtful) = (Vec::new(), Vec::new());
         let mut is_directory_touched = false;
         for session in self.sessions.iter_mut().filter(|session| !session.is_broken) {
-            if session.writer.is_unsynced() {
+            if session.sync_queue() == queue && session.writer.is_unsynced() {
                 is_directory_touched |= session.writer.take_unsynced(&mut files);
                 positions.push((session.recording_id, session.writer.position()));
                 if session.writer.looks_torn() {
@@ -281,15 +300,15 @@ impl Recorder {
         }
         let directory = self.store.directory.to_path_buf();
         let directories = if is_directory_touched { vec![directory] } else { Vec::new() };
-        let ticket = self.sync_jobs.submit(Job::Sync { files, sync, directories });
-        self.in_flight = Some(SyncInFlight { ticket, positions, doubtful });
+        let ticket = self.syncs[queue].jobs.submit(Job::Sync { files, sync, directories });
+        self.syncs[queue].in_flight = Some(SyncInFlight { ticket, positions, doubtful });
         1
     }
 
     /// Called when a sync has completed that covers doubtful recordings. Writes the notes that
     /// their last frames are complete, and starts to sync these notes. All positions of the first
     /// sync are published once the second one has completed.
-    fn sync_notes(&mut self, sync: SyncKind, flight: SyncInFlight) {
+    fn sync_notes(&mut self, queue: usize, sync: SyncKind, flight: SyncInFlight) {
         let mut files = Vec::new();
         for (recording_id, position) in &flight.positions {
             let mut sessions = self.sessions.iter_mut();
@@ -303,22 +322,23 @@ impl Recorder {
             }
         }
         let directories = vec![self.store.directory.to_path_buf()];
-        let ticket = self.sync_jobs.submit(Job::Sync { files, sync, directories });
-        self.in_flight = Some(SyncInFlight { ticket, doubtful: Vec::new(), ..flight });
+        let ticket = self.syncs[queue].jobs.submit(Job::Sync { files, sync, directories });
+        self.syncs[queue].in_flight = Some(SyncInFlight { ticket, doubtful: Vec::new(), ..flight });
     }
 
-    fn poll_syncs(&mut self) -> usize {
+    fn poll_syncs(&mut self, queue: usize) -> usize {
         let mut outcomes = Vec::new();
-        self.sync_jobs.poll(&mut |ticket, outcome| outcomes.push((ticket, outcome)));
+        self.syncs[queue].jobs.poll(&mut |ticket, outcome| outcomes.push((ticket, outcome)));
         let count = outcomes.len();
         for (ticket, outcome) in outcomes {
-            let Some(flight) = self.in_flight.take_if(|flight| flight.ticket == ticket) else {
+            let in_flight = &mut self.syncs[queue].in_flight;
+            let Some(flight) = in_flight.take_if(|flight| flight.ticket == ticket) else {
                 continue;
             };
             if let (Outcome::Done, Some(sync)) = (&outcome, self.sync_level.kind())
                 && !flight.doubtful.is_empty()
             {
-                self.sync_notes(sync, flight);
+                self.sync_notes(queue, sync, flight);
                 continue;
             }
             for (recording_id, position) in flight.positions {
@@ -371,7 +391,7 @@ impl Recorder {
         let mut index = 0;
         while let Some(session) = self.sessions.get(index) {
             let id = session.recording_id;
-            let in_flight = self.in_flight.as_ref();
+            let in_flight = self.syncs[session.sync_queue()].in_flight.as_ref();
             let is_in_flight =
                 in_flight.is_some_and(|it| it.positions.iter().any(|(of, _)| *of == id));
             if is_in_flight || !session.has_ended(self.sync_level.kind().is_some()) {
@@ -398,6 +418,17 @@ impl Recorder {
 }
 
 impl Session {
+    /// Index of this recording's queue in [`Recorder::syncs`].
+    fn sync_queue(&self) -> usize {
+        usize::from(self.pace.is_some())
+    }
+
+    /// The longest block that the pace allows now, in bytes; `None` if the recording has to wait.
+    fn paced_length(&self, now: Nanos) -> Option<usize> {
+        let Some(pace) = &self.pace else { return Some(usize::MAX) };
+        pace.block_length_max(self.writer.position() - self.published, now)
+    }
+
     /// Publishes a position. Returns 1 if it is new, otherwise 0. Must not be called after a failed
     /// sync.
     fn publish(&mut self, position: i64, events: &mut Vec<RecorderEvent>) -> usize {

@@ -80,6 +80,8 @@ pub struct Writer {
     page_cache: PageCacheTracker,
     /// Whether to prepare segments for large folios: see [`folios`].
     uses_large_folios: bool,
+    /// See [`Writer::fill_segments_ahead`].
+    fills_ahead: bool,
 }
 
 impl Writer {
@@ -162,6 +164,7 @@ impl Writer {
             looks_torn: store.is_synced && !store.has_sums && position > recording.start_position,
             page_cache: PageCacheTracker::new(recording.id, layout, position),
             uses_large_folios: false,
+            fills_ahead: true,
         })
     }
 
@@ -169,6 +172,12 @@ impl Writer {
     /// until the first call, and does not change the content of the segments.
     pub(crate) fn use_large_folios(&mut self, is_enabled: bool) {
         self.uses_large_folios = is_enabled;
+    }
+
+    /// Sets whether an archive that syncs fills the next segment with zeros before it is used. That
+    /// makes later syncs faster, but keeps the disk busy for a moment. On until the first call.
+    pub(crate) fn fill_segments_ahead(&mut self, is_enabled: bool) {
+        self.fills_ahead = is_enabled;
     }
 
     /// The position after the last block written.
@@ -250,7 +259,8 @@ impl Writer {
         {
             let path = self.store.directory.join(self.spare_name());
             let length = self.layout.segment_length.cast_unsigned();
-            let job = Job::CreateZeroed { path, length, sync: self.store.is_synced };
+            let sync = self.store.is_synced && self.fills_ahead;
+            let job = Job::CreateZeroed { path, length, sync };
             self.next = NextSegment::Preparing(background.submit(job));
         }
     }

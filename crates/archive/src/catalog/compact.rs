@@ -1,6 +1,8 @@
-//! Removes all entries from the catalog file except those of recordings in service.
+//! Removes entries that are no longer needed from the catalog file.
 
-use wire::archive::catalog::HEADER_LENGTH;
+use std::collections::BTreeSet;
+
+use wire::archive::catalog::{Frame, HEADER_LENGTH, RecordingState};
 
 use super::{Catalog, CatalogError};
 
@@ -22,6 +24,54 @@ impl Catalog {
         self.file.replace(&compacted)?;
         self.settle()?;
         Ok((content.len() - compacted.len()) as u64)
+    }
+
+    /// Removes the entries of deleted recordings once they take half of the file, so that the file
+    /// does not grow while recordings come and go. A crash leaves either the old file or the new
+    /// one. Without a write-ahead log, this blocks until the new one is synced.
+    pub(crate) fn drop_deleted_entries(&mut self) -> Result<(), CatalogError> {
+        let kept = self.entries.values().chain(self.retired.values());
+        let kept_length: u64 = kept.map(|entry| entry.frame_length as u64).sum();
+        if self.end - kept_length < self.capacity / 2 {
+            return Ok(());
+        }
+        let content = self.checked_content()?;
+        let mut kept: Vec<_> = self.entries.values_mut().chain(self.retired.values_mut()).collect();
+        kept.sort_by_key(|entry| entry.offset);
+        let mut compacted = content[..HEADER_LENGTH].to_vec();
+        for entry in &kept {
+            compacted.extend_from_slice(&content[entry.offset as usize..][..entry.frame_length]);
+        }
+        if self.file.is_logged() {
+            // The rest of the file contains only zeros already.
+            compacted.resize(content.len(), 0);
+            self.file.write(&compacted, 0)?;
+        } else {
+            compacted.resize(self.capacity as usize, 0);
+            self.file.replace(&compacted)?;
+        }
+        self.end = HEADER_LENGTH as u64;
+        for entry in kept {
+            entry.offset = self.end;
+            self.end += entry.frame_length as u64;
+        }
+        self.is_unsynced = true;
+        Ok(())
+    }
+
+    /// The ids of the deleted recordings that still have an entry in the file.
+    pub(crate) fn deleted_ids(&self) -> Result<BTreeSet<i64>, CatalogError> {
+        let content = self.file.content()?;
+        let (mut ids, mut offset) = (BTreeSet::new(), HEADER_LENGTH);
+        while let Some(Ok(Some(frame))) = content.get(offset..self.end as usize).map(Frame::decode)
+        {
+            let id = frame.descriptor.recording_id;
+            if frame.state == RecordingState::Deleted && !self.has(id) {
+                ids.insert(id);
+            }
+            offset += frame.length;
+        }
+        Ok(ids)
     }
 }
 

@@ -13,6 +13,7 @@ use client::{Counter, CounterReader, Image, Pending, Subscription};
 use wire::time::Now;
 
 use super::Conductor;
+use crate::pace::Pace;
 
 /// A subscription whose images are recorded.
 pub(super) struct RecordingSubscription {
@@ -34,6 +35,8 @@ pub(super) struct RecordingSubscription {
     is_auto_stop: bool,
     /// The recording to extend; `None` starts a new one.
     extends: Option<i64>,
+    /// The rate limit that the channel requests for each recording.
+    pace: Option<Pace>,
     state: SubscriptionState,
 }
 

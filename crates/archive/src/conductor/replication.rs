@@ -260,7 +260,7 @@ impl Conductor {
         if request.dst_recording_id != NONE {
             self.recording(request.dst_recording_id)?;
             self.expect_inactive(request.dst_recording_id)?;
-            self.expect_no_deletion(request.dst_recording_id)?;
+            self.expect_no_truncation(request.dst_recording_id)?;
         }
         let configured = self.config.control.replication_channel.as_bytes();
         let requested = request.replication_channel;

@@ -40,6 +40,8 @@ pub(super) struct Deletion {
     tail: Option<SegmentTail>,
     /// Files to delete: segments and their header checksums.
     paths: Vec<PathBuf>,
+    /// Whether all these files lie before the start of the recording.
+    is_detached: bool,
     stage: Stage,
 }
 
@@ -79,6 +81,19 @@ impl Conductor {
         Ok(())
     }
 
+    /// Like [`Conductor::expect_no_deletion`], for a request that changes only the end of a
+    /// recording. Such a request need not wait while segments before the start are deleted, unless
+    /// the recording is empty: a replication may then move the start back.
+    pub(super) fn expect_no_truncation(&self, recording_id: i64) -> Result<(), Refusal> {
+        let recording = self.catalog.get(recording_id);
+        let has_frames = recording.is_some_and(|it| it.start_position != it.stop_position);
+        let mut own = self.deletions.iter().filter(|it| it.recording_id == recording_id);
+        if has_frames && own.all(|it| it.is_detached) {
+            return Ok(());
+        }
+        self.expect_no_deletion(recording_id)
+    }
+
     /// Deletes segments in the background, and the end of another one if `tail` is given. Returns
     /// how many segments will be deleted.
     pub(super) fn delete_segments(
@@ -103,7 +118,12 @@ impl Conductor {
         let paths = paths.into_iter().chain(checksum_paths).collect();
         let barrier = self.sync.barrier(&mut self.catalog);
         let stage = Stage::Waiting;
-        self.deletions.push(Deletion { requester, recording_id, barrier, tail, paths, stage });
+        let first_base =
+            self.catalog.get(recording_id).map(|it| it.layout().base(it.start_position));
+        let is_detached = tail.is_none() && segments.iter().all(|it| Some(it.base) < first_base);
+        let deletion =
+            Deletion { requester, recording_id, barrier, tail, paths, is_detached, stage };
+        self.deletions.push(deletion);
         count
     }
 
@@ -160,6 +180,13 @@ impl Conductor {
             return;
         }
         self.on_deleted(index);
+        // After a crash, the entry of a deleted recording shows that its remaining files can be
+        // removed. So entries are dropped only while no files are being deleted.
+        if self.deletions.is_empty()
+            && let Err(error) = self.catalog.drop_deleted_entries()
+        {
+            self.log_error(&error.to_string(), now);
+        }
     }
 
     fn on_deleted(&mut self, index: usize) {
@@ -224,7 +251,7 @@ impl Conductor {
             );
             return Err(Refusal::invalid_position(text));
         }
-        self.expect_no_deletion(recording_id)?;
+        self.expect_no_truncation(recording_id)?;
         // A recording in service may be corrupt too, if a replay or the scrub (see `corruption.rs`)
         // has found corruption since the archive started. At the position of the corruption,
         // `expect_frame` is not called: the segment may be missing or too short.
@@ -290,7 +317,10 @@ impl Conductor {
     }
 
     pub(super) fn purge(&mut self, requester: Requester, recording_id: i64) -> Answer {
-        self.recording(recording_id)?;
+        // A corrupt recording can be purged even if it is out of service.
+        if self.corrupt_at(recording_id).is_none() {
+            self.recording(recording_id)?;
+        }
         self.expect_inactive(recording_id)?;
         if self.replayer.is_replaying(recording_id) {
             let text = format!("recording {recording_id} is being replayed");

@@ -73,8 +73,11 @@ impl Conductor {
                 }
                 // A frame without a checksum contains its session id instead. To recognise such
                 // frames, readers need the session ids of all images.
-                let session_id = self.recording(recording_id)?.session_id;
-                self.history.keep_session(recording_id, session_id)?;
+                let recording = self.recording(recording_id)?;
+                if recording.start_position < recording.stop_position {
+                    let session_id = recording.session_id;
+                    self.history.keep_session(recording_id, session_id)?;
+                }
                 self.catalog.update(recording_id, |recording| {
                     recording.control_session_id = control_session_id;
                     recording.correlation_id = correlation_id;
@@ -138,7 +141,7 @@ impl Conductor {
 
     fn check_extension(&self, recording_id: i64, image: &Image) -> Result<(), Refusal> {
         self.expect_inactive(recording_id)?;
-        self.expect_no_deletion(recording_id)?;
+        self.expect_no_truncation(recording_id)?;
         let recording = self.recording(recording_id)?;
         let properties = [
             ("join position", image.join_position().0, recording.stop_position),
@@ -203,6 +206,7 @@ impl Conductor {
     fn begin_recording(&mut self, recording_id: i64, mut counter: Counter, now: Now) {
         let Some(mut active) = self.active.remove(&recording_id) else { return };
         let RecordingState::Starting { image, .. } = active.state else { return };
+        let pace = self.subscriptions.get(&active.subscription_id).and_then(|it| it.pace);
         let position = active.join_position;
         counter.set(position);
         let reader = self.client.counters().reader(counter.id());
@@ -224,7 +228,7 @@ impl Conductor {
         self.events.on_started(&recording, position);
         // Whether the recording has never had a file, so that there are no old segments to remove.
         let is_unwritten = self.unwritten.take(recording_id);
-        if let Err(error) = self.recorder.start(&recording, is_unwritten, image, counter) {
+        if let Err(error) = self.recorder.start(&recording, is_unwritten, image, counter, pace) {
             self.on_stopped(recording_id, position, Some(Refusal::from(error)), now);
         } else if is_aborted {
             self.recorder.abort(recording_id);

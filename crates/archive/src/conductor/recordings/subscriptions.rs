@@ -11,6 +11,7 @@ use crate::channel;
 use crate::conductor::Conductor;
 use crate::conductor::requests::{Answer, Requester};
 use crate::control::refusal::Refusal;
+use crate::pace::Pace;
 
 impl Conductor {
     /// Subscribes to a stream, to record each of its images. The response is sent once the driver
@@ -46,7 +47,7 @@ impl Conductor {
             return Err(Refusal::new(ArchiveErrorCode::UnknownRecording, text));
         }
         self.expect_inactive(recording_id)?;
-        self.expect_no_deletion(recording_id)?;
+        self.expect_no_truncation(recording_id)?;
         self.subscribe(requester, stream_id, location, is_auto_stop, channel, Some(recording_id))?;
         Ok(None)
     }
@@ -117,6 +118,7 @@ impl Conductor {
         extends: Option<i64>,
     ) -> Result<i64, Refusal> {
         let uri = channel::parse(text)?;
+        let pace = Pace::of_channel(&uri)?;
         let key = channel::subscription_key(&uri, stream_id);
         if self.subscriptions.values().any(|it| it.key.as_ref() == Some(&key)) {
             let text = format!("{key} is already being recorded");
@@ -140,6 +142,7 @@ impl Conductor {
             correlation_id: requester.correlation_id,
             is_auto_stop,
             extends,
+            pace,
             state: SubscriptionState::Adding(pending),
         };
         self.subscriptions.insert(id, subscription);

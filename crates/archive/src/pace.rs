@@ -1,0 +1,61 @@
+//! Limits the rate at which a recording is written, if its channel has the parameter `record-rate`.
+//!
+//! The recorder writes a paced recording in short blocks, and lets only a few of them wait for a
+//! sync. So the disk never has much of its data to write before the data of other recordings. Flow
+//! control slows the publisher down to the same rate.
+
+use runtime::config::Setting as _;
+use wire::cluster::retention::RECORD_RATE_KEY;
+use wire::time::Nanos;
+use wire::uri::ChannelUri;
+
+use crate::control::refusal::Refusal;
+
+/// Longest block in bytes. It is longer than the longest frame.
+const BLOCK_LENGTH_MAX: usize = 128 << 10;
+/// No block is written while this many bytes wait for a sync.
+const UNSYNCED_LENGTH_MAX: i64 = 512 << 10;
+/// A recording that is late by up to this time may write faster until it is on time again. Threads
+/// sleep longer than requested, so without this the rate would not be reached.
+const DELAY_MAX: Nanos = Nanos::from_millis(4);
+
+/// The schedule of the writes of one recording.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Pace {
+    bytes_per_second: i64,
+    next_write: Nanos,
+}
+
+impl Pace {
+    /// The pace that a channel requests; `None` if the channel does not limit the rate.
+    ///
+    /// # Errors
+    /// The rate is not a positive size.
+    pub(crate) fn of_channel(channel: &ChannelUri) -> Result<Option<Self>, Refusal> {
+        let Some(text) = channel.value(RECORD_RATE_KEY) else { return Ok(None) };
+        match i64::parse(text) {
+            Ok(bytes_per_second @ 1..) => Ok(Some(Self { bytes_per_second, next_write: Nanos(0) })),
+            _ => Err(Refusal::generic(format!(
+                "{RECORD_RATE_KEY}={text}: expected a positive number of bytes per second"
+            ))),
+        }
+    }
+
+    /// The longest block that may be written now, in bytes; `None` if the recording has to wait.
+    /// `unsynced` is the number of its bytes that wait for a sync.
+    pub(crate) fn block_length_max(&self, unsynced: i64, now: Nanos) -> Option<usize> {
+        (self.next_write <= now && unsynced < UNSYNCED_LENGTH_MAX).then_some(BLOCK_LENGTH_MAX)
+    }
+
+    /// Delays the next write by the time that `length` bytes take at this rate.
+    pub(crate) fn on_written(&mut self, length: usize, now: Nanos) {
+        let length = i64::try_from(length).unwrap_or(i64::MAX);
+        let duration = Nanos(length.saturating_mul(1_000_000_000) / self.bytes_per_second);
+        self.next_write = self.next_write.max(now - DELAY_MAX) + duration;
+    }
+
+    /// When the next block may be written; `Nanos::MAX` if that time has come.
+    pub(crate) fn due(&self, now: Nanos) -> Nanos {
+        if self.next_write > now { self.next_write } else { Nanos::MAX }
+    }
+}
