@@ -8,6 +8,10 @@
 //!                                   snapshot
 //! ```
 //!
+//! On a follower, the module may also command a snapshot that no other member takes. The container
+//! then closes the log first, so that the log's flow control does not wait for it. After the
+//! snapshot the state is `None`.
+//!
 //! "ack" is an acknowledgement to the module. After a successful snapshot it contains the recording
 //! id, otherwise -1. A log that cannot be joined in time is acknowledged too: then the state is
 //! `None` again.
@@ -15,6 +19,7 @@
 use client::Handle;
 use runtime::{Nanos, Now, Work};
 use wire::cluster::Role;
+use wire::cluster::retention::ACCEPTS_SNAPSHOT_COMMANDS;
 use wire::position::Position;
 
 use crate::config::Config;
@@ -70,6 +75,15 @@ pub(crate) struct Active {
     termination: Option<(Position, bool)>,
     /// Log position that the container acknowledges once it has read the log up to there.
     requested_ack: Option<Position>,
+    commanded: Option<CommandedSnapshot>,
+}
+
+/// A snapshot that the module has commanded, until the service has reached its position.
+struct CommandedSnapshot {
+    position: Position,
+    /// Limit of the recording in bytes per second; 0 means no limit.
+    rate: i64,
+    is_cancelled: bool,
 }
 
 enum LogState {
@@ -88,6 +102,7 @@ impl Active {
             snapshot: None,
             termination: None,
             requested_ack: None,
+            commanded: None,
         }
     }
 
@@ -127,6 +142,11 @@ impl Active {
         }
         self.check_termination(cycle)?;
         self.check_requested_ack(cycle)?;
+        let position = cycle.host.event.position;
+        if let Some(commanded) = self.commanded.take_if(|it| position >= it.position) {
+            self.begin_commanded_snapshot(&commanded, cycle, now)?;
+            return Ok(Work::done(done + 1));
+        }
         Ok(Work::done(done).and(self.step_log(cycle, now)?))
     }
 
@@ -144,7 +164,8 @@ impl Active {
         let has_other_work = self.snapshot.is_some()
             || self.next_join.is_some()
             || self.termination.is_some()
-            || self.requested_ack.is_some();
+            || self.requested_ack.is_some()
+            || self.commanded.is_some();
         if has_other_work || !cycle.host.requests.is_empty() || cycle.host.sessions.is_waiting() {
             return Ok(None);
         }
@@ -167,6 +188,16 @@ impl Active {
                 self.termination = Some((position, ack_required));
             }
             ModuleCommand::Acknowledge { position } => self.requested_ack = Some(position),
+            ModuleCommand::TakeSnapshot { position, rate } => {
+                self.commanded = Some(CommandedSnapshot { position, rate, is_cancelled: false });
+            }
+            ModuleCommand::CancelSnapshot => {
+                if let Some(commanded) = &mut self.commanded {
+                    commanded.is_cancelled = true;
+                } else if let Some(task) = &mut self.snapshot {
+                    task.cancel();
+                }
+            }
         }
     }
 
@@ -260,7 +291,7 @@ impl Active {
         let limit = Position(self.commit.get());
         let progress = reader.poll(limit, cycle.host, cycle.link, cycle.handle)?;
         if progress.is_snapshot_due {
-            self.begin_snapshot(cycle, now)?;
+            self.begin_snapshot(0, cycle, now)?;
         }
         match progress.end {
             None => self.log = LogState::Reading(reader),
@@ -277,14 +308,34 @@ impl Active {
         Ok(Work::done(progress.fragments + ended))
     }
 
-    fn begin_snapshot(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Result<(), String> {
+    fn begin_commanded_snapshot(
+        &mut self,
+        commanded: &CommandedSnapshot,
+        cycle: &mut CycleContext<'_>,
+        now: Now,
+    ) -> Result<(), String> {
+        self.log = LogState::None;
+        self.incomplete = IncompleteMessage::default();
+        if commanded.is_cancelled {
+            return cycle.link.acknowledge(cycle.host.event.position, cycle.host.event.time, -1);
+        }
+        self.begin_snapshot(commanded.rate, cycle, now)
+    }
+
+    /// `rate` limits the recording, in bytes per second; 0 means no limit.
+    fn begin_snapshot(
+        &mut self,
+        rate: i64,
+        cycle: &mut CycleContext<'_>,
+        now: Now,
+    ) -> Result<(), String> {
         let event = cycle.host.event;
         // A snapshot is skipped if an earlier container crashed or failed while the service wrote
         // it: another attempt would probably end in the same way. A new container reads the log
         // from the last complete snapshot, so it may reach several such snapshots again. The mark
         // file stores the position of only the last one, so all earlier snapshots are skipped too.
         if cycle.mark.begin_snapshot(event.position) {
-            let task = SnapshotTask::new(cycle.config, cycle.handle, cycle.host, now);
+            let task = SnapshotTask::new(cycle.config, cycle.handle, cycle.host, rate, now);
             self.snapshot = Some(Box::new(task));
             return Ok(());
         }
@@ -343,7 +394,7 @@ fn do_background_work(cycle: &mut CycleContext<'_>, now: Now) -> Result<Work, St
 fn on_joined(join: &LogToJoin, cycle: &mut CycleContext<'_>) -> Result<(), String> {
     cycle.host.event.member_id = join.member_id;
     cycle.mark.set_member_id(join.member_id);
-    cycle.link.acknowledge(join.position, cycle.host.event.time, -1)?;
+    cycle.link.acknowledge(join.position, cycle.host.event.time, ACCEPTS_SNAPSHOT_COMMANDS)?;
     if join.role == Role::Leader {
         cycle.host.connect_clients(join.is_startup, cycle.handle);
     } else {

@@ -8,6 +8,7 @@ use client::{
     Subscription,
 };
 use wire::cluster::Role;
+use wire::cluster::retention::SnapshotCommand;
 use wire::cluster::service::{ServiceAck, ToService, reserved_value_of};
 use wire::counters::{CounterTypeId, StreamKey};
 use wire::message::Message;
@@ -61,6 +62,14 @@ pub(crate) enum ModuleCommand {
     Acknowledge {
         position: Position,
     },
+    /// Take a snapshot at this log position, which only this member does. `rate` limits its
+    /// recording, in bytes per second; 0 means no limit.
+    TakeSnapshot {
+        position: Position,
+        rate: i64,
+    },
+    /// Let the snapshot of `TakeSnapshot` fail, unless it is complete.
+    CancelSnapshot,
 }
 
 /// The log that the module tells a container to read.
@@ -104,8 +113,9 @@ impl ModuleLink {
     /// Queues an acknowledgement. Its id is one higher than that of the previous one.
     ///
     /// `relevant_id` depends on what is acknowledged: for the start of the service it is the id of
-    /// the container's Aeron client, for a snapshot the recording id. It is -1 if the start or the
-    /// snapshot has failed, and in all other acknowledgements.
+    /// the container's Aeron client, for a snapshot the recording id. For a log that was joined,
+    /// it shows that the container accepts commands to take snapshots. It is -1 after a failure,
+    /// and in all other acknowledgements.
     ///
     /// # Errors
     /// Too many acknowledgements wait to be sent.
@@ -251,8 +261,8 @@ fn is_consumed(publication: &Publication, handle: &Handle) -> bool {
 }
 
 fn decode_command(message: &[u8]) -> Result<Option<ModuleCommand>, String> {
-    let decoded = ToService::decode(message)
-        .map_err(|error| format!("invalid message from the consensus module: {error}"))?;
+    let invalid = |error| format!("invalid message from the consensus module: {error}");
+    let decoded = ToService::decode(message).map_err(invalid)?;
     Ok(match decoded {
         Some(ToService::JoinLog(join)) => Some(ModuleCommand::Join(LogToJoin {
             position: Position(join.log_position),
@@ -273,8 +283,14 @@ fn decode_command(message: &[u8]) -> Result<Option<ModuleCommand>, String> {
         }
         Some(
             ToService::ClusterMembersResponse(_) | ToService::ClusterMembersExtendedResponse(_),
-        )
-        | None => None,
+        ) => None,
+        None => SnapshotCommand::decode(message).map_err(invalid)?.map(|command| match command {
+            SnapshotCommand::TakeSnapshot(take) => ModuleCommand::TakeSnapshot {
+                position: Position(take.log_position),
+                rate: take.rate,
+            },
+            SnapshotCommand::CancelSnapshot(_) => ModuleCommand::CancelSnapshot,
+        }),
     })
 }
 

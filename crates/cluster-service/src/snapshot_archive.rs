@@ -8,6 +8,7 @@ use client::{
     Action, ExclusivePublication, Handle, ImageAssembler, OfferError, Pending, Subscription,
 };
 use runtime::{Nanos, Now, Work};
+use wire::cluster::retention::{RECORD_RATE_KEY, SNAPSHOT_OF_KEY};
 use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
@@ -246,6 +247,9 @@ pub(crate) struct SnapshotRecording {
     /// `None` until recording has begun.
     recording_id: Option<i64>,
     limit: ProgressLimit,
+    cluster_id: i32,
+    /// Limit of the recording in bytes per second; 0 means no limit.
+    rate: i64,
 }
 
 enum RecordingStep {
@@ -268,7 +272,7 @@ struct Writing {
 }
 
 impl SnapshotRecording {
-    pub(crate) fn new(config: &Config, handle: &Handle, now: Now) -> Self {
+    pub(crate) fn new(config: &Config, handle: &Handle, rate: i64, now: Now) -> Self {
         let stream_id = StreamId(config.snapshot_stream_id);
         Self {
             archive: Archive::connect(config, handle, now),
@@ -277,6 +281,8 @@ impl SnapshotRecording {
             stream_id,
             step: RecordingStep::Open,
             recording_id: None,
+            cluster_id: config.cluster_id,
+            rate,
             limit: ProgressLimit::new(config.archive_timeout),
         }
     }
@@ -305,7 +311,9 @@ impl SnapshotRecording {
                 }
             }
             RecordingStep::Record { publication } => {
-                let channel = recorded_channel(&self.channel, publication.session_id().0)?;
+                let session_id = publication.session_id().0;
+                let channel =
+                    recorded_channel(&self.channel, session_id, self.cluster_id, self.rate)?;
                 let location = SourceLocation::Local;
                 // With `true`, recording stops when the publication ends.
                 let request = archive.start_recording(&channel, self.stream_id, location, true);
@@ -467,7 +475,14 @@ impl Discard {
 }
 
 /// The snapshot's channel with the publication's session id, so that only this session is recorded.
-fn recorded_channel(channel: &str, session_id: i32) -> Result<String, String> {
+/// The other parameters name the cluster, and limit the rate if that is positive.
+fn recorded_channel(
+    channel: &str,
+    session_id: i32,
+    cluster_id: i32,
+    rate: i64,
+) -> Result<String, String> {
     let uri = ChannelUri::parse(channel).map_err(|error| format!("{channel}: {error}"))?;
-    Ok(uri.with(key::SESSION_ID, session_id).to_string())
+    let uri = uri.with(key::SESSION_ID, session_id).with(SNAPSHOT_OF_KEY, cluster_id);
+    Ok(if rate > 0 { uri.with(RECORD_RATE_KEY, rate) } else { uri }.to_string())
 }

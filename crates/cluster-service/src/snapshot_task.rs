@@ -27,11 +27,16 @@ use crate::snapshot_archive::{Discard, SnapshotRecording};
 
 /// Time limit for a service to write the rest of a failed snapshot.
 const FINISHING_TIMEOUT: Nanos = Nanos::from_secs(60);
+/// Cause of the failure after [`SnapshotTask::cancel`].
+const CANCELLED: &str = "it was cancelled because of an election or a shutdown";
 
 /// A snapshot in progress.
 pub(crate) struct SnapshotTask {
     started: Nanos,
     stage: Stage,
+    /// Limit of the recording in bytes per second; 0 means no limit.
+    rate: i64,
+    is_cancelled: bool,
 }
 
 enum Stage {
@@ -61,16 +66,21 @@ pub(crate) enum Progress {
 }
 
 impl SnapshotTask {
-    pub(crate) fn new(config: &Config, handle: &Handle, host: &Host, now: Now) -> Self {
+    pub(crate) fn new(config: &Config, handle: &Handle, host: &Host, rate: i64, now: Now) -> Self {
         let stage = if host.has_unfinished_snapshot() {
             Stage::Finishing(
                 Finishing::new(PendingSnapshot::default(), now),
                 AfterFinishing::Record,
             )
         } else {
-            Stage::Recording(Box::new(SnapshotRecording::new(config, handle, now)))
+            Stage::Recording(Box::new(SnapshotRecording::new(config, handle, rate, now)))
         };
-        Self { started: now.mono, stage }
+        Self { started: now.mono, stage, rate, is_cancelled: false }
+    }
+
+    /// Lets the snapshot fail instead of recording any more of it.
+    pub(crate) const fn cancel(&mut self) {
+        self.is_cancelled = true;
     }
 
     pub(crate) const fn started(&self) -> Nanos {
@@ -89,9 +99,9 @@ impl SnapshotTask {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Finishing(mut finishing, then) => match (finishing.step(host, now), then) {
                 (Ok(Step::More), then) => Stage::Finishing(finishing, then),
-                (Ok(Step::Done), AfterFinishing::Record) => {
-                    Stage::Recording(Box::new(SnapshotRecording::new(config, handle, now)))
-                }
+                (Ok(Step::Done), AfterFinishing::Record) => Stage::Recording(Box::new(
+                    SnapshotRecording::new(config, handle, self.rate, now),
+                )),
                 (Err(cause), AfterFinishing::Record) => return Progress::Failed(cause),
                 // The first failure is reported, even if this stage has failed as well.
                 (_, AfterFinishing::Fail(cause, None)) => return Progress::Failed(cause),
@@ -99,6 +109,9 @@ impl SnapshotTask {
                     Stage::Discarding(discard, cause)
                 }
             },
+            Stage::Recording(recording) if self.is_cancelled => {
+                give_up(*recording, CANCELLED.to_string(), now)
+            }
             Stage::Recording(mut recording) => match recording.poll(handle, host, now) {
                 Ok(Ok(recording_id)) => return Progress::Recorded(recording_id),
                 // The snapshot is not complete yet.
@@ -106,11 +119,7 @@ impl SnapshotTask {
                     self.stage = Stage::Recording(recording);
                     return Progress::Running(work);
                 }
-                Err(cause) => {
-                    let (pending, discard) = recording.give_up(now);
-                    let then = AfterFinishing::Fail(cause, discard.map(Box::new));
-                    Stage::Finishing(Finishing::new(pending, now), then)
-                }
+                Err(cause) => give_up(*recording, cause, now),
             },
             Stage::Discarding(mut discard, cause) => match discard.poll(now) {
                 Ok(Some(work)) => {
@@ -124,6 +133,13 @@ impl SnapshotTask {
         };
         Progress::Running(Work::done(1))
     }
+}
+
+/// The stage after a recording has failed for this `cause`.
+fn give_up(recording: SnapshotRecording, cause: String, now: Now) -> Stage {
+    let (pending, discard) = recording.give_up(now);
+    let then = AfterFinishing::Fail(cause, discard.map(Box::new));
+    Stage::Finishing(Finishing::new(pending, now), then)
 }
 
 /// Calls the service until it has written the rest of its snapshot, and drops the output.
