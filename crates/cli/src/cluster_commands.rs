@@ -11,6 +11,7 @@ mod live;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
 use std::path::Path;
 
@@ -109,6 +110,9 @@ enum Command {
     Shutdown(control::Arguments),
     /// Ask the leader to end the cluster without a snapshot. Run this on the leader's host.
     Abort(control::Arguments),
+    /// Ask the leader to hand over to a follower, without losing a message. Run this on the
+    /// leader's host.
+    TransferLeadership(transfer::Arguments),
     /// Print the newest snapshot of the consensus module.
     DescribeLatestCmSnapshot {
         #[command(flatten)]
@@ -168,6 +172,7 @@ impl Command {
             Self::Resume(arguments) => live::control(arguments, Toggle::Resume, report),
             Self::Shutdown(arguments) => live::control(arguments, Toggle::Shutdown, report),
             Self::Abort(arguments) => live::control(arguments, Toggle::Abort, report),
+            Self::TransferLeadership(arguments) => transfer::run(arguments, report),
             Self::DescribeLatestCmSnapshot { member } => {
                 snapshot::describe(&member.find()?, report)
             }

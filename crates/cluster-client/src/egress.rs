@@ -3,6 +3,8 @@
 use client::{Action, CorrelationId, FragmentAssembler, Subscription};
 use wire::cluster::egress::{AdminResponseCode, Egress, EventCode};
 use wire::cluster::ingress::SessionMessageHeader;
+use wire::cluster::transfer::TransferNotice;
+use wire::message::Message as _;
 
 /// An event of a session, borrowed from the received message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +45,8 @@ pub(crate) enum SessionUpdate<'a> {
     NewLeader { leadership_term_id: i64, leader_member_id: i32, endpoints: &'a [u8] },
     /// The cluster has closed the session.
     Closed { detail: &'a [u8] },
+    /// The leader hands over its leadership, or has abandoned that.
+    Transfer(TransferNotice),
     /// The message is for another session, has an unknown type, or changes nothing.
     Ignored,
 }
@@ -98,6 +102,15 @@ fn decode_other(message: &[u8], session_id: i64, leadership_term_id: i64) -> Ses
                 message: response.message,
             })
         }
+        Ok(None) => match TransferNotice::decode(message) {
+            Ok(notice)
+                if notice.cluster_session_id == session_id
+                    && notice.leadership_term_id == leadership_term_id =>
+            {
+                SessionUpdate::Transfer(notice)
+            }
+            Ok(_) | Err(_) => SessionUpdate::Ignored,
+        },
         Ok(_) | Err(_) => SessionUpdate::Ignored,
     }
 }

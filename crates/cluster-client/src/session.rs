@@ -2,6 +2,9 @@
 //!
 //! ```text
 //! Connected       --ingress or egress disconnected-----> AwaitLeader
+//! Connected       --TransferNotice PAUSE---------------> Paused
+//! Paused          --TransferNotice RESUME--------------> Connected
+//! Paused          --ingress or egress disconnected-----> AwaitLeader
 //! AwaitConnection --ingress connected, keep-alive sent-> Connected
 //! AwaitConnection --egress disconnected----------------> AwaitLeader
 //! any but Ended   --NewLeaderEvent---------------------> AwaitConnection
@@ -12,6 +15,8 @@
 //! stream has reached its highest possible position. If no leader is connected in time,
 //! [`Session::do_work`] returns an error, and the caller drops the session.
 
+mod pause;
+
 use client::{
     Action, CorrelationId, ExclusivePublication, FragmentAssembler, Handle, Subscription,
 };
@@ -20,6 +25,7 @@ use wire::cluster::ingress::{
     AdminRequest, AdminRequestType, SESSION_HEADER_LENGTH, SessionCloseRequest, SessionKeepAlive,
     SessionMessageHeader,
 };
+use wire::cluster::transfer::TransferNotice;
 use wire::message::Message;
 
 use crate::config::Config;
@@ -80,10 +86,16 @@ pub(crate) struct Session {
     /// opened the session did not report it. The limit stays the same when the leader changes,
     /// because it depends only on the term length of the log.
     longest_message: usize,
+    /// Id of the leader's last notice about a transfer, until it is acknowledged.
+    unsent_ack: Option<i64>,
+    /// Whether that notice was a pause. It may arrive before the ingress is connected.
+    is_pause_requested: bool,
 }
 
 enum State {
     Connected(Box<ExclusivePublication>),
+    /// The leader hands over its leadership. Offers fail with back pressure.
+    Paused(Box<ExclusivePublication>),
     /// The leader is disconnected. The next call of [`Session::do_work`] changes this state to
     /// `AwaitLeader`, and so starts the timeout. [`Session::offer`] cannot do that, because it does
     /// not know the time.
@@ -103,6 +115,7 @@ enum State {
 enum DeferredEvent {
     NewLeader { leadership_term_id: i64, leader_member_id: i32, endpoints: String },
     Closed { detail: String },
+    Transfer(TransferNotice),
 }
 
 impl Session {
@@ -140,6 +153,8 @@ impl Session {
                 .new_leader_timeout
                 .unwrap_or(heartbeat_timeout + heartbeat_timeout),
             longest_message: opened.longest_message.unwrap_or(usize::MAX),
+            unsent_ack: None,
+            is_pause_requested: false,
         }
     }
 
@@ -157,12 +172,14 @@ impl Session {
 
     /// Whether a leader is connected, as far as the client knows.
     pub(crate) const fn is_connected(&self) -> bool {
-        matches!(self.state, State::Connected(_))
+        matches!(self.state, State::Connected(_) | State::Paused(_))
     }
 
     /// The longest payload of a message, in bytes; `None` while no leader is connected.
     pub(crate) fn longest_message(&self) -> Option<usize> {
-        let State::Connected(publication) = &self.state else { return None };
+        let (State::Connected(publication) | State::Paused(publication)) = &self.state else {
+            return None;
+        };
         let publication_limit =
             publication.message_length_max().saturating_sub(SESSION_HEADER_LENGTH);
         Some(publication_limit.min(self.longest_message))
@@ -178,11 +195,13 @@ impl Session {
         self.egress.update();
         let has_image = self.egress.images().any(|image| image.correlation_id() == self.image);
         match &mut self.state {
-            State::Connected(publication) if has_image && publication.is_connected() => {
-                let done = self.keep_alive(now);
+            State::Connected(publication) | State::Paused(publication)
+                if has_image && publication.is_connected() =>
+            {
+                let done = self.acknowledge() + self.keep_alive(now);
                 Ok(Work::done(done).due(self.next_keep_alive))
             }
-            State::Connected(_) | State::Lost => Ok(self.await_leader(now)),
+            State::Connected(_) | State::Paused(_) | State::Lost => Ok(self.await_leader(now)),
             State::AwaitConnection { .. } if !has_image => Ok(self.await_leader(now)),
             State::AwaitConnection { .. } => self.reach_leader(handle, now),
             State::AwaitLeader { since } => {
@@ -220,7 +239,8 @@ impl Session {
             if let State::AwaitConnection { route, .. } = previous
                 && let Some(publication) = route.into_publication()
             {
-                self.state = State::Connected(Box::new(publication));
+                let state = if self.is_pause_requested { State::Paused } else { State::Connected };
+                self.state = state(Box::new(publication));
             }
             self.next_keep_alive = now.mono + self.keep_alive_interval;
             return Ok(Work::done(done).due(self.next_keep_alive));
@@ -237,7 +257,9 @@ impl Session {
         if now.mono < self.next_keep_alive {
             return 0;
         }
-        let State::Connected(publication) = &mut self.state else { return 0 };
+        let (State::Connected(publication) | State::Paused(publication)) = &mut self.state else {
+            return 0;
+        };
         match publication.offer(&encode_keep_alive(self.leadership_term_id, self.id)) {
             Ok(_) => {
                 self.next_keep_alive = now.mono + self.keep_alive_interval;
@@ -304,6 +326,7 @@ impl Session {
     ) -> Result<T, OfferError> {
         let publication = match &mut self.state {
             State::Connected(publication) => publication,
+            State::Paused(_) => return Err(OfferError::BackPressured),
             State::Ended(_) => return Err(OfferError::Closed),
             State::Lost | State::AwaitLeader { .. } | State::AwaitConnection { .. } => {
                 return Err(OfferError::AwaitingLeader);
@@ -326,6 +349,7 @@ impl Session {
         self.check_length(length)?;
         let publication = match &mut self.state {
             State::Connected(publication) => publication,
+            State::Paused(_) => return Err(OfferError::BackPressured),
             State::Ended(_) => return Err(OfferError::Closed),
             State::Lost | State::AwaitLeader { .. } | State::AwaitConnection { .. } => {
                 return Err(OfferError::AwaitingLeader);
@@ -360,6 +384,7 @@ impl Session {
         });
         let publication = match &mut self.state {
             State::Connected(publication) => publication,
+            State::Paused(_) => return Err(OfferError::BackPressured),
             State::Ended(_) => return Err(OfferError::Closed),
             State::Lost | State::AwaitLeader { .. } | State::AwaitConnection { .. } => {
                 return Err(OfferError::AwaitingLeader);
@@ -423,6 +448,9 @@ impl Session {
                     is_over = matches!(action, Action::Abort | Action::Break);
                 }
                 SessionUpdate::Ignored => {}
+                SessionUpdate::Transfer(notice) => {
+                    deferred = Some((image, DeferredEvent::Transfer(notice)));
+                }
                 SessionUpdate::NewLeader { leadership_term_id, leader_member_id, endpoints } => {
                     on_event(EgressEvent::NewLeader { leadership_term_id, leader_member_id });
                     let endpoints = text(endpoints);
@@ -444,6 +472,7 @@ impl Session {
             Some((_, DeferredEvent::Closed { detail })) => {
                 self.state = State::Ended(SessionError::ClosedByCluster { detail });
             }
+            Some((_, DeferredEvent::Transfer(notice))) => self.on_notice(&notice),
             Some((image, leader)) => self.follow_leader(handle, image, leader, now),
         }
         done
@@ -466,6 +495,7 @@ impl Session {
         self.header = session_header(self.id, leadership_term_id);
         self.image = image;
         self.assembler.clear();
+        (self.unsent_ack, self.is_pause_requested) = (None, false);
         let route = self.ingress.route_to(handle, leader_member_id, &endpoints, Vec::new());
         self.state = match route {
             Ok(route) => State::AwaitConnection { since: now.mono, route: Box::new(route) },
@@ -475,7 +505,9 @@ impl Session {
 
     /// Asks the leader, if one is connected, to close the session.
     pub(crate) fn close(mut self) {
-        let State::Connected(publication) = &mut self.state else { return };
+        let (State::Connected(publication) | State::Paused(publication)) = &mut self.state else {
+            return;
+        };
         let request = encode(&SessionCloseRequest {
             leadership_term_id: self.leadership_term_id,
             cluster_session_id: self.id,

@@ -106,6 +106,9 @@ runtime::config! {
         /// Minimum term length in bytes of response channels that set none. They get the log's term
         /// length if that is longer.
         egress_term_length: i32 = 0, "coracle.cluster.egress.term.length";
+        /// Whether a transfer of leadership stops clients of Aeron from sending, by an additional
+        /// `NewLeaderEvent`: see docs/upgrade.md.
+        diverts_clients: bool = false, "coracle.cluster.transfer.divert.clients";
         /// Channel of the log; without an endpoint the leader sends the log to each member.
         log_channel: String = String::from("aeron:udp?term-length=64m"),
             "aeron.cluster.log.channel";

@@ -2,6 +2,7 @@
 //! the same streams.
 
 pub mod codec;
+mod notice;
 
 use std::collections::BTreeMap;
 

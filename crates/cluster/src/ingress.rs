@@ -16,6 +16,8 @@ use client::{
 use consensus::{ClientInput, ClusterSessionId};
 use runtime::{Nanos, Now};
 use wire::cluster::ingress::SessionMessageHeader;
+use wire::cluster::transfer::TransferAck;
+use wire::message::Message as _;
 use wire::position::{SessionId, StreamId};
 
 use codec::{FromClient, IngressError};
@@ -96,6 +98,8 @@ pub struct Ingress {
     streams: Vec<Stream>,
     /// The image to which each session is linked: see the top of this file.
     links: BTreeMap<ClusterSessionId, CorrelationId>,
+    /// For each session whose client replaces its publication: an id above that of the old image.
+    replaced: BTreeMap<ClusterSessionId, CorrelationId>,
 }
 
 impl Ingress {
@@ -111,6 +115,7 @@ impl Ingress {
             is_ipc_allowed: config.ingress_ipc_allowed && !settings.ingress.is_ipc(),
             streams: Vec::new(),
             links: BTreeMap::new(),
+            replaced: BTreeMap::new(),
         }
     }
 
@@ -145,6 +150,7 @@ impl Ingress {
     pub fn close(&mut self) {
         self.streams.clear();
         self.links.clear();
+        self.replaced.clear();
     }
 
     /// Receives new subscriptions and images from the driver. Reports each session whose image is
@@ -180,7 +186,8 @@ impl Ingress {
             }
             stream.update_images(|image| {
                 self.links.retain(|&session, link| {
-                    if *link == image {
+                    let is_replaced = self.replaced.get(&session).is_some_and(|id| image.0 < id.0);
+                    if *link == image && !is_replaced {
                         on_input(ClientInput::IngressLost(session));
                     }
                     *link != image
@@ -239,6 +246,14 @@ impl Ingress {
     /// Removes the link of a session whose client is disconnected.
     pub fn forget(&mut self, session: ClusterSessionId) {
         self.links.remove(&session);
+        self.replaced.remove(&session);
+    }
+
+    /// Called before a client is asked to replace its publication. The end of an image that exists
+    /// now then does not end the session.
+    pub(crate) fn expect_new_image(&mut self, session: ClusterSessionId) {
+        // The driver numbers images and requests in one sequence.
+        self.replaced.insert(session, self.handle.next_correlation_id());
     }
 }
 
@@ -250,6 +265,9 @@ pub trait IngressHandler {
     /// Handles a message that [`SessionMessageHeader::split`] does not accept, such as a request to
     /// connect. `transport` is the session id of the client's publication.
     fn take(&mut self, message: FromClient<'_>, transport: SessionId) -> IngressOutcome;
+
+    /// Handles a client's acknowledgement of a notice about a transfer of leadership.
+    fn on_transfer_ack(&mut self, _ack: &TransferAck) {}
 }
 
 /// The earlier name of [`IngressHandler`].
@@ -266,7 +284,12 @@ fn take_other(
 ) -> IngressOutcome {
     match codec::decode(message.payload()) {
         Ok(Some(decoded)) => handler.take(decoded, message.session_id()),
-        Ok(None) => IngressOutcome::Done,
+        Ok(None) => {
+            if let Ok(ack) = TransferAck::decode(message.payload()) {
+                handler.on_transfer_ack(&ack);
+            }
+            IngressOutcome::Done
+        }
         Err(error) => {
             on_error(error.into());
             IngressOutcome::Done

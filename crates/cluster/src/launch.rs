@@ -30,6 +30,7 @@ use crate::authentication::Authenticator;
 use crate::config::{Config, Settings};
 use crate::directory::Directory;
 use crate::module::Module;
+use crate::transfer::CloseHandle;
 
 /// Stream id of the archive's responses to the module of cluster 0. Services use the ids after it.
 const ARCHIVE_RESPONSE_STREAM: i32 = 120;
@@ -68,6 +69,7 @@ pub struct ConsensusModule {
     config: Config,
     ports: Ports,
     stage: Stage,
+    close_handle: CloseHandle,
 }
 
 /// The stream id of the archive's responses. Replaces the default id by one that only this cluster
@@ -120,7 +122,13 @@ pub fn launch(
     let connecting = Client::connect(aeron, ports, now);
     let startup = StartupContext { directory, authenticator, settings, archive };
     let stage = Stage::Connecting(Box::new((connecting, startup)));
-    Ok(ConsensusModule { name, config, ports: ports.clone(), stage })
+    Ok(ConsensusModule {
+        name,
+        config,
+        ports: ports.clone(),
+        close_handle: CloseHandle::default(),
+        stage,
+    })
 }
 
 impl ConsensusModule {
@@ -131,6 +139,28 @@ impl ConsensusModule {
         match &self.stage {
             Stage::Running(module) => Some(&module.core),
             _ => None,
+        }
+    }
+
+    /// Returns the handle with which another thread prepares an orderly end of this module.
+    #[must_use]
+    pub fn close_handle(&self) -> CloseHandle {
+        self.close_handle.clone()
+    }
+
+    /// Makes this module obey the handle of an earlier one, which it replaces.
+    pub fn set_close_handle(&mut self, handle: CloseHandle) {
+        self.close_handle = handle;
+    }
+
+    /// A module that does not run has nothing to prepare.
+    #[cold]
+    fn prepare_to_close(&mut self, now: Now) {
+        if let Stage::Running(module) = &mut self.stage {
+            module.core.prepare_to_close(now);
+        }
+        if self.core().is_none_or(Consensus::may_close) {
+            self.close_handle.set_prepared();
         }
     }
 
@@ -158,6 +188,9 @@ impl Agent for ConsensusModule {
     }
 
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
+        if self.close_handle.is_requested() {
+            self.prepare_to_close(now);
+        }
         self.step(now)
     }
 

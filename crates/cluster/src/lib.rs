@@ -42,5 +42,6 @@ pub mod statistics;
 pub mod storage;
 #[cfg(test)]
 mod testing;
+pub mod transfer;
 
 pub use launch::{ConsensusModule, LaunchError, launch};

@@ -15,6 +15,7 @@ mod event_log;
 mod events;
 mod heartbeats;
 mod monitoring;
+mod transfer;
 mod validation;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -46,6 +47,7 @@ use crate::storage::StorageWatch;
 use corruption::ReportTimer;
 use event_log::LoggedState;
 use heartbeats::HeartbeatWatch;
+use transfer::TransferState;
 use validation::SnapshotValidation;
 
 /// Interval of ticks during an election: much shorter than the timeouts of the core. Also the
@@ -109,6 +111,7 @@ pub(crate) struct State {
     snapshot_validation: SnapshotValidation,
     /// Requests of backups and standbys that have no reply yet.
     backups: Backups,
+    transfer: TransferState,
     storage: StorageWatch,
     next_storage_check: Nanos,
     /// The message with which the member ends if its archive or storage is lost.
@@ -138,6 +141,7 @@ impl State {
             corrupt_snapshots: VecDeque::new(),
             snapshot_validation: SnapshotValidation::default(),
             backups: Backups::default(),
+            transfer: TransferState::default(),
             storage: StorageWatch::default(),
             next_storage_check: Nanos(0),
             storage_failure: None,
@@ -192,6 +196,7 @@ impl Module {
         }
         if self.core.halted().is_none() {
             work = work.and(self.receive_events(is_full_pass, now)?);
+            self.receive_transfer_events(is_full_pass, now)?;
             if is_full_pass {
                 self.receive_refusals(now);
                 work = work.and(self.answer_backups(now));
@@ -204,6 +209,7 @@ impl Module {
             self.core.handle(now, Input::Tick);
         }
         work = work.and(Work::done(self.perform_actions(now)?)).due(self.next_timer(now));
+        work = work.and(Work::done(self.perform_transfer_actions())).due(self.core.transfer_due());
         work = work.due(self.core.tick_due().unwrap_or(now.mono + TICK));
         self.gauges.show(&self.core);
         self.statistics.measure(&self.core, now.mono);

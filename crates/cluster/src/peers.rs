@@ -11,6 +11,7 @@
 pub mod codec;
 mod introduction;
 mod proofs;
+mod transfer;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,6 +24,7 @@ use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError, SemanticVersion};
 use wire::cluster::peer::Peer;
 use wire::cluster::proof::PROOF_LENGTH;
+use wire::cluster::transfer::MemberTransfer;
 use wire::position::StreamId;
 
 use crate::authentication::MemberAccess;
@@ -100,6 +102,8 @@ pub struct Peers {
     proofs: Proofs,
     /// Messages of backups and standbys that the caller has not taken yet.
     from_backups: VecDeque<FromBackup>,
+    /// Messages for a transfer of leadership that the caller has not taken yet.
+    transfer_messages: VecDeque<MemberTransfer>,
     buffer: Vec<u8>,
 }
 
@@ -145,6 +149,7 @@ impl Peers {
             differences: BTreeMap::new(),
             proofs: Proofs::new(settings.cluster_id, settings.own.id, other_ids),
             from_backups: VecDeque::new(),
+            transfer_messages: VecDeque::new(),
             // Long enough for every message. Grows if an introduction needs more.
             buffer: vec![0; 2048],
         }
@@ -201,9 +206,23 @@ impl Peers {
     ) -> usize {
         let Self { assembler, subscription, app_version, options, differences, .. } = self;
         let (from_backups, proofs) = (&mut self.from_backups, &mut self.proofs);
+        let transfer_messages = &mut self.transfer_messages;
         subscription.poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment(fragment, |message| {
                 let (bytes, session_id) = (message.payload(), message.session_id());
+                if let Ok(Some(message)) = MemberTransfer::decode(bytes) {
+                    let report = |text| on_error(PeerError::Options(text));
+                    if proofs.accept_from(
+                        Some(transfer::sender(&message)),
+                        bytes,
+                        session_id,
+                        report,
+                    ) && transfer_messages.len() < transfer::RECEIVED_MAX
+                    {
+                        transfer_messages.push_back(message);
+                    }
+                    return;
+                }
                 let message = match decode(bytes, *app_version) {
                     Ok(Some(message)) => message,
                     Ok(None) => return queue_from_backup(bytes, from_backups),
@@ -283,7 +302,6 @@ impl Peers {
         message: &PeerMessage,
         introduction: Option<&Introduction>,
     ) -> Result<(), PeerError> {
-        let Some((_, Link::Open(publication))) = self.links.get_mut(&to) else { return Ok(()) };
         if !self.proofs.may_send(to, message) {
             return Ok(());
         }
@@ -293,6 +311,13 @@ impl Peers {
         {
             length += introduction::encode(introduction, &self.options, &mut self.buffer, length)?;
         }
+        self.send_encoded(to, length);
+        Ok(())
+    }
+
+    /// Sends the first `length` bytes of the buffer, with a proof if the cluster has a secret.
+    fn send_encoded(&mut self, to: MemberId, mut length: usize) {
+        let Some((_, Link::Open(publication))) = self.links.get_mut(&to) else { return };
         if let Some(proof) = self.proofs.create(to, &self.buffer[..length]) {
             let end = length + PROOF_LENGTH;
             self.buffer.resize(end.max(self.buffer.len()), 0);
@@ -305,7 +330,6 @@ impl Peers {
                 _ => break,
             }
         }
-        Ok(())
     }
 }
 

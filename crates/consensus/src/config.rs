@@ -188,6 +188,8 @@ pub struct Rules {
     pub commit_within_recorded: bool,
     /// The candidate term is stored, and binds this member after a restart.
     pub vote_saved: bool,
+    /// A leader hands over its leadership only when its whole log is committed and applied.
+    pub drain_before_hand_over: bool,
 }
 
 impl Default for Rules {
@@ -218,6 +220,7 @@ impl Default for Rules {
             settle_by_commit: true,
             commit_within_recorded: true,
             vote_saved: true,
+            drain_before_hand_over: true,
         }
     }
 }

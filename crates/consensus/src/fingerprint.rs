@@ -122,7 +122,7 @@ impl Consensus {
     /// drained, its wall clock must stand still, and no two inputs may have the same time.
     #[doc(hidden)]
     pub fn fingerprint(&self, with_waits: bool, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
-        let Self { ctx, election, is_log_back_pressured: _ } = self;
+        let Self { ctx, election, is_log_back_pressured: _, transfers: _ } = self;
         let mut writer = FingerprintWriter { rename, word, with_waits };
         ctx.fingerprint(election, &mut writer);
         election.fingerprint(ctx, &mut writer);
@@ -194,6 +194,8 @@ impl Context {
             commit_position,
             closed_leader,
             refused_term: _,
+            // Changes only when waits end. In the model, each wait may end at any time.
+            succession: _,
             last_update,
             verified,
         } = leadership;

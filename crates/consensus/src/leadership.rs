@@ -6,6 +6,7 @@ use wire::time::Nanos;
 use crate::config::Config;
 use crate::id::{LeadershipTermId, MemberId};
 use crate::session::ClusterInfo;
+use crate::transfer::succession::Succession;
 
 /// Role of this member in the cluster (counter type 201).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +45,8 @@ pub(crate) struct Leadership {
     /// was still running. So after further refusals in that term, this member waits longer before
     /// it leaves the term again.
     pub(crate) refused_term: Option<LeadershipTermId>,
+    /// The successor that a leader named last when it stepped down.
+    pub(crate) succession: Option<Succession>,
     /// When this member last accepted a leader's message or came into service as the leader. If
     /// neither has happened yet: when this member started.
     pub(crate) last_update: Nanos,
@@ -59,6 +62,7 @@ impl Leadership {
             commit_position: Position(0),
             closed_leader: None,
             refused_term: None,
+            succession: None,
             last_update: now,
             verified: None,
         }

@@ -107,6 +107,7 @@ mod state;
 mod status;
 mod term;
 mod timer;
+mod transfer;
 mod votes;
 mod waits;
 
@@ -141,6 +142,7 @@ pub use recovery::{Recovery, SnapshotEntry, SnapshotSet, newest_snapshot};
 pub use snapshot::SnapshotItem;
 pub use snapshot_report::{SnapshotPosition, SnapshotResult, SnapshotState};
 pub use term::{Incoherent, TermRecord, TermTable};
+pub use transfer::{ClientNotice, TransferError};
 
 use wire::time::Now;
 
@@ -149,6 +151,7 @@ use election::Election;
 use input::PositionUpdate;
 use service::Barrier;
 use session::Connect;
+use transfer::Transfers;
 
 /// Maximum number of transitions of the election after one input. Correct code needs fewer: the
 /// limit only ends a loop that a bug in a phase would cause.
@@ -160,6 +163,7 @@ pub struct Consensus {
     ctx: Context,
     election: Election,
     is_log_back_pressured: bool,
+    transfers: Transfers,
 }
 
 impl Consensus {
@@ -173,7 +177,8 @@ impl Consensus {
         ctx.state.services.expect(Barrier::Start, position);
         ctx.complete_barriers();
         ctx.expect_recorded(position);
-        Self { ctx, election: Election::Starting, is_log_back_pressured: false }
+        let transfers = Transfers::default();
+        Self { ctx, election: Election::Starting, transfers, is_log_back_pressured: false }
     }
 
     /// Restores one item of the module's snapshot. Pass in all items in order, before any input.
@@ -271,6 +276,7 @@ impl Consensus {
         let is_in_service = self.election.state() == ElectionState::Closed;
         self.ctx.advance_snapshot_reports(input, is_in_service);
         if *input == Input::Tick {
+            self.advance_transfer();
             self.ctx.state.sessions.expire_leaving(self.ctx.now.mono);
             let leads = self.leads();
             let Context { config, log, now, .. } = &mut self.ctx;
@@ -451,6 +457,7 @@ impl Consensus {
         let is_control_pending = ctx.control.termination.is_some() || ctx.control.request.is_some();
         if self.is_log_back_pressured
             || is_control_pending
+            || self.transfers.holds_ingress()
             || ctx.control.state != ModuleState::Active
         {
             return Admit::Wait;
@@ -504,6 +511,11 @@ impl Consensus {
         self.ctx.now = now;
         let Election::Leader(leader) = &mut self.election else { return 0 };
         if !self.ctx.out.is_persisted() {
+            return 0;
+        }
+        if self.transfers.holds_events() {
+            // No entry waits for the log now, so back pressure must not hold back the ingress.
+            self.is_log_back_pressured = false;
             return 0;
         }
         let (count, result) = publish::drain(leader, &mut self.ctx, &mut perform);

@@ -1,5 +1,7 @@
 //! [`ClusterControl`]: reads the counters of a member, and sends an operator's requests to it.
 
+mod transfer;
+
 use std::path::{Path, PathBuf};
 
 use cluster::counters::Gauge;
@@ -7,6 +9,9 @@ use consensus::Toggle;
 use memory::counters::CounterRecord;
 use runtime::Now;
 use wire::cluster::Role;
+use wire::counters::CounterTypeId;
+
+pub use transfer::TransferRequestError;
 
 use crate::directory::{DirectoryError, DriverDirectory};
 
@@ -94,9 +99,13 @@ impl ClusterControl {
     }
 
     fn record(&self, gauge: Gauge) -> Option<CounterRecord> {
+        self.record_of_type(gauge.type_id())
+    }
+
+    fn record_of_type(&self, type_id: CounterTypeId) -> Option<CounterRecord> {
         let key = self.cluster_id.to_le_bytes();
         let records = self.directory.counters().records().filter(|record| {
-            record.type_id == gauge.type_id()
+            record.type_id == type_id
                 && record.key.starts_with(&key)
                 && record.state == wire::counters::state::ALLOCATED
         });

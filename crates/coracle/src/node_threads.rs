@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cluster::authentication::Authenticator;
+use cluster::transfer::CloseHandle;
 use cluster_service::ClusteredService;
+use consensus::Consensus;
 use node::{Config, Idle, LaunchError, NodeAgents, Relief, Threads};
 use os::thread::AgentThread;
 use runtime::active_clock::{ActiveClock, ActiveClockAgent};
@@ -25,6 +27,11 @@ use crate::relief_thread::ReliefThread;
 
 /// Interval at which [`Node::wait_unless`] checks whether the node has ended or must stop.
 const INTERVAL: Nanos = Nanos::from_millis(100);
+
+/// Interval at which a closing node checks whether its consensus module is prepared for the end.
+const CLOSE_INTERVAL: Nanos = Nanos::from_millis(1);
+/// How long a closing node waits for that, in case the module's thread is blocked.
+const CLOSE_TIMEOUT: Nanos = Nanos(Consensus::CLOSING_TIMEOUT.0 + Nanos::from_secs(1).0);
 
 /// Why a node could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +67,7 @@ pub struct Node {
     threads: Vec<(NodePart, AgentThread)>,
     /// Steps the other parts while a service keeps the node's thread busy.
     _relief: ReliefThread,
+    close_handle: CloseHandle,
     pub(crate) monitor: Option<Monitor>,
 }
 
@@ -115,12 +123,14 @@ impl Node {
         let (ports, now) = (&with_reachable_names(ports, &config), os::clock::now());
         let clock = Arc::new(ActiveClock::new(step_max, now));
         let agents = node::launch(config, services, authenticator, ports, now)?;
+        let close_handle = agents.module.close_handle();
         let (relief, agents) = threads_of(agents, (threads, idle, run), &layout);
         // The argument of `Idle::strategy` is whether the thread has sockets.
         let (strategy, network) = (idle.strategy(true), &ports.network);
         let relief =
             ReliefThread::spawn(relief, Arc::clone(&clock), strategy, Arc::clone(network))?;
-        let mut node = Self { directory, threads: Vec::new(), _relief: relief, monitor: None };
+        let mut node =
+            Self { directory, threads: Vec::new(), _relief: relief, close_handle, monitor: None };
         for (part, agent, strategy) in agents {
             let agent = Box::new(ActiveClockAgent::new(agent, Arc::clone(&clock)));
             let thread = AgentThread::spawn(agent, strategy, Arc::clone(network))?;
@@ -171,13 +181,31 @@ impl Node {
     /// Closes the services, the consensus module, the archive and the driver, in this order. The
     /// other members continue without this node.
     ///
+    /// Before that, a leader hands over its leadership, and each node waits until the other members
+    /// are a quorum without it. That usually takes up to 300 ms, and at most 8 s: see
+    /// docs/upgrade.md.
+    ///
     /// # Errors
     /// The cause, if the node had failed before.
     pub fn close(mut self) -> Result<(), Halt> {
         self.end()
     }
 
+    /// Blocks until the cluster can continue without this node, or waiting would not help.
+    fn prepare_to_close(&self) {
+        self.close_handle.prepare();
+        let deadline = os::clock::now().mono + CLOSE_TIMEOUT;
+        while !self.threads.is_empty()
+            && self.is_running()
+            && !self.close_handle.is_prepared()
+            && os::clock::now().mono < deadline
+        {
+            os::thread::sleep(CLOSE_INTERVAL);
+        }
+    }
+
     fn end(&mut self) -> Result<(), Halt> {
+        self.prepare_to_close();
         let mut result = Ok(());
         for (part, thread) in self.threads.drain(..) {
             let has_ended_by_itself = thread.is_finished();

@@ -108,7 +108,9 @@ impl Agent for RestartingModule {
         // Releases the cluster directory for the next module.
         self.module.on_close(now);
         let launched = self.launcher.launch(now);
+        let close_handle = self.module.close_handle();
         self.module = launched.map_err(|error| Halt::Failed(error.to_string()))?;
+        self.module.set_close_handle(close_handle);
         self.module.on_start(now)?;
         Ok(Work::done(1))
     }

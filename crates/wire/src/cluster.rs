@@ -9,6 +9,7 @@
 //! | [`service`] | consensus module to its services, and services to the module | 104 and 105 |
 //! | [`peer`] | member to member | 108 |
 //! | [`introduction`] | member to member, appended to messages of [`peer`]; only Coracle | 108 |
+//! | [`transfer`] | member to member, and between leader and client; only Coracle | 108, 101, 102 |
 //! | [`backup`] | backup or standby to member | 108; the request names the stream of the answer |
 //! | [`retention`] | member to member, and consensus module to its services; only Coracle | 108 and 104 |
 //! | [`snapshot`] | service to archive, and consensus module to archive | 106 and 107 |
@@ -34,6 +35,7 @@ pub mod recording_log;
 pub mod retention;
 pub mod service;
 pub mod snapshot;
+pub mod transfer;
 
 use crate::bytes::SemanticVersion;
 use crate::open_enum::open_enum;

@@ -7,6 +7,7 @@ use consensus::{
 };
 use runtime::{Halt, Now};
 use wire::cluster::ingress::{SessionMessageHeader, payload_length_max};
+use wire::cluster::transfer::TransferAck;
 use wire::position::{Position, SessionId};
 
 use super::failed;
@@ -58,6 +59,11 @@ impl IngressHandler for ClientMessageHandler<'_> {
     fn message(&mut self, header: &SessionMessageHeader, payload: &[u8]) -> IngressOutcome {
         let session = ClusterSessionId(header.cluster_session_id);
         self.append(session, LeadershipTermId(header.leadership_term_id), payload)
+    }
+
+    fn on_transfer_ack(&mut self, ack: &TransferAck) {
+        self.end_run();
+        self.core.on_transfer_ack(ack);
     }
 
     fn take(&mut self, message: FromClient<'_>, transport: SessionId) -> IngressOutcome {

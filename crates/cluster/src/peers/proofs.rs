@@ -64,9 +64,13 @@ impl Proofs {
     /// leader to follow. No other message is needed before that: each member sends canvass
     /// positions when it starts, and whenever it has no leader.
     pub(super) fn may_send(&self, to: MemberId, message: &PeerMessage) -> bool {
-        !self.needs_proof(Some(to))
-            || self.proven.contains(&to)
+        self.is_trusted(to)
             || matches!(message, PeerMessage::CanvassPosition(_) | PeerMessage::RequestVote(_))
+    }
+
+    /// Whether a member needs no proof, or its last message had a valid one.
+    pub(super) fn is_trusted(&self, member: MemberId) -> bool {
+        !self.needs_proof(Some(member)) || self.proven.contains(&member)
     }
 
     /// The proof for an encoded message; `None` if this member has no secret.
@@ -86,11 +90,21 @@ impl Proofs {
         session_id: SessionId,
         report: impl FnOnce(String),
     ) -> bool {
+        self.accept_from(sender(message), bytes, session_id, report)
+    }
+
+    /// Like [`Proofs::accept`], for any message. `named` is the sender that the message names.
+    pub(super) fn accept_from(
+        &mut self,
+        named: Option<MemberId>,
+        bytes: &[u8],
+        session_id: SessionId,
+        report: impl FnOnce(String),
+    ) -> bool {
         let split = Proof::split(bytes);
         if split.is_none() && !self.is_required {
             return true;
         }
-        let named = sender(message);
         let from = named.filter(|id| self.others.contains(id));
         if split.is_some_and(|(bytes, proof)| self.is_valid(bytes, &proof)) {
             self.proven.extend(from);

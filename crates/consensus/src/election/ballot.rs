@@ -252,7 +252,8 @@ impl CandidateBallot {
         // may last longer, because its length doubles with each failed election.
         let (configured, longest) = (ctx.wait(Wait::UnanimousVotes), ctx.wait(Wait::Ballot));
         let is_due = self.timer.has_elapsed(ctx, configured);
-        if is_due && is_elected && ctx.members.is_quorum_leader(term, quorum) {
+        let is_quorum_enough = is_due || ctx.is_successor();
+        if is_quorum_enough && is_elected && ctx.members.is_quorum_leader(term, quorum) {
             return leader::win(ctx);
         }
         // A ballot also ends after the configured timeout if it cannot be won, or if another

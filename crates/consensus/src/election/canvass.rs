@@ -119,6 +119,7 @@ pub(crate) fn on_peer_report(ctx: &mut Context, input: &Input<'_>) {
                 if ctx.leadership.closed_leader == Some(m.follower_member_id) {
                     ctx.leadership.closed_leader = None;
                 }
+                ctx.answer_successor(m.follower_member_id);
             }
         }
         PeerMessage::NewLeadershipTerm(m) => {
@@ -212,7 +213,7 @@ impl Canvass {
             let (leader, probed) = (comparison.answer.leader_member_id, comparison.probed_term());
             ctx.send_probe(leader, probed.previous());
         }
-        if !ctx.may_be_candidate() {
+        if !ctx.may_be_candidate() || ctx.awaits_successor() {
             return Election::Canvass(self);
         }
         // A nomination would discard the comparison with a leader, so this member waits while that
@@ -223,9 +224,10 @@ impl Canvass {
         }
         update_own_log(ctx);
         let (own, quorum) = (ctx.own_log(), ctx.config.quorum());
+        let is_quorum_enough = now >= self.deadline(ctx) || ctx.is_successor();
         let is_candidate =
             ctx.members.is_unanimous_candidate(own, ctx.leadership.closed_leader, quorum)
-                || now >= self.deadline(ctx) && ctx.members.is_quorum_candidate(own, quorum);
+                || is_quorum_enough && ctx.members.is_quorum_candidate(own, quorum);
         let is_candidate = is_candidate
             && ctx.is_electable(&ctx.membership_in(ctx.votes.candidate()), |it| {
                 ctx.members.would_vote(it, own)
@@ -234,6 +236,7 @@ impl Canvass {
             return Election::Canvass(self);
         }
         let is_first = ctx.config.appointed_leader == Some(ctx.id())
+            || ctx.is_successor()
             || ctx.members.is_first_candidate(ctx.own_log());
         let at = now + ctx.waits.nomination_delay(is_first, ctx.history.is_extended_canvass);
         ctx.history.is_extended_canvass = false;

@@ -1,0 +1,72 @@
+//! Sends clients the notices of a transfer of leadership.
+
+use consensus::{ClientNotice, ClusterSessionId, LeadershipTermId, Outcome};
+use wire::cluster::egress::NewLeaderEvent;
+use wire::message::Message;
+
+use super::{Egress, Link, SEND_ATTEMPTS, outcome};
+use crate::config::Settings;
+use crate::members;
+
+impl Egress {
+    /// Sends a notice. Returns `BackPressured` until the client is connected and has room for it,
+    /// because a paused client would wait forever for a notice that was dropped.
+    pub(crate) fn send_notice(
+        &mut self,
+        session: ClusterSessionId,
+        notice: &ClientNotice,
+        settings: &Settings,
+    ) -> Outcome {
+        let publication = match self.links.get(&session) {
+            None | Some(Link::Unreachable) => return Outcome::Done,
+            Some(Link::Requested(_) | Link::Created(_)) => return Outcome::BackPressured,
+            Some(Link::Connected(publication)) => publication,
+        };
+        let (own, buffer) = (&settings.own, &mut self.buffer);
+        let is_encoded = match *notice {
+            ClientNotice::Transfer(message) => encode(&message, buffer),
+            // The consensus endpoint has no subscription for ingress, so a publication to it never
+            // connects. Unlike an arbitrary port, it is known to belong to this member.
+            ClientNotice::Divert(term) => {
+                encode_new_leader(session, term, &own.consensus, settings, buffer)
+            }
+            ClientNotice::Recall(term) => {
+                encode_new_leader(session, term, &own.ingress, settings, buffer)
+            }
+            _ => false,
+        };
+        if !is_encoded {
+            return Outcome::Done;
+        }
+        let mut attempts = (0..SEND_ATTEMPTS).map(|_| outcome(publication.offer(buffer)));
+        attempts.find_map(|sent| sent).unwrap_or(Outcome::BackPressured)
+    }
+}
+
+/// Encodes an event that names this member as the leader, with `endpoint` as its ingress endpoint.
+fn encode_new_leader(
+    session: ClusterSessionId,
+    term: LeadershipTermId,
+    endpoint: &str,
+    settings: &Settings,
+    buffer: &mut Vec<u8>,
+) -> bool {
+    let mut all = settings.members.clone();
+    for member in all.iter_mut().filter(|member| member.id == settings.own.id) {
+        endpoint.clone_into(&mut member.ingress);
+    }
+    let endpoints = members::ingress_endpoints(&all);
+    let event = NewLeaderEvent {
+        leadership_term_id: term.0,
+        cluster_session_id: session.0,
+        leader_member_id: settings.own.id.0,
+        ingress_endpoints: endpoints.as_bytes(),
+    };
+    encode(&event, buffer)
+}
+
+/// Returns false if a field is too long.
+fn encode<'a>(message: &impl Message<'a>, buffer: &mut Vec<u8>) -> bool {
+    buffer.resize(message.encoded_length(), 0);
+    message.encode(buffer).is_ok()
+}

@@ -1,0 +1,75 @@
+//! Does the I/O for transfers of leadership, and for the preparation of an orderly end.
+
+use consensus::{ClientNotice, ElectionState};
+use runtime::event_log::codes::cluster as codes;
+use runtime::{Halt, Now};
+
+use super::{Module, failed};
+use crate::transfer::counters::TransferCounters;
+use crate::transfer::service_positions::ServicePositions;
+
+/// What the module keeps for transfers between its passes.
+#[derive(Default)]
+pub(super) struct TransferState {
+    /// `None` before the first pass.
+    counters: Option<TransferCounters>,
+    service_positions: ServicePositions,
+}
+
+impl Module {
+    /// Passes an operator's request, the position of the services and the messages of other members
+    /// to the core. Only full passes look for requests.
+    pub(super) fn receive_transfer_events(
+        &mut self,
+        is_full_pass: bool,
+        now: Now,
+    ) -> Result<(), Halt> {
+        if is_full_pass {
+            self.update_transfer_counters(now)?;
+        }
+        let Self { core, client, config, peers, state, .. } = self;
+        if core.needs_service_position() && core.election_state() == ElectionState::Closed {
+            let (stream_id, term) = (config.channels.log_stream_id, core.leadership_term_id());
+            let slowest =
+                state.transfer.service_positions.slowest(&client.handle(), stream_id, term);
+            // Without counters of services, only the module's own position counts.
+            core.set_service_position(slowest.unwrap_or_else(|| core.log_position()));
+        }
+        while let Some(message) = peers.next_transfer_message() {
+            core.on_transfer_message(&message, now);
+        }
+        Ok(())
+    }
+
+    fn update_transfer_counters(&mut self, now: Now) -> Result<(), Halt> {
+        let Self { core, client, config, state, events, .. } = self;
+        let counters = state.transfer.counters.get_or_insert_with(|| {
+            core.set_diverting_clients(config.channels.diverts_clients);
+            TransferCounters::new(&client.handle(), config.member.cluster_id)
+        });
+        let Some(result) = counters.update(core, now).map_err(failed)? else { return Ok(()) };
+        let text = match result {
+            Ok(leader) => format!("leadership is transferred to member {}", leader.0),
+            Err(error) => format!("leadership is not transferred: {error}"),
+        };
+        events.log_all(|| [(codes::STATE_CHANGE, text)]);
+        Ok(())
+    }
+
+    /// Sends the core's messages to other members and its notices to clients.
+    pub(super) fn perform_transfer_actions(&mut self) -> usize {
+        let Self { core, peers, egress, ingress, settings, state, .. } = self;
+        let messages = core.drain_transfer_messages(|to, message| {
+            if let Err(error) = peers.send_transfer_message(to, message) {
+                state.findings.push(error.to_string());
+            }
+        });
+        let notices = core.drain_transfer_notices(|session, notice| {
+            if matches!(notice, ClientNotice::Divert(_)) {
+                ingress.expect_new_image(session);
+            }
+            egress.send_notice(session, notice, settings)
+        });
+        messages + notices
+    }
+}

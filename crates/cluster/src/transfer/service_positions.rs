@@ -1,0 +1,77 @@
+//! Finds out how far the services of this member have read the log.
+//!
+//! Services do not report that to the consensus module. But the driver has a counter with the
+//! position of each subscriber, for containers of Aeron too.
+
+use client::{CounterReader, CounterTypeId, Handle};
+use consensus::LeadershipTermId;
+use wire::position::Position;
+
+/// Containers subscribe to the log with this alias, followed by their service id.
+const SERVICE_ALIAS: &str = "alias=log-sc-";
+/// Offset of the stream id, an `i32`, in the key of a subscriber's position.
+const STREAM_ID_OFFSET: usize = 12;
+
+/// The position counters of the services' subscriptions to the live log.
+#[derive(Default)]
+pub(crate) struct ServicePositions {
+    /// The term in which the counters were found. Each term has other ones.
+    term: Option<LeadershipTermId>,
+    /// Each counter with its registration id.
+    counters: Vec<(CounterReader, i64)>,
+}
+
+impl ServicePositions {
+    /// The position of the slowest service; `None` if no service reads the log. Call this only
+    /// while the member is in service in `term`, because all services have joined the log then.
+    pub(crate) fn slowest(
+        &mut self,
+        handle: &Handle,
+        log_stream_id: i32,
+        term: LeadershipTermId,
+    ) -> Option<Position> {
+        let all = handle.counters();
+        let is_live = |(reader, id): &(CounterReader, i64)| all.is_registered(reader.id(), *id);
+        if self.term != Some(term) || self.counters.is_empty() || !self.counters.iter().all(is_live)
+        {
+            (self.term, self.counters) = (Some(term), find(handle, log_stream_id));
+        }
+        self.counters.iter().map(|(reader, _)| Position(reader.get())).min()
+    }
+}
+
+/// Finds the newest counter of each service. A service may still have that of an earlier term.
+fn find(handle: &Handle, log_stream_id: i32) -> Vec<(CounterReader, i64)> {
+    let all = handle.counters();
+    let ids = all.ids().filter(|&id| all.type_id(id) == Some(CounterTypeId::SUBSCRIBER_POSITION));
+    let mut records: Vec<_> = ids
+        .filter_map(|id| all.record(id))
+        .filter(|record| all.is_registered(record.id, record.registration_id))
+        .filter(|record| record.key[STREAM_ID_OFFSET..].starts_with(&log_stream_id.to_le_bytes()))
+        .filter_map(|record| Some((service_id(&record.label)?, record)))
+        .collect();
+    records.sort_by_key(|(service, record)| (*service, std::cmp::Reverse(record.registration_id)));
+    records.dedup_by_key(|(service, _)| *service);
+    records
+        .iter()
+        .filter_map(|(_, record)| Some((all.reader(record.id).ok()?, record.registration_id)))
+        .collect()
+}
+
+/// The service id in the label of a subscriber's position; `None` if the subscriber is no service.
+fn service_id(label: &str) -> Option<u32> {
+    let (_, rest) = label.split_once(SERVICE_ALIAS)?;
+    rest.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_subscriptions_of_services_have_a_service_id() {
+        let label = |alias| format!("sub-pos: 41 -7 100 aeron:udp?tags=9|alias={alias}|x=1 @0");
+        assert_eq!(service_id(&label("log-sc-12")), Some(12));
+        assert_eq!(service_id(&label("log-cm")), None);
+    }
+}

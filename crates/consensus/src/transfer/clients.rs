@@ -1,0 +1,192 @@
+//! Pauses the clients before the leader hands over, so that no message is on its way to the leader.
+//!
+//! A client acknowledges a notice on its ingress stream, after its last message. So the leader has
+//! appended all messages of the client when the acknowledgement of the pause arrives.
+//!
+//! Clients of Aeron and of earlier versions ignore notices. The leader can *divert* them instead:
+//! it announces itself as a new leader, with an endpoint that accepts no ingress. Such a client
+//! closes its publication, and its offers fail until the next leader announces itself.
+
+use alloc::collections::BTreeMap;
+
+use wire::cluster::transfer::{NoticeKind, TransferAck, TransferNotice};
+use wire::time::Nanos;
+
+use crate::Consensus;
+use crate::action::Outcome;
+use crate::id::{ClusterSessionId, LeadershipTermId};
+use crate::session::{Sessions, Stage};
+
+/// How long the leader accepts messages after the pause began, if some clients may stop sending
+/// without an acknowledgement: diverted clients, and those that connected after the announcement.
+const UNACKNOWLEDGED_WAIT: Nanos = Nanos::from_millis(10);
+
+/// A message that the agent has to send to a client during a transfer of leadership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClientNotice {
+    /// A notice that only clients of Coracle read.
+    Transfer(TransferNotice),
+    /// A `NewLeaderEvent` of this term that names this member with an endpoint without ingress.
+    Divert(LeadershipTermId),
+    /// A `NewLeaderEvent` of this term that names this member with its true endpoint.
+    Recall(LeadershipTermId),
+}
+
+/// The leader's notices to its clients, and their acknowledgements.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Clients {
+    /// Id of the newest notice. Acknowledgements of older ones do not count.
+    notice_id: i64,
+    /// Whether clients that did not acknowledge the announcement are diverted.
+    diverts: bool,
+    /// Whether the newest notice is a pause.
+    is_pausing: bool,
+    /// Whether the pause lasts for at least [`UNACKNOWLEDGED_WAIT`].
+    has_minimum_wait: bool,
+    clients: BTreeMap<ClusterSessionId, Client>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Client {
+    /// Whether the leader waits for the acknowledgement of the newest notice.
+    is_awaited: bool,
+    /// The notice that is not sent yet.
+    unsent: Option<NoticeKind>,
+    diversion: Diversion,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Diversion {
+    #[default]
+    None,
+    DivertDue,
+    Diverted,
+    RecallDue,
+}
+
+fn open_sessions(sessions: &Sessions) -> impl Iterator<Item = ClusterSessionId> {
+    sessions.iter().filter(|(_, session)| session.stage == Stage::Open).map(|(id, _)| id)
+}
+
+impl Clients {
+    /// Asks all clients for an acknowledgement. A client that has not been sent the end of an
+    /// earlier pause yet gets that notice instead.
+    pub(super) fn announce(&mut self, sessions: &Sessions) {
+        self.notice_id += 1;
+        self.clients.retain(|&id, _| sessions.is_open(id));
+        for id in open_sessions(sessions) {
+            let client = self.clients.entry(id).or_default();
+            client.is_awaited = true;
+            client.unsent.get_or_insert(NoticeKind::Announce);
+        }
+    }
+
+    /// Asks all clients to pause. Waits only for those that have acknowledged the announcement.
+    pub(super) fn pause(&mut self, sessions: &Sessions) {
+        self.notice_id += 1;
+        (self.is_pausing, self.has_minimum_wait) = (true, false);
+        self.clients.retain(|&id, _| sessions.is_open(id));
+        for id in open_sessions(sessions) {
+            let announced = self.clients.get(&id);
+            let has_acknowledged = announced.is_some_and(|client| !client.is_awaited);
+            let is_diverted = self.diverts && !has_acknowledged;
+            self.has_minimum_wait |= is_diverted || announced.is_none();
+            let client = self.clients.entry(id).or_default();
+            (client.is_awaited, client.unsent) = (has_acknowledged, Some(NoticeKind::Pause));
+            if is_diverted {
+                client.diversion = Diversion::DivertDue;
+            }
+        }
+    }
+
+    /// Lets the clients continue with this leader, if they were paused.
+    pub(super) fn resume(&mut self) {
+        if !core::mem::take(&mut self.is_pausing) {
+            return;
+        }
+        for client in self.clients.values_mut() {
+            (client.is_awaited, client.unsent) = (false, Some(NoticeKind::Resume));
+            if client.diversion != Diversion::None {
+                client.diversion = Diversion::RecallDue;
+            }
+        }
+    }
+
+    /// Sends no more notices, because this member no longer leads.
+    pub(super) fn forget(&mut self) {
+        self.is_pausing = false;
+        self.clients.clear();
+    }
+
+    /// Whether all awaited clients have acknowledged the newest notice.
+    pub(super) fn have_acknowledged(&self) -> bool {
+        !self.clients.values().any(|client| client.is_awaited)
+    }
+
+    /// Whether the leader may stop reading the ingress, `waited` after the pause began.
+    pub(super) fn have_paused(&self, waited: Nanos) -> bool {
+        self.have_acknowledged() && (!self.has_minimum_wait || waited >= UNACKNOWLEDGED_WAIT)
+    }
+}
+
+impl Consensus {
+    /// Sets whether a transfer of leadership diverts the clients that ignore its notices: see
+    /// [`ClientNotice::Divert`]. By default it does not.
+    pub fn set_diverting_clients(&mut self, diverts: bool) {
+        self.transfers.clients.diverts = diverts;
+    }
+
+    /// Handles a client's acknowledgement of a notice. Pass in the client's earlier messages first.
+    pub fn on_transfer_ack(&mut self, ack: &TransferAck) {
+        let clients = &mut self.transfers.clients;
+        if ack.leadership_term_id == self.ctx.leadership.term.0
+            && ack.notice_id == clients.notice_id
+            && let Some(client) = clients.clients.get_mut(&ClusterSessionId(ack.cluster_session_id))
+        {
+            client.is_awaited = false;
+        }
+    }
+
+    /// Calls `perform` for the notices to clients that are due. Returns the number of those that
+    /// were sent. The next call repeats a notice that was back pressured.
+    pub fn drain_transfer_notices(
+        &mut self,
+        mut perform: impl FnMut(ClusterSessionId, &ClientNotice) -> Outcome,
+    ) -> usize {
+        if self.transfers.clients.clients.is_empty() {
+            return 0;
+        }
+        if !self.leads() {
+            self.transfers.clients.forget();
+        }
+        let (term, is_transferring) = (self.ctx.leadership.term, self.is_transferring());
+        let Clients { notice_id, clients, .. } = &mut self.transfers.clients;
+        let (sessions, mut count) = (&self.ctx.state.sessions, 0);
+        clients.retain(|&id, client| {
+            if !sessions.is_open(id) {
+                return false;
+            }
+            let mut send = |notice| {
+                let is_sent = perform(id, &notice) == Outcome::Done;
+                count += usize::from(is_sent);
+                is_sent
+            };
+            let notice = |kind| TransferNotice {
+                leadership_term_id: term.0,
+                cluster_session_id: id.0,
+                notice_id: *notice_id,
+                kind,
+            };
+            client.unsent.take_if(|kind| send(ClientNotice::Transfer(notice(*kind))));
+            client.diversion = match client.diversion {
+                unchanged if client.unsent.is_some() => unchanged,
+                Diversion::DivertDue if send(ClientNotice::Divert(term)) => Diversion::Diverted,
+                Diversion::RecallDue if send(ClientNotice::Recall(term)) => Diversion::None,
+                unchanged => unchanged,
+            };
+            is_transferring || client.unsent.is_some() || client.diversion != Diversion::None
+        });
+        count
+    }
+}

@@ -1,0 +1,73 @@
+//! Prepares the orderly end of a member, so that the cluster continues without a pause.
+//!
+//! A leader first hands over. Then each member, whether it led or followed, continues to follow
+//! until the other members are a quorum without it. It does not wait for members that are down.
+
+use wire::time::{Nanos, Now};
+
+use super::SEARCH_TIMEOUT;
+use super::survey::Survey;
+use crate::Consensus;
+use crate::id::LeadershipTermId;
+
+/// How long a member runs at least after its hand-over. Its driver can then repeat the last answers
+/// to clients if they were lost. A client notices such a loss at the driver's next heartbeat, which
+/// follows within 100 ms.
+const LINGER: Nanos = Nanos::from_millis(250);
+/// Longest time of the whole preparation: the search for a successor, and 2 s for the later steps.
+const CLOSING_TIMEOUT: Nanos = Nanos(SEARCH_TIMEOUT.0 + Nanos::from_secs(2).0);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Closing {
+    began: Nanos,
+    /// The last term in which this member tried to hand over. It tries once in each term.
+    attempted_in: Option<LeadershipTermId>,
+    is_done: bool,
+}
+
+impl Consensus {
+    /// Longest time from [`Self::prepare_to_close`] until [`Self::may_close`] returns true.
+    pub const CLOSING_TIMEOUT: Nanos = CLOSING_TIMEOUT;
+
+    /// Begins to prepare an orderly end of this member. Further calls have no effect.
+    pub fn prepare_to_close(&mut self, now: Now) {
+        let transfers = &mut self.transfers;
+        if !transfers.is_active() {
+            transfers.survey = Survey::new(now.mono);
+        }
+        let closing = Closing { began: now.mono, attempted_in: None, is_done: false };
+        transfers.closing.get_or_insert(closing);
+    }
+
+    /// Whether the preparation is over: the cluster no longer needs this member, or further waiting
+    /// would not help.
+    #[must_use]
+    pub fn may_close(&self) -> bool {
+        self.transfers.closing.is_some_and(|closing| closing.is_done || self.ctx.halt.is_some())
+    }
+
+    pub(super) fn advance_closing(&mut self) {
+        let Some(mut closing) = self.transfers.closing.filter(|it| !it.is_done) else { return };
+        let (now, term) = (self.ctx.mono(), self.ctx.leadership.term);
+        let search_end = closing.began + SEARCH_TIMEOUT;
+        if self.leads() && !self.is_transferring() && closing.attempted_in != Some(term) {
+            closing.attempted_in = Some(term);
+            self.begin_attempt(None, search_end);
+        }
+        let is_waiting = self.is_transferring()
+            || self.transfers.last_hand_over.is_some_and(|(_, at)| now < at + LINGER)
+            || now < search_end && self.is_needed_for_quorum();
+        closing.is_done = !is_waiting || closing.began + CLOSING_TIMEOUT <= now;
+        self.transfers.closing = Some(closing);
+    }
+
+    /// Whether the other members are not a quorum in service yet, but may soon be one. False for a
+    /// leader that could not hand over, because its end interrupts the cluster in any case.
+    fn is_needed_for_quorum(&self) -> bool {
+        let (ctx, survey) = (&self.ctx, &self.transfers.survey);
+        !self.leads()
+            && ctx.control.termination.is_none()
+            && survey.may_others_serve(ctx)
+            && survey.serving_count(ctx) < ctx.config.quorum()
+    }
+}

@@ -1,0 +1,57 @@
+//! The election after a leader has named its successor.
+//!
+//! The rules of the election stay the same; only waits change. The successor becomes candidate as
+//! soon as a quorum has reported, and wins as soon as a quorum has voted, as if its timeouts had
+//! expired. The other members wait longer before they become candidates.
+
+use wire::time::Nanos;
+
+use crate::context::Context;
+use crate::id::{LeadershipTermId, MemberId};
+use crate::waits::Wait;
+
+/// The member that the leader of `term` has named when it stepped down.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Succession {
+    successor: MemberId,
+    term: LeadershipTermId,
+    /// From this time on the ordinary waits apply, because the successor may have failed.
+    expires_at: Nanos,
+}
+
+impl Context {
+    /// Prefers `successor` as the next candidate, for two election timeouts.
+    pub(crate) fn expect_successor(&mut self, successor: MemberId, term: LeadershipTermId) {
+        let timeout = self.wait(Wait::UnanimousVotes);
+        let expires_at = self.mono() + timeout + timeout;
+        self.leadership.succession = Some(Succession { successor, term, expires_at });
+    }
+
+    /// The member that is to become candidate first. `None` if no leader has named one recently, or
+    /// if this member has known a newer leader since.
+    pub(crate) fn successor(&self) -> Option<MemberId> {
+        let succession = self.leadership.succession?;
+        let is_valid =
+            succession.term >= self.leadership.term && self.mono() < succession.expires_at;
+        is_valid.then_some(succession.successor)
+    }
+
+    /// Whether the last leader has named this member.
+    pub(crate) fn is_successor(&self) -> bool {
+        self.successor() == Some(self.id())
+    }
+
+    /// Reports this member's log at once if `sender`, which has reported its own, is the successor.
+    /// The successor has missed earlier reports if they arrived before it had left the old log.
+    pub(crate) fn answer_successor(&mut self, sender: MemberId) {
+        if self.successor() == Some(sender) {
+            let message = self.canvass_position();
+            self.send(sender, message);
+        }
+    }
+
+    /// Whether the last leader has named another member.
+    pub(crate) fn awaits_successor(&self) -> bool {
+        self.successor().is_some_and(|successor| successor != self.id())
+    }
+}
