@@ -2,12 +2,14 @@
 //!
 //! `cargo xtask tidy` lists violations of STYLE.md and ARCHITECTURE.md.
 //! `cargo xtask check NAME` runs one of the long checks, which `cargo xtask check --help` lists.
+//! `cargo xtask dist` builds a static program and a Debian package.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)] // A program for a terminal.
 
 mod bugs;
 mod check;
+mod dist;
 mod instructions;
 mod interop;
 mod programs;
@@ -34,6 +36,12 @@ enum Task {
         #[command(subcommand)]
         check: check::Check,
     },
+    /// Build the program as a static binary, and a Debian package with it, in target/dist.
+    Dist {
+        /// The maintainer that the package names, as in "Name <address>".
+        #[arg(long, default_value = "unknown")]
+        maintainer: String,
+    },
 }
 
 fn main() -> ExitCode {
@@ -41,6 +49,16 @@ fn main() -> ExitCode {
     match Arguments::parse_from(&words).task {
         Task::Tidy => report(tidy::check(&tidy::root())),
         Task::Check { check } => check::run(&check, &check::command_line(&words)),
+        Task::Dist { maintainer } => match dist::run(&tidy::root(), &maintainer) {
+            Ok(files) => {
+                files.iter().for_each(|file| println!("{}", file.display()));
+                ExitCode::SUCCESS
+            }
+            Err(cause) => {
+                println!("{cause}");
+                ExitCode::FAILURE
+            }
+        },
     }
 }
 

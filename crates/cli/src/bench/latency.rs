@@ -81,7 +81,7 @@ pub(crate) fn write_counts(path: &Path, histogram: &Histogram<u64>) -> Result<()
 }
 
 /// Reads a file that [`write_counts`] has written. The benchmark client for Aeron
-/// (`interop/java/BenchFixedRate.java`) writes the same format.
+/// (`bench/java/BenchFixedRate.java`) writes the same format.
 ///
 /// # Errors
 /// The file cannot be read, is truncated, or contains a negative number.

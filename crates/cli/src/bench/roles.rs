@@ -1,6 +1,6 @@
 //! The processes of a benchmark, each with one role, as Coracle implements them.
 //!
-//! `interop/java/Bench*.java` implements the same roles with Aeron, except for three. The roles
+//! `bench/java/Bench*.java` implements the same roles with Aeron, except for three. The roles
 //! `add-publications` and `add-recordings` always use Coracle's client, even if the driver and the
 //! archive are Aeron's. `publish-batches` is missing because Aeron cannot publish batches.
 //!

@@ -9,11 +9,11 @@ use crate::Failure;
 
 /// Sources of the Java programs that run the roles of the benchmarks on Aeron's side.
 const JAVA_SOURCES: [(&str, &str); 5] = [
-    ("Bench.java", include_str!("../../../../interop/java/Bench.java")),
-    ("BenchTransport.java", include_str!("../../../../interop/java/BenchTransport.java")),
-    ("BenchArchive.java", include_str!("../../../../interop/java/BenchArchive.java")),
-    ("BenchCluster.java", include_str!("../../../../interop/java/BenchCluster.java")),
-    ("BenchFixedRate.java", include_str!("../../../../interop/java/BenchFixedRate.java")),
+    ("Bench.java", include_str!("java/Bench.java")),
+    ("BenchTransport.java", include_str!("java/BenchTransport.java")),
+    ("BenchArchive.java", include_str!("java/BenchArchive.java")),
+    ("BenchCluster.java", include_str!("java/BenchCluster.java")),
+    ("BenchFixedRate.java", include_str!("java/BenchFixedRate.java")),
 ];
 
 /// The JVM options with which Aeron was fastest.

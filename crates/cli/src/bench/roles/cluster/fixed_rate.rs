@@ -1,5 +1,5 @@
 //! The client of `coracle bench cluster --rates`. Aeron's side has the same client in
-//! `interop/java/BenchFixedRate.java`.
+//! `bench/java/BenchFixedRate.java`.
 
 use std::path::Path;
 
