@@ -188,6 +188,10 @@ pub struct Rules {
     pub commit_within_recorded: bool,
     /// The candidate term is stored, and binds this member after a restart.
     pub vote_saved: bool,
+    /// A member purges only the log that the snapshots of a quorum cover.
+    pub purge_within_quorum: bool,
+    /// The entries of a copied snapshot name the recordings in this member's archive.
+    pub copy_has_own_recording_ids: bool,
     /// A leader hands over its leadership only when its whole log is committed and applied.
     pub drain_before_hand_over: bool,
 }
@@ -220,6 +224,8 @@ impl Default for Rules {
             settle_by_commit: true,
             commit_within_recorded: true,
             vote_saved: true,
+            purge_within_quorum: true,
+            copy_has_own_recording_ids: true,
             drain_before_hand_over: true,
         }
     }

@@ -396,7 +396,9 @@ impl Context {
         loop {
             match self.state.services.poll_barrier() {
                 Ok(None) => return,
-                Ok(Some((Barrier::Join, ..))) => {}
+                Ok(Some((Barrier::Join, _, relevant))) => {
+                    self.control.follower_snapshot.on_joined(&relevant);
+                }
                 Ok(Some((Barrier::Start, _, relevant))) => {
                     if relevant.contains(&-1) {
                         self.halt(Halt::ServiceFailed);
@@ -427,6 +429,7 @@ impl Context {
         let is_join_unsent = self.out.discard_log_actions();
         self.state.services.abandon_join(!is_join_unsent);
         self.log.roll_back();
+        self.control.follower_snapshot.on_log_left(self.log.position);
         // The services read only the committed log. If this leader appended the request for a
         // snapshot, but it was not committed, the services never acknowledge that snapshot.
         if self.control.roll_back() && self.control.snapshot.take().is_some() {

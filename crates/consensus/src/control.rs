@@ -5,6 +5,7 @@ use alloc::collections::VecDeque;
 use wire::position::Position;
 use wire::time::Nanos;
 
+use crate::follower_snapshot::FollowerSnapshot;
 use crate::id::{LeadershipTermId, RecordingId};
 use crate::input::Control as Request;
 use crate::snapshot_report::SnapshotReports;
@@ -85,6 +86,7 @@ pub(crate) struct Control {
     pub(crate) snapshot: Option<SnapshotWork>,
     pub(crate) termination: Option<Termination>,
     pub(crate) reports: SnapshotReports,
+    pub(crate) follower_snapshot: FollowerSnapshot,
     /// For each uncommitted action that changed the state: its end in the log, and the state
     /// before.
     uncommitted: VecDeque<(Position, ModuleState)>,
@@ -99,6 +101,7 @@ impl Control {
             snapshot: None,
             termination: None,
             reports: SnapshotReports::default(),
+            follower_snapshot: FollowerSnapshot::default(),
             uncommitted: VecDeque::new(),
         }
     }

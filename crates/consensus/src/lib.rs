@@ -13,7 +13,8 @@
 //! **Duty cycle.** Pass in everything that happened ([`Consensus::handle`]), then one
 //! [`Input::Tick`]. Then drain the queues: first [`Consensus::drain_peers`], because it has the
 //! records that must be durable before the other queues continue, then
-//! [`Consensus::drain_archive`], [`Consensus::drain_services`], [`Consensus::drain_clients`] and
+//! [`Consensus::drain_archive`], [`Consensus::drain_services`],
+//! [`Consensus::drain_snapshot_commands`], [`Consensus::drain_clients`] and
 //! [`Consensus::drain_log`]. Then publish role, states, term and [`Consensus::commit_position`] as
 //! counters. The monotonic time that you pass in must never decrease; the wall clock may be set.
 //!
@@ -85,6 +86,7 @@ mod control;
 mod due;
 mod election;
 mod fingerprint;
+mod follower_snapshot;
 mod heartbeat_pauses;
 mod id;
 mod input;
@@ -122,6 +124,7 @@ pub use control::{ModuleState, Toggle};
 pub use election::ElectionState;
 #[doc(hidden)]
 pub use fingerprint::Rename;
+pub use follower_snapshot::SnapshotCommand;
 pub use id::{ClusterSessionId, CorrelationId, LeadershipTermId, MemberId, RecordingId, ServiceId};
 pub use input::{
     ArchiveInput, ClientInput, Control, Ingress, Input, LogEvent, PRINCIPAL_BYTES_MAX,
@@ -274,6 +277,7 @@ impl Consensus {
             }
         }
         let is_in_service = self.election.state() == ElectionState::Closed;
+        self.ctx.advance_follower_snapshot(input, &self.election);
         self.ctx.advance_snapshot_reports(input, is_in_service);
         if *input == Input::Tick {
             self.advance_transfer();

@@ -23,7 +23,8 @@ use crate::{Consensus, Now};
 pub(crate) const SUSPEND: i32 = 0;
 pub(crate) const RESUME: i32 = 1;
 pub(crate) const SNAPSHOT: i32 = 2;
-/// Flag of a cluster action that is meant for standby nodes only.
+/// Flag of a cluster action that is not meant for all members: for standby nodes, or with other
+/// flags for one follower.
 pub(crate) const STANDBY_FLAG: i32 = 1;
 
 /// Header of a session message in the log.
@@ -80,7 +81,7 @@ impl Consensus {
     #[must_use]
     pub fn log_limit(&self) -> Position {
         let ctx = &self.ctx;
-        if !ctx.control.is_running() {
+        if !ctx.control.is_running() || ctx.control.follower_snapshot.blocks_reading() {
             return ctx.log.position;
         }
         let limit = match &self.election {
@@ -223,6 +224,7 @@ impl Context {
                 self.control.state = ModuleState::Snapshot;
                 self.begin_snapshot(position, term);
             }
+            SNAPSHOT => self.on_flagged_snapshot(position, term, flags),
             _ => {}
         }
     }
@@ -269,6 +271,7 @@ impl Context {
                 services,
             });
             self.counters.snapshots += 1;
+            self.control.follower_snapshot.on_recorded();
         }
         self.end_snapshot();
     }

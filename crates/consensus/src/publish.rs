@@ -73,6 +73,7 @@ fn drain_counted(
     if ctx.control.state != ModuleState::Active || ctx.control.termination.is_some() {
         return Ok(());
     }
+    append_follower_snapshot(ctx, perform, count)?;
     append_sessions(ctx, perform, count)?;
     append_timers(ctx, perform, count)?;
     append_service_messages(ctx, perform, count)
@@ -137,6 +138,21 @@ fn append_request(
         Request::StandbySnapshot => ctx.control.toggle = Toggle::Neutral,
         Request::Abort => {}
     }
+    Ok(())
+}
+
+fn append_follower_snapshot(
+    ctx: &mut Context,
+    perform: &mut AppendFn<'_>,
+    count: &mut usize,
+) -> Result<(), BackPressure> {
+    let Some(flags) = ctx.control.follower_snapshot.flags_to_append else { return Ok(()) };
+    let (leadership_term_id, timestamp) = (ctx.leadership.term, ctx.log_time());
+    let event = LogAction::ClusterAction { leadership_term_id, timestamp, action: SNAPSHOT, flags };
+    let position = append(ctx, &event, perform, timestamp)?;
+    let request = &mut ctx.control.follower_snapshot;
+    (request.flags_to_append, request.appended) = (None, Some(position));
+    *count += 1;
     Ok(())
 }
 

@@ -1,0 +1,213 @@
+//! A snapshot that only one follower takes, while the other members serve (docs/snapshots.md).
+//!
+//! The leader appends a snapshot request whose flags name the follower. All other members ignore
+//! it, and so do all services. If the follower is in service when it reads the request, it commands
+//! its services to take a snapshot there.
+//!
+//! ```text
+//! Live --request--> Writing --> Opening --> Joining --> Replaying --request--> Writing ...
+//! ```
+//!
+//! Flow control of the live log waits for its slowest reader. So module and services stop reading
+//! the live log at the request, and only the archive continues: the follower records and
+//! acknowledges the log as before. After the snapshot, module and services read the log from a
+//! replay of that growing recording. The next election returns to the stage `Live`.
+
+use alloc::collections::VecDeque;
+
+use wire::cluster::retention::{ACCEPTS_SNAPSHOT_COMMANDS, follower_snapshot_flags};
+use wire::position::Position;
+
+use crate::Consensus;
+use crate::action::{ArchiveAction, Outcome, ServiceAction};
+use crate::context::Context;
+use crate::control::ModuleState;
+use crate::election::{Election, ElectionState};
+use crate::id::{LeadershipTermId, MemberId};
+use crate::input::{ArchiveInput, Input};
+
+/// A command for all services of a follower. Each service answers `Take` with one
+/// [`ServiceInput::Ack`](crate::ServiceInput::Ack).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SnapshotCommand {
+    /// Read the log up to this position, close it, and take a snapshot.
+    Take(Position),
+    /// Let the snapshot at this position fail, unless it is complete.
+    Cancel(Position),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    /// Module and services read the log as on every other member.
+    #[default]
+    Live,
+    /// The services, and then the module, write their parts of the snapshot.
+    Writing {
+        is_cancelled: bool,
+    },
+    /// Waits for the image of the replay.
+    Opening,
+    /// Waits until all services have joined the replay.
+    Joining,
+    Replaying,
+}
+
+/// The leader's request, and the progress of the follower.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FollowerSnapshot {
+    /// As the leader: the flags of a request that is not appended yet.
+    pub(crate) flags_to_append: Option<i32>,
+    /// As the leader: where the last request ends in the log, once it is appended.
+    pub(crate) appended: Option<Position>,
+    /// A request to this member in the input that is being handled: its end, and its term.
+    received: Option<(Position, LeadershipTermId)>,
+    /// Whether all services accepted snapshot commands when they last joined a log.
+    services_accept: bool,
+    stage: Stage,
+    commands: VecDeque<SnapshotCommand>,
+    /// Number of snapshots that this member has recorded alone since its start.
+    count: u64,
+}
+
+impl FollowerSnapshot {
+    /// Whether the module has to wait before it reads more of the log.
+    pub(crate) const fn blocks_reading(&self) -> bool {
+        !matches!(self.stage, Stage::Live | Stage::Replaying)
+    }
+
+    /// Called with the relevant ids with which the services have acknowledged a join.
+    pub(crate) fn on_joined(&mut self, relevant_ids: &[i64]) {
+        self.services_accept = relevant_ids.iter().all(|&id| id == ACCEPTS_SNAPSHOT_COMMANDS);
+    }
+
+    /// Called when all parts of any snapshot are recorded.
+    pub(crate) fn on_recorded(&mut self) {
+        self.count += u64::from(matches!(self.stage, Stage::Writing { .. }));
+    }
+
+    /// Cancels the snapshot at `position`, if it is being written.
+    fn cancel(&mut self, position: Position) {
+        if self.stage == (Stage::Writing { is_cancelled: false }) {
+            self.stage = Stage::Writing { is_cancelled: true };
+            self.commands.push_back(SnapshotCommand::Cancel(position));
+        }
+    }
+
+    /// Called when this member leaves the log, which it has read up to `position`. Cancels the
+    /// snapshot, because this member may be elected, and could not serve before the snapshot ends.
+    pub(crate) fn on_log_left(&mut self, position: Position) {
+        self.cancel(position);
+        (self.stage, self.flags_to_append, self.appended) = (Stage::Live, None, None);
+    }
+}
+
+impl Context {
+    /// Called for a snapshot request with flags, which ends at `position`.
+    pub(crate) fn on_flagged_snapshot(
+        &mut self,
+        position: Position,
+        term: LeadershipTermId,
+        flags: i32,
+    ) {
+        if follower_snapshot_flags(self.id().0) == Some(flags) {
+            self.control.follower_snapshot.received = Some((position, term));
+        }
+    }
+
+    fn can_snapshot_alone(&self, election: &Election) -> bool {
+        let own = &self.control.follower_snapshot;
+        matches!(election, Election::Follower(it) if it.state() == ElectionState::Closed)
+            && self.control.state == ModuleState::Active
+            && self.control.termination.is_none()
+            && self.loss.is_none()
+            && own.services_accept
+            && !own.blocks_reading()
+    }
+
+    /// Takes the next step after `input` was handled.
+    pub(crate) fn advance_follower_snapshot(&mut self, input: &Input<'_>, election: &Election) {
+        if let Some((position, term)) = self.control.follower_snapshot.received.take()
+            && self.can_snapshot_alone(election)
+        {
+            self.control.state = ModuleState::Snapshot;
+            self.control.follower_snapshot.stage = Stage::Writing { is_cancelled: false };
+            self.control.follower_snapshot.commands.push_back(SnapshotCommand::Take(position));
+            self.begin_snapshot(position, term);
+        }
+        let from = self.log.position;
+        self.control.follower_snapshot.stage = match (self.control.follower_snapshot.stage, input) {
+            (Stage::Writing { .. }, _) if self.control.is_running() => {
+                self.out.archive(ArchiveAction::StartReplay { from, to: Position(i64::MAX) });
+                Stage::Opening
+            }
+            // The leader waits only a limited time for the termination of its followers.
+            (Stage::Writing { .. }, _) if self.control.termination.is_some() => {
+                return self.control.follower_snapshot.cancel(from);
+            }
+            (Stage::Opening, &Input::Archive(ArchiveInput::ImageJoined { session_id, .. })) => {
+                let (to, is_startup, is_leader) = (None, false, false);
+                self.join_log(ServiceAction::JoinLog {
+                    from,
+                    to,
+                    session_id,
+                    is_startup,
+                    is_leader,
+                });
+                Stage::Joining
+            }
+            (Stage::Joining, _) if self.state.services.is_joined() => Stage::Replaying,
+            _ => return,
+        };
+    }
+}
+
+/// Snapshots of one follower, for the agent, which does the I/O.
+impl Consensus {
+    /// As the leader in service: asks a follower for a snapshot. Returns false if this member does
+    /// not lead, or if the member id is too high for a request.
+    pub fn request_follower_snapshot(&mut self, follower: MemberId) -> bool {
+        let flags = follower_snapshot_flags(follower.0).filter(|_| self.leads());
+        let request = &mut self.ctx.control.follower_snapshot;
+        (request.flags_to_append, request.appended) = (flags, None);
+        flags.is_some()
+    }
+
+    /// The position of the snapshot that this leader has requested last from a follower; `None`
+    /// until the request is in the log.
+    #[must_use]
+    pub fn follower_snapshot_position(&self) -> Option<Position> {
+        self.ctx.control.follower_snapshot.appended
+    }
+
+    /// Whether this member would take a snapshot alone if it read the leader's request now.
+    #[must_use]
+    pub fn can_snapshot_alone(&self) -> bool {
+        self.ctx.can_snapshot_alone(&self.election)
+    }
+
+    /// Number of snapshots that this member has recorded alone since its start.
+    #[must_use]
+    pub const fn snapshots_taken_alone(&self) -> u64 {
+        self.ctx.control.follower_snapshot.count
+    }
+
+    /// Whether this follower has begun a snapshot alone since the last election. If so, the agent
+    /// must skip everything in the image of the live log. It must answer
+    /// [`ArchiveAction::StartReplay`] without closing that image, and read the log from the replay.
+    #[must_use]
+    pub fn skips_live_log(&self) -> bool {
+        self.ctx.control.follower_snapshot.stage != Stage::Live
+    }
+
+    /// Calls `perform` for the commands for all services, in order. Returns how many are done.
+    pub fn drain_snapshot_commands(
+        &mut self,
+        mut perform: impl FnMut(SnapshotCommand) -> Outcome,
+    ) -> usize {
+        let commands = &mut self.ctx.control.follower_snapshot.commands;
+        let done = commands.iter().take_while(|&&it| perform(it) != Outcome::BackPressured).count();
+        commands.drain(..done);
+        done
+    }
+}
