@@ -290,7 +290,7 @@ impl Active {
         }
         let limit = Position(self.commit.get());
         let progress = reader.poll(limit, cycle.host, cycle.link, cycle.handle)?;
-        if progress.is_snapshot_due {
+        if progress.is_snapshot_due && !reader.join.is_standby {
             self.begin_snapshot(0, cycle, now)?;
         }
         match progress.end {

@@ -87,6 +87,8 @@ pub(crate) struct LogToJoin {
     /// Whether the module has just started. If this member leads, the module then closes all client
     /// sessions, so the container opens no channels to the clients.
     pub(crate) is_startup: bool,
+    /// Whether the service runs on a standby, which copies snapshots instead of taking them.
+    pub(crate) is_standby: bool,
     pub(crate) role: Role,
     pub(crate) channel: String,
 }
@@ -271,6 +273,7 @@ fn decode_command(message: &[u8]) -> Result<Option<ModuleCommand>, String> {
             session_id: join.log_session_id,
             stream_id: join.log_stream_id,
             is_startup: join.is_startup,
+            is_standby: join.is_standby,
             role: join.role,
             channel: String::from_utf8_lossy(join.log_channel).into_owned(),
         })),
@@ -325,6 +328,7 @@ mod tests {
             session_id: 7,
             stream_id: 100,
             is_startup: false,
+            is_standby: false,
             role: Role::Leader,
             channel: "aeron-spy:aeron:udp?tags=1".to_string(),
         };

@@ -11,12 +11,18 @@
 //! ```
 //! The copy of the log follows the cluster all the time. Queries for new snapshots are repeated
 //! after [`Config::interval`]. If a query or a copy fails, the backup asks another member.
+//!
+//! A standby is a backup that also runs services behind its copy: see
+//! [`ClusterBackup::with_services`], and docs/backup.md.
 
 mod gauges;
 mod log_copy;
+mod member_list;
 pub(crate) mod plan;
+mod pruning;
 pub(crate) mod query;
 mod running;
+mod service_feed;
 pub(crate) mod snapshots;
 pub(crate) mod source_archive;
 mod term_scan;
@@ -40,8 +46,11 @@ use crate::log_archive::LogFault;
 use crate::log_archive::environment::{Cleanup, LOOK_INTERVAL};
 use crate::recording_log::{RecordingLog, RecordingLogError};
 use gauges::Gauges;
+use member_list::MemberList;
+pub use member_list::{MEMBERS_FILE_NAME, STOP_FILE_NAME, read_members};
 use plan::SourceError;
 use running::{Phase, Running};
+use service_feed::{FeedOptions, ServiceFeed};
 
 runtime::config! {
     /// Options of a backup, with the names that Aeron's `ClusterBackup` has for them.
@@ -72,6 +81,9 @@ runtime::config! {
         progress_timeout: Nanos = Nanos::from_secs(10), "aeron.cluster.backup.progress.timeout";
         /// How long to wait after an error.
         cool_down: Nanos = Nanos::from_secs(30), "aeron.cluster.backup.cool.down.interval";
+        /// How many snapshots to keep. Older ones, and the log before them, are deleted. 0 keeps
+        /// everything.
+        keep_snapshots: u32 = 0, "coracle.cluster.keep.snapshots";
     }
 }
 
@@ -193,6 +205,14 @@ pub(crate) enum BackupError {
     Archive(#[from] ArchiveError),
     #[error(transparent)]
     Log(#[from] LogFault),
+    #[error(
+        "member {member} has deleted its log before {start}, and the copy ends at {end}: asking \
+         the other members. If none has that part, a standby and a backup with --keep-snapshots \
+         begin again at a snapshot, and other backups need an empty directory"
+    )]
+    Purged { member: i32, start: i64, end: i64 },
+    #[error("the member has deleted the log after its snapshot at {0}: asking for a newer one")]
+    SnapshotOutdated(i64),
     #[error("the member has ended the replay of its log")]
     LogEnded,
     #[error("the copy of the log makes no progress")]
@@ -210,6 +230,8 @@ pub(crate) enum BackupError {
 pub struct ClusterBackup {
     config: Config,
     archive_config: archive_client::Config,
+    /// `None` unless this is a standby.
+    services: Option<FeedOptions>,
     stage: Stage,
 }
 
@@ -224,6 +246,7 @@ enum Stage {
 
 /// What `launch` has opened.
 struct Opened {
+    members: MemberList,
     recording_log: RecordingLog,
     lock: Box<dyn FileLock>,
     report: Report,
@@ -271,9 +294,10 @@ pub fn launch(
     findings.extend(recording_log.cut().map_err(failed)?);
     findings.iter().for_each(|finding| report(finding));
     let connecting = Client::connect(aeron, ports, now);
-    let opened = Opened { recording_log, lock, report, events: ports.event_log() };
+    let members = MemberList::open(&ports.files, directory).map_err(failed)?;
+    let opened = Opened { members, recording_log, lock, report, events: ports.event_log() };
     let stage = Stage::Connecting(Box::new((connecting, opened)));
-    Ok(ClusterBackup { config, archive_config: archive, stage })
+    Ok(ClusterBackup { config, archive_config: archive, services: None, stage })
 }
 
 /// Whether this is the directory of a member. A member creates `node-state.dat` at its first start.
@@ -286,6 +310,18 @@ fn failed(error: impl std::fmt::Display) -> Halt {
 }
 
 impl ClusterBackup {
+    /// Makes this backup a standby: it feeds its copy of the log to the containers of services that
+    /// use the same driver and archive. `member` has the number of services, and their channels.
+    #[must_use]
+    pub fn with_services(mut self, member: &crate::config::Config) -> Self {
+        self.services = Some(FeedOptions {
+            cluster_id: member.member.cluster_id,
+            service_count: usize::try_from(member.member.service_count).unwrap_or(0),
+            channels: member.channels.clone(),
+        });
+        self
+    }
+
     fn connect(
         &mut self,
         mut connecting: Box<(client::Connecting, Opened)>,
@@ -330,8 +366,9 @@ impl ClusterBackup {
         else {
             return Err(Halt::Terminated);
         };
-        let Opened { recording_log, lock, report, events } = opened;
+        let Opened { members, recording_log, lock, report, events } = opened;
         let gauges = Gauges::new(&client.handle(), self.config.cluster_id);
+        let feed = self.services.clone().map(|options| ServiceFeed::new(options, &client.handle()));
         self.stage = Stage::Running(Box::new(Running {
             config: self.config.clone(),
             archive_config: self.archive_config.clone(),
@@ -349,6 +386,11 @@ impl ClusterBackup {
             cleanup: Cleanup::default(),
             next_member: 0,
             scanned: None,
+            members,
+            feed,
+            pruning: pruning::Pruning::default(),
+            attempts: running::Attempts::default(),
+            next_stop_check: now.mono,
         }));
         Ok(Work::done(1))
     }

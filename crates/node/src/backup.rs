@@ -3,7 +3,7 @@
 //!
 //! A backup has the directories of a node, so that a node can start from them.
 
-use cluster::cluster_backup::{self, Report};
+use cluster::cluster_backup::{self, ClusterBackup, Report};
 use cluster::config::ConfigError;
 use runtime::agent::Together;
 use runtime::{Agent, Nanos, Now, Ports};
@@ -79,6 +79,19 @@ pub fn launch_with(
     ports: &Ports,
     now: Now,
 ) -> Result<Together, BackupLaunchError> {
+    let (driver, archive, backup) = launch_parts(config, backup, report, ports, now)?;
+    let parts: Vec<Box<dyn Agent>> = vec![driver, Box::new(archive), Box::new(backup)];
+    Ok(Together::new("backup", parts))
+}
+
+/// Launches the driver, the archive and the agent that makes the copies.
+pub(crate) fn launch_parts(
+    config: Config,
+    backup: cluster_backup::Config,
+    report: Report,
+    ports: &Ports,
+    now: Now,
+) -> Result<(Box<dyn Agent>, archive::Archive, ClusterBackup), BackupLaunchError> {
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, backup_client) = (client("archive"), client("backup"));
     let mut driver = driver::launch(config.driver, ports, now)?.together();
@@ -91,6 +104,5 @@ pub fn launch_with(
         archive.on_close(now);
         driver.on_close(now);
     })?;
-    let parts: Vec<Box<dyn Agent>> = vec![Box::new(driver), Box::new(archive), Box::new(backup)];
-    Ok(Together::new("backup", parts))
+    Ok((Box::new(driver), archive, backup))
 }

@@ -17,6 +17,7 @@ mod ports;
 pub mod relief;
 mod restarting_module;
 pub mod settings;
+pub mod standby;
 
 /// Earlier names of [`driver_directory`] and of its items.
 #[deprecated(note = "renamed to driver_directory")]

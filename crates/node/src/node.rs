@@ -231,6 +231,8 @@ enum PartKind {
     Driver,
     Archive,
     Module,
+    /// The agent that makes the copies of a standby, which has no consensus module.
+    Standby,
     Container,
 }
 
@@ -258,6 +260,7 @@ impl Part {
             PartKind::Driver => "driver".to_string(),
             PartKind::Archive => "archive".to_string(),
             PartKind::Module => "consensus module".to_string(),
+            PartKind::Standby => "standby".to_string(),
             PartKind::Container => format!("service {}", self.agent.name()),
         }
     }
@@ -292,6 +295,21 @@ impl Node {
         let ending_timeout = termination_timeout + MODULE_CLOSING_TIME;
         let (shared, clients, deadline) = (Arc::new(shared), None, Nanos::MAX);
         Self { name, shared, services, clients, ending_timeout, deadline }
+    }
+
+    /// A [standby](crate::standby) as one agent.
+    pub(crate) fn standby(
+        driver: Box<dyn Agent>,
+        archive: archive::Archive,
+        copier: cluster::cluster_backup::ClusterBackup,
+        services: Vec<Container>,
+    ) -> Self {
+        let vital = vec![
+            Part::new(PartKind::Driver, driver),
+            Part::new(PartKind::Archive, Box::new(archive)),
+            Part::new(PartKind::Standby, Box::new(copier)),
+        ];
+        Self::new("standby", Shared::new(vital, clients(&services)), containers(services), Nanos(0))
     }
 
     /// Returns a handle with which a second thread steps the vital parts while a service keeps the
@@ -343,7 +361,7 @@ impl Node {
 /// The [`Halt`] of the node after this part has halted.
 fn node_halt(part: &Part, halt: Halt) -> Halt {
     match (part.kind, halt) {
-        (PartKind::Module, Halt::Terminated) => Halt::Terminated,
+        (PartKind::Module | PartKind::Standby, Halt::Terminated) => Halt::Terminated,
         (_, Halt::Terminated) => Halt::Failed(format!("{} ended before the node", part.title())),
         (_, Halt::Failed(cause)) => Halt::Failed(format!("{}: {cause}", part.title())),
     }

@@ -18,9 +18,15 @@ use super::{BackupError, Config};
 use crate::log_archive::environment::LOOK_INTERVAL;
 use crate::log_archive::recording::{PendingRecording, RecordedPosition, StartedRecording};
 
+/// Maximum number of copies of the log that are listed.
+const COPIES_MAX: usize = 256;
+
 /// Copies the log. First looks for an earlier copy, to continue it.
 pub(super) struct LogCopy {
     state: State,
+    /// Whether to begin a new recording if the member has deleted the log that would continue the
+    /// earlier copy.
+    may_begin_again: bool,
 }
 
 enum State {
@@ -30,6 +36,8 @@ enum State {
     Stop(Request<bool>),
     /// Waits until this time, and then looks for the stopped copy.
     FindAt(Nanos),
+    /// Asks the member where its log begins, to continue this earlier copy.
+    Locate(Box<Recording>, Request<Position>),
     Starting(Box<Starting>),
     Active(Box<Active>),
 }
@@ -61,8 +69,8 @@ pub(super) struct CopiedLog {
 }
 
 impl LogCopy {
-    pub(super) fn new(archive: &mut ArchiveClient, config: &Config) -> Self {
-        Self { state: State::Find(find(archive, config)) }
+    pub(super) fn new(archive: &mut ArchiveClient, config: &Config, may_begin_again: bool) -> Self {
+        Self { state: State::Find(find(archive, config)), may_begin_again }
     }
 
     pub(super) fn on_signal(&mut self, signal: &RecordingSignalEvent) {
@@ -86,7 +94,7 @@ impl LogCopy {
     /// [`LogCopy`] begins only when the recording has stopped.
     pub(super) fn stop(&self, archive: &mut ArchiveClient, config: &Config) {
         let channel = match &self.state {
-            State::Find(_) | State::Stop(_) | State::FindAt(_) => return,
+            State::Find(_) | State::Stop(_) | State::FindAt(_) | State::Locate(..) => return,
             State::Starting(starting) => &starting.channel,
             State::Active(active) => &active.channel,
         };
@@ -110,9 +118,22 @@ impl LogCopy {
                     Some(Recording { id, stop_position: None, .. }) => {
                         State::Stop(own.stop_recording_by_identity(id))
                     }
-                    earlier => start((own, remote), earlier, source, config, handle, now)?,
+                    Some(earlier) => {
+                        State::Locate(Box::new(earlier), remote.start_position(source.log.0))
+                    }
+                    None => start((own, remote), None, source, config, handle, now)?,
                 },
             },
+            State::Locate(earlier, request) => {
+                let Some(first) = remote.take(*request).transpose()? else { return Ok(()) };
+                let end = earlier.stop_position.unwrap_or(earlier.start_position);
+                if end < first && !self.may_begin_again {
+                    let member = source.member.id.0;
+                    return Err(BackupError::Purged { member, start: first.0, end: end.0 });
+                }
+                let earlier = (end >= first).then(|| Recording::clone(earlier));
+                start((own, remote), earlier, source, config, handle, now)?
+            }
             State::Stop(request) => match own.take(*request).transpose()? {
                 None => return Ok(()),
                 Some(_) => State::FindAt(now.mono + LOOK_INTERVAL),
@@ -140,9 +161,10 @@ impl LogCopy {
     }
 }
 
-/// Requests the first recording of the log's stream. The archive of a backup has at most one.
+/// Requests the recordings of the log's stream. The last one is the newest copy. Others exist only
+/// until a copy that has begun again is complete.
 fn find(archive: &mut ArchiveClient, config: &Config) -> Request<Vec<Recording>> {
-    archive.list_recordings_for_uri(0, 1, "", StreamId(config.log_stream_id))
+    archive.list_recordings_for_uri(0, COPIES_MAX, "", StreamId(config.log_stream_id))
 }
 
 /// Asks the backup's archive to record the replay, and then asks the member's archive to send the

@@ -12,6 +12,8 @@ use crate::members::{self, ClusterMember};
 pub(crate) struct Source {
     /// The member that has replied.
     pub(super) member: ClusterMember,
+    /// All members, with the endpoints that the member uses for them.
+    pub(super) members: Vec<ClusterMember>,
     /// Recording of the log in the member's archive.
     pub(super) log: RecordingId,
     /// Counter with the commit position, in the member's driver.
@@ -46,7 +48,7 @@ impl Source {
     pub(super) fn new(response: &BackupResponse<'_>) -> Result<Self, SourceError> {
         let text = String::from_utf8_lossy(response.cluster_members);
         let members = members::parse(&text).unwrap_or_default();
-        let member = members.into_iter().find(|member| Some(member.id.0) == response.member_id);
+        let member = members.iter().find(|member| Some(member.id.0) == response.member_id).cloned();
         let snapshots = response.snapshots.iter().map(|row| Snapshot {
             entry: SnapshotEntry {
                 recording_id: RecordingId(row.recording_id),
@@ -59,6 +61,7 @@ impl Source {
         });
         Ok(Self {
             member: member.ok_or_else(|| SourceError::Unnamed(text.into_owned()))?,
+            members,
             log: RecordingId(response.log_recording_id),
             commit_position: CounterId(response.commit_position_counter_id),
             last_term: TermRecord {

@@ -10,7 +10,7 @@
 
 use archive_client::{ArchiveClient, Connecting, NoCredentials};
 use client::{Client, FragmentAssembler, Subscription};
-use consensus::{SnapshotEntry, TermRecord};
+use consensus::{LeadershipTermId, SnapshotEntry, TermRecord};
 use runtime::event_log::codes::cluster::CLUSTER_BACKUP_STATE_CHANGE;
 use runtime::event_log::{EventLog, constant_name};
 use runtime::files::FileLock;
@@ -19,8 +19,11 @@ use wire::position::{Position, StreamId};
 
 use super::gauges::{Gauge, Gauges, State};
 use super::log_copy::{CopiedLog, LogCopy};
+use super::member_list::MemberList;
 use super::plan::{Source, new_terms};
+use super::pruning::{self, Pruning, Scope};
 use super::query::Query;
+use super::service_feed::ServiceFeed;
 use super::snapshots::SnapshotCopies;
 use super::source_archive::SourceArchive;
 use super::term_scan::TermScan;
@@ -32,6 +35,8 @@ use crate::recording_log::RecordingLog;
 /// The cluster may be lost before the copy is complete. A member that then starts from the copy
 /// needs to know where each of these terms begins.
 const SCAN_INTERVAL: Nanos = Nanos::from_secs(10);
+/// How often the backup checks whether another process has asked it to end.
+const STOP_CHECK_INTERVAL: Nanos = Nanos::from_millis(250);
 
 /// State of the backup after its start.
 pub(super) struct Running {
@@ -57,6 +62,23 @@ pub(super) struct Running {
     /// Position up to which the copied log was scanned for leadership terms; `None` before the
     /// first scan.
     pub(super) scanned: Option<Position>,
+    pub(super) members: MemberList,
+    /// `None` unless this is a standby.
+    pub(super) feed: Option<ServiceFeed>,
+    pub(super) pruning: Pruning,
+    pub(super) attempts: Attempts,
+    pub(super) next_stop_check: Nanos,
+}
+
+/// How the attempts to copy have ended.
+#[derive(Default)]
+pub(super) struct Attempts {
+    /// Whether a copy was complete since the start.
+    has_succeeded: bool,
+    /// Number of attempts that have failed since the last complete copy.
+    failed: usize,
+    /// Whether one of these has failed because a member had deleted the missing log.
+    has_gap: bool,
 }
 
 pub(super) enum Phase {
@@ -110,6 +132,14 @@ impl Running {
             .map_err(|error| Halt::Failed(format!("the archive of the backup is gone: {error}")))?;
         self.cleanup.poll(&mut self.archive, now);
         self.gauges.poll();
+        self.pruning.poll(&mut self.archive, &self.recording_log);
+        if now.mono >= self.next_stop_check {
+            self.next_stop_check = now.mono + STOP_CHECK_INTERVAL;
+            if self.members.is_stop_requested() {
+                (self.report)("ending, because another process promotes this directory");
+                return Err(Halt::Terminated);
+            }
+        }
         match self.step(now) {
             Ok(()) => {}
             Err(error @ BackupError::RecordingLog(_)) => {
@@ -117,12 +147,35 @@ impl Running {
             }
             Err(error) => {
                 (self.report)(&error.to_string());
+                self.attempts.failed += 1;
+                self.attempts.has_gap |= matches!(error, BackupError::Purged { .. });
                 self.reset(now);
             }
         }
         // The scan of a long log must not wait between its passes.
         let read = if let Phase::Scan(scan) = &self.phase { scan.done() } else { 0 };
-        Ok(work.and(polled).and(Work::done(read)).due(now.mono + LOOK_INTERVAL))
+        let fed = self.feed_services(now)?;
+        Ok(work.and(polled).and(Work::done(read + fed)).due(now.mono + LOOK_INTERVAL))
+    }
+
+    /// The services of a standby start once it has the cluster's newest snapshot. If no member
+    /// answers, they start from what the standby has.
+    fn feed_services(&mut self, now: Now) -> Result<usize, Halt> {
+        let Attempts { has_succeeded, failed, has_gap } = self.attempts;
+        let may_start = has_succeeded || failed > 0 && !has_gap && failed >= self.member_count();
+        let Some(feed) = &mut self.feed else { return Ok(0) };
+        let clients = (&mut self.archive, &self.client.handle());
+        let fed = feed.poll(clients, &self.recording_log, may_start, now);
+        fed.map_err(|error| Halt::Failed(error.to_string()))
+    }
+
+    fn member_count(&self) -> usize {
+        self.members.endpoints(self.config.endpoints()).len()
+    }
+
+    /// Whether `copied` has begun again, and is to replace the log that recording.log names.
+    fn replaces_log(&self, copied: CopiedLog) -> bool {
+        self.recording_log.recording_id().is_some_and(|id| id != copied.recording_id)
     }
 
     /// Advances the copies and the current phase.
@@ -163,7 +216,7 @@ impl Running {
     /// Asks the member with the index `next_member`: the same one as the last time, or another one
     /// after an error.
     fn ask(&mut self, now: Now) -> Result<(), BackupError> {
-        let endpoints: Vec<&str> = self.config.endpoints().collect();
+        let endpoints = self.members.endpoints(self.config.endpoints());
         let endpoint = endpoints.get(self.next_member % endpoints.len().max(1));
         let endpoint = endpoint.ok_or(BackupError::NoMembers)?;
         let credentials = self.archive_config.secret.bytes();
@@ -178,6 +231,9 @@ impl Running {
     /// of the log. The copy then continues.
     fn on_source(&mut self, source: Source, now: Now) -> Result<(), BackupError> {
         source.check(&self.recording_log.terms())?;
+        if let Err(error) = self.members.update(&source.members) {
+            (self.report)(&format!("cannot write {}: {error}", super::MEMBERS_FILE_NAME));
+        }
         let missing = source.missing_snapshots(&self.recording_log.snapshots());
         if let Some(connected) = &mut self.connected {
             let is_same = |it: &Source| (it.member.id, it.log) == (source.member.id, source.log);
@@ -206,7 +262,11 @@ impl Running {
         let (source, addresses, _) = *connecting;
         (self.report)(&format!("copying from member {}", source.member.id.0));
         let missing = source.missing_snapshots(&self.recording_log.snapshots());
-        let log = LogCopy::new(&mut self.archive, &self.config);
+        // A backup that keeps everything does not give up its log. The others do so only after
+        // they have asked all members, because one of these may still have the missing part.
+        let may_begin_again = (self.feed.is_some() || self.config.keep_snapshots > 0)
+            && self.attempts.failed + 1 >= self.member_count();
+        let log = LogCopy::new(&mut self.archive, &self.config, may_begin_again);
         let snapshots = SnapshotCopies::new(missing);
         let is_reported = false;
         self.connected =
@@ -254,6 +314,7 @@ impl Running {
     /// Advances the copies of snapshots. Begins to read the copied log once the copies are
     /// complete, and every [`SCAN_INTERVAL`] before that.
     fn copy(&mut self, copied: Option<CopiedLog>, now: Now) -> Result<(), BackupError> {
+        let replaces_log = copied.is_some_and(|copied| self.replaces_log(copied));
         let Self { connected, archive, client, phase, config, .. } = self;
         let (Some(connected), Phase::Copy(progress)) = (connected, phase) else { return Ok(()) };
         let handle = client.handle();
@@ -268,13 +329,15 @@ impl Running {
         if !is_final && now.mono >= progress.at + config.progress_timeout {
             return Err(BackupError::Stalled);
         }
-        let is_due = is_final || now.mono >= progress.next_scan;
+        // recording.log names the old log until the new one is complete.
+        let is_due = is_final || now.mono >= progress.next_scan && !replaces_log;
         let Some(copied) = copied.filter(|_| is_due) else { return Ok(()) };
         progress.next_scan = now.mono + SCAN_INTERVAL;
         // The copy may have terms after the last one in recording.log. So the first scan begins
         // where that last term begins.
         let last_base = self.recording_log.terms().iter().map(|record| record.base).max();
-        let start = self.scanned.or(last_base).unwrap_or(copied.start).max(copied.start);
+        let scanned = self.scanned.or(last_base).filter(|_| !replaces_log);
+        let start = scanned.unwrap_or(copied.start).max(copied.start);
         if start >= copied.end {
             return if is_final { self.update_recording_log(&[], copied.end, now) } else { Ok(()) };
         }
@@ -293,8 +356,13 @@ impl Running {
         now: Now,
     ) -> Result<(), BackupError> {
         self.set_state(State::UpdateRecordingLog);
-        let Some(connected) = &mut self.connected else { return Err(BackupError::LogEnded) };
+        let connected = self.connected.as_ref().ok_or(BackupError::LogEnded)?;
         let log = connected.log.copied(&self.client.handle())?.ok_or(BackupError::LogEnded)?;
+        let replaces_log = self.replaces_log(log);
+        if replaces_log {
+            self.forget_old_log(log)?;
+        }
+        let connected = self.connected.as_mut().ok_or(BackupError::LogEnded)?;
         let terms = new_terms(&self.recording_log.terms(), found, &connected.source.snapshots, end);
         for &TermRecord { term, base } in &terms {
             // With `gap_from` equal to `term`, no entries are written for empty leadership terms
@@ -327,6 +395,44 @@ impl Running {
         self.scanned = Some(end);
         self.phase = Phase::Wait(now.mono + self.config.interval);
         self.set_state(State::BackingUp);
+        self.attempts = Attempts { has_succeeded: true, ..Attempts::default() };
+        self.prune(replaces_log)
+    }
+
+    /// Removes all entries from recording.log, because `copied` replaces its log. They are removed
+    /// with the same sync that adds the new entries, so a crash leaves one of the two logs usable.
+    fn forget_old_log(&mut self, copied: CopiedLog) -> Result<(), BackupError> {
+        let snapshots = self.connected.as_ref().map_or(&[][..], |it| it.snapshots.copied());
+        let position = snapshots.first().map_or(Position(0), |it| it.entry.position);
+        if position < copied.start {
+            return Err(BackupError::SnapshotOutdated(position.0));
+        }
+        self.recording_log.drop_terms(LeadershipTermId::NONE)?;
+        for entry in self.recording_log.snapshots() {
+            self.recording_log.invalidate(entry.recording_id)?;
+        }
+        (self.report)(&format!("the copy of the log begins again at {}", copied.start.0));
+        Ok(())
+    }
+
+    /// Begins to delete old snapshots and log. Called when the copies are complete.
+    fn prune(&mut self, has_replaced_log: bool) -> Result<(), BackupError> {
+        if self.feed.as_ref().is_some_and(ServiceFeed::is_loading) {
+            return Ok(());
+        }
+        let keep = usize::try_from(self.config.keep_snapshots).unwrap_or(0);
+        let mut log_start = Position(0);
+        if keep > 0 {
+            log_start = pruning::invalidate_old_snapshots(&mut self.recording_log, keep)?;
+            self.recording_log.settle()?;
+        }
+        let needed = self.feed.as_ref().and_then(ServiceFeed::position);
+        let scope = Scope {
+            log_stream: StreamId(self.config.log_stream_id),
+            has_snapshots: keep > 0 || has_replaced_log,
+            log_start: log_start.min(needed.unwrap_or(log_start)),
+        };
+        self.pruning.begin(&mut self.archive, scope);
         Ok(())
     }
 

@@ -1,0 +1,92 @@
+//! The members as the cluster last named them to a backup, and a request that the backup ends. Both
+//! are files in the backup's directory, so that the process that promotes a standby can use them.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use runtime::files::{Files, SyncKind, read_exact_at, write_all_at};
+
+use crate::members::{self, ClusterMember};
+
+/// The list of members, in the format of `aeron.cluster.members`.
+pub const MEMBERS_FILE_NAME: &str = "backup-members.txt";
+/// A running backup ends in order when this file exists.
+pub const STOP_FILE_NAME: &str = "backup-stop.request";
+/// A longer file is not a list of members.
+const LENGTH_MAX: u64 = 64 * 1024;
+
+/// Reads the members from the directory of a backup. Returns none if the file is missing or
+/// invalid.
+///
+/// # Errors
+/// An I/O error.
+pub fn read_members(files: &dyn Files, directory: &Path) -> io::Result<Vec<ClusterMember>> {
+    let path = directory.join(MEMBERS_FILE_NAME);
+    if files.entry(&path)?.is_none() {
+        return Ok(Vec::new());
+    }
+    let file = files.open(&path)?;
+    let mut bytes = vec![0; usize::try_from(file.length()?.min(LENGTH_MAX)).unwrap_or(0)];
+    read_exact_at(&*file, &mut bytes, 0)?;
+    Ok(members::parse(&String::from_utf8_lossy(&bytes)).unwrap_or_default())
+}
+
+/// Both files of a running backup.
+pub(super) struct MemberList {
+    files: Arc<dyn Files>,
+    directory: PathBuf,
+    members: Vec<ClusterMember>,
+}
+
+impl MemberList {
+    /// Also removes a request to end that was meant for an earlier process.
+    pub(super) fn open(files: &Arc<dyn Files>, directory: &Path) -> io::Result<Self> {
+        let members = read_members(&**files, directory)?;
+        let list = Self { files: files.clone(), directory: directory.to_path_buf(), members };
+        list.remove(STOP_FILE_NAME)?;
+        Ok(list)
+    }
+
+    /// The consensus endpoints to ask: the configured ones, then those of replaced machines. A
+    /// backup that is configured with only some of the members asks only these.
+    pub(super) fn endpoints<'a>(
+        &'a self,
+        configured: impl Iterator<Item = &'a str>,
+    ) -> Vec<&'a str> {
+        let mut endpoints: Vec<&str> = configured.collect();
+        if endpoints.len() >= self.members.len() {
+            for member in &self.members {
+                if !endpoints.contains(&member.consensus.as_str()) {
+                    endpoints.push(&member.consensus);
+                }
+            }
+        }
+        endpoints
+    }
+
+    /// Stores the list if it has changed. Blocks then.
+    pub(super) fn update(&mut self, members: &[ClusterMember]) -> io::Result<()> {
+        if self.members == members {
+            return Ok(());
+        }
+        self.members = members.to_vec();
+        let name = format!("{MEMBERS_FILE_NAME}.new");
+        self.remove(&name)?;
+        let path = self.directory.join(name);
+        let file = self.files.create(&path)?;
+        write_all_at(&*file, format!("{}\n", members::to_text(members)).as_bytes(), 0)?;
+        file.sync(SyncKind::All)?;
+        self.files.rename(&path, &self.directory.join(MEMBERS_FILE_NAME))?;
+        self.files.sync_directory(&self.directory)
+    }
+
+    pub(super) fn is_stop_requested(&self) -> bool {
+        self.files.entry(&self.directory.join(STOP_FILE_NAME)).is_ok_and(|entry| entry.is_some())
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        let path = self.directory.join(name);
+        self.files.entry(&path)?.map_or(Ok(()), |_| self.files.remove(&path))
+    }
+}

@@ -1,0 +1,95 @@
+//! Deletes what a backup does not need any more: snapshots beyond
+//! [`Config::keep_snapshots`](super::Config::keep_snapshots), the log before the oldest snapshot
+//! that stays, and a log that a newer copy has replaced.
+//!
+//! `recording.log` is changed first. Then each recording that it does not name is deleted, so the
+//! next round completes what a crash has interrupted.
+
+use std::io;
+
+use archive_client::{ArchiveClient, Recording, Request};
+use consensus::{RecordingId, SnapshotEntry};
+use wire::archive::segment::segment_base_position;
+use wire::position::{Position, StreamId};
+
+use crate::recording_log::RecordingLog;
+
+/// Maximum number of recordings that one round looks at.
+const RECORDINGS_MAX: usize = 256;
+/// Service id of the consensus module's part of a snapshot, which makes the snapshot complete.
+const MODULE: i32 = -1;
+
+/// One round of deletions. Errors of the archive are ignored: the next round tries again.
+#[derive(Default)]
+pub(super) struct Pruning {
+    listing: Option<(Request<Vec<Recording>>, Scope)>,
+    deletions: Vec<Request<i64>>,
+}
+
+/// What one round may delete.
+#[derive(Clone, Copy)]
+pub(super) struct Scope {
+    pub(super) log_stream: StreamId,
+    /// Whether to delete the recordings of snapshots that `recording.log` does not list as valid.
+    pub(super) has_snapshots: bool,
+    /// The log is needed from here on.
+    pub(super) log_start: Position,
+}
+
+impl Pruning {
+    /// Call this only while no snapshot is being copied: `recording.log` does not name that copy.
+    pub(super) fn begin(&mut self, archive: &mut ArchiveClient, scope: Scope) {
+        self.listing.get_or_insert_with(|| (archive.list_recordings(0, RECORDINGS_MAX), scope));
+    }
+
+    pub(super) fn poll(&mut self, archive: &mut ArchiveClient, recording_log: &RecordingLog) {
+        self.deletions.retain(|request| archive.take(*request).is_none());
+        let Some((request, scope)) = self.listing else { return };
+        let Some(answer) = archive.take(request) else { return };
+        self.listing = None;
+        let Some(log) = recording_log.recording_id() else { return };
+        for recording in answer.unwrap_or_default() {
+            let id = RecordingId(recording.id);
+            let is_obsolete = match recording.stream_id == scope.log_stream {
+                true => id < log,
+                false => scope.has_snapshots && !recording_log.has_snapshot(id),
+            };
+            if is_obsolete && recording.stop_position.is_some() {
+                self.deletions.push(archive.purge_recording(id.0));
+            } else if id == log
+                && let Some(start) = new_start(&recording, scope.log_start)
+            {
+                self.deletions.push(archive.purge_segments(id.0, start));
+            }
+        }
+    }
+}
+
+/// Marks all snapshots but the newest `keep` as invalid; `keep` must be at least 1. Returns the
+/// position of the oldest one that stays, or 0 if there are fewer. The caller syncs the file.
+pub(super) fn invalidate_old_snapshots(
+    log: &mut RecordingLog,
+    keep: usize,
+) -> io::Result<Position> {
+    let entries = log.snapshots();
+    let oldest = oldest_kept(&entries, keep);
+    for entry in entries.iter().filter(|entry| entry.position < oldest) {
+        log.invalidate(entry.recording_id)?;
+    }
+    Ok(oldest)
+}
+
+fn oldest_kept(entries: &[SnapshotEntry], keep: usize) -> Position {
+    let complete = entries.iter().filter(|entry| entry.service_id == MODULE);
+    let mut positions: Vec<Position> = complete.map(|entry| entry.position).collect();
+    positions.sort_unstable();
+    positions.into_iter().nth_back(keep - 1).unwrap_or(Position(0))
+}
+
+/// The beginning of the segment with `position`, if the recording has segments before that one.
+fn new_start(recording: &Recording, position: Position) -> Option<Position> {
+    let &Recording { start_position: start, term_length, segment_length, .. } = recording;
+    let position = position.max(start).0;
+    Some(Position(segment_base_position(start.0, position, term_length, segment_length)))
+        .filter(|&base| base > start)
+}

@@ -1,0 +1,312 @@
+//! Feeds the copied log to the services of a standby. Towards their containers, the standby acts as
+//! the consensus module of a follower.
+//!
+//! ```text
+//! Waiting -> Starting -> Idle -> Requesting -> Joining -> Reading
+//!                         ^                                  |
+//!                         +--- the copy of the log paused ---+
+//! ```
+//! The copy has only committed entries, so the services may execute all of it. The standby's
+//! archive replays it. A replay ends whenever the copy stops, as it does in each election. The next
+//! replay begins at the same position.
+
+use archive_client::{ArchiveClient, Recording, ReplayParameters, ReplaySession, Request};
+use client::{Counter, Handle, Pending, Publication, Subscription};
+use consensus::{RecordingId, ServiceInput, newest_snapshot};
+use runtime::{Nanos, Now};
+use wire::cluster::Role;
+use wire::cluster::service::JoinLog;
+use wire::message::Message;
+use wire::position::{Position, SessionId, StreamId};
+use wire::uri::{ChannelUri, key};
+
+use crate::config::ChannelsConfig;
+use crate::counters::{self, COMMIT_POSITION_TYPE, RECOVERY_TYPE};
+use crate::recording_log::RecordingLog;
+use crate::services::codec::{self, FromService};
+
+/// How often to check whether the copy of the log has grown, while nothing is replayed.
+const RETRY_INTERVAL: Nanos = Nanos::from_millis(50);
+/// Maximum number of messages of services that one pass reads.
+const FRAGMENT_LIMIT: usize = 256;
+/// Maximum number of bytes of the log that one pass releases to the services.
+const BLOCK_LENGTH_MAX: usize = 1 << 20;
+/// A replay whose image has not appeared after this time is requested again.
+const IMAGE_TIMEOUT: Nanos = Nanos::from_secs(10);
+/// The member id that the services of a standby see.
+const NO_MEMBER: i32 = -1;
+
+/// The options of a member that the services of a standby depend on.
+#[derive(Clone, Debug)]
+pub(super) struct FeedOptions {
+    pub(super) cluster_id: i32,
+    pub(super) service_count: usize,
+    pub(super) channels: ChannelsConfig,
+}
+
+/// Why the standby must end.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FeedError {
+    #[error("cannot add a stream or counter for the services: {0}")]
+    Add(#[from] client::AddError),
+    #[error("aeron.cluster.replay.channel: {0}")]
+    Channel(#[from] wire::uri::UriError),
+    #[error("a message to the services cannot be encoded: {0}")]
+    Encode(#[from] wire::bytes::EncodeError),
+    #[error(
+        "the cluster has deleted the log after position {0} before this standby could copy it. \
+         The standby has copied a newer snapshot: start it again, so that its services load that"
+    )]
+    Overtaken(i64),
+    #[error(
+        "the copied log begins at {start}, and no snapshot from there on has {services} services: \
+         give the standby the same services as the members"
+    )]
+    NoSnapshot { start: i64, services: usize },
+}
+
+/// A resource that the driver is creating, or has created.
+struct Added<T> {
+    pending: Pending<T>,
+    value: Option<T>,
+}
+
+impl<T> Added<T> {
+    const fn new(pending: Pending<T>) -> Self {
+        Self { pending, value: None }
+    }
+
+    fn poll(&mut self) -> Result<Option<&mut T>, client::AddError> {
+        if self.value.is_none() {
+            self.value = self.pending.poll()?;
+        }
+        Ok(self.value.as_mut())
+    }
+}
+
+pub(super) struct ServiceFeed {
+    options: FeedOptions,
+    to_services: Added<Publication>,
+    from_services: Added<Subscription>,
+    /// The services read the log up to the value of this counter, which is `position`.
+    commit_position: Added<Counter>,
+    /// The recording that the services read; `None` until they start.
+    log: Option<RecordingId>,
+    position: Position,
+    /// Number of services that have yet to acknowledge their start, or that they have joined.
+    acks_due: usize,
+    state: State,
+}
+
+enum State {
+    /// With the request for the description of the log's recording, once the services may start.
+    Waiting(Option<Request<Option<Recording>>>),
+    /// The services load the snapshot that the key of this counter names.
+    Starting(Added<Counter>),
+    /// Asks at this time whether there is more log, and then waits for the answer.
+    Idle(Nanos, Option<Request<Position>>),
+    Requesting(Request<ReplaySession>),
+    /// With the command for the services until it is sent.
+    Joining(Box<Replay>, Option<Vec<u8>>),
+    Reading(Box<Replay>),
+}
+
+/// The standby subscribes to the replay too. Its subscription keeps the replay at the start until
+/// all services have joined, and shows where the replay has ended.
+struct Replay {
+    session_id: SessionId,
+    subscription: Added<Subscription>,
+    deadline: Nanos,
+}
+
+impl ServiceFeed {
+    pub(super) fn new(options: FeedOptions, handle: &Handle) -> Self {
+        let FeedOptions { cluster_id, channels, .. } = &options;
+        let control = &channels.control_channel;
+        let label = format!("Cluster commit-pos: - clusterId={cluster_id}");
+        let counter = handle.add_counter(COMMIT_POSITION_TYPE, &cluster_id.to_le_bytes(), &label);
+        let (to, from) = (channels.service_stream_id, channels.consensus_module_stream_id);
+        Self {
+            to_services: Added::new(handle.add_publication(control, StreamId(to))),
+            from_services: Added::new(handle.add_subscription(control, StreamId(from))),
+            commit_position: Added::new(counter),
+            log: None,
+            position: Position(0),
+            acks_due: 0,
+            state: State::Waiting(None),
+            options,
+        }
+    }
+
+    /// Whether the services may still need a snapshot that is not the newest.
+    pub(super) const fn is_loading(&self) -> bool {
+        matches!(self.state, State::Starting(_))
+    }
+
+    /// The position from which the services need the log; `None` before they start.
+    pub(super) fn position(&self) -> Option<Position> {
+        self.log.map(|_| self.position)
+    }
+
+    /// Returns the amount of work. `may_start` is false while the standby may still copy a newer
+    /// snapshot for the services to start from.
+    pub(super) fn poll(
+        &mut self,
+        (archive, handle): (&mut ArchiveClient, &Handle),
+        recording_log: &RecordingLog,
+        may_start: bool,
+        now: Now,
+    ) -> Result<usize, FeedError> {
+        if self.log.is_some() && self.log != recording_log.recording_id() {
+            return Err(FeedError::Overtaken(self.position.0));
+        }
+        let (received, before) = (self.receive()?, self.position);
+        let next = match &mut self.state {
+            State::Waiting(_) if !may_start => None,
+            State::Waiting(_) => self.start(archive, handle, recording_log)?,
+            State::Starting(counter) => {
+                counter.poll()?;
+                (self.acks_due == 0).then_some(State::Idle(now.mono, None))
+            }
+            State::Idle(..) => self.request_replay(archive, now),
+            State::Requesting(request) => match archive.take(*request) {
+                None => None,
+                Some(Ok(replay)) => Some(self.subscribe(replay.session_id(), handle, now)?),
+                Some(Err(_)) => Some(State::Idle(now.mono + RETRY_INTERVAL, None)),
+            },
+            State::Joining(..) => self.join(now)?,
+            State::Reading(_) => self.read(now)?,
+        };
+        let done = received + usize::from(next.is_some() || self.position > before);
+        if let Some(next) = next {
+            self.state = next;
+        }
+        if let Some(counter) = self.commit_position.poll()? {
+            counter.set(self.position.0);
+        }
+        Ok(done)
+    }
+
+    /// Counts acknowledgements. Drops timers, messages and other requests of the services: the
+    /// services of the leader make the same requests, and their results arrive in the log.
+    fn receive(&mut self) -> Result<usize, FeedError> {
+        let Some(subscription) = self.from_services.poll()? else { return Ok(0) };
+        Ok(subscription.poll(FRAGMENT_LIMIT, |fragment| {
+            // An acknowledgement is short, so it is never fragmented.
+            let message = fragment.is_whole().then(|| codec::decode(fragment.payload(), 0));
+            if let Some(Ok(Some(FromService::Input(ServiceInput::Ack { .. })))) = message {
+                self.acks_due = self.acks_due.saturating_sub(1);
+            }
+        }))
+    }
+
+    /// Tells the services to start from the newest snapshot, or from the beginning of the log.
+    fn start(
+        &mut self,
+        archive: &mut ArchiveClient,
+        handle: &Handle,
+        recording_log: &RecordingLog,
+    ) -> Result<Option<State>, FeedError> {
+        let (State::Waiting(request), Some(log)) = (&mut self.state, recording_log.recording_id())
+        else {
+            return Ok(None);
+        };
+        let asked = *request.get_or_insert_with(|| archive.list_recording(log.0));
+        let Some(answer) = archive.take(asked) else { return Ok(None) };
+        *request = None;
+        let Some(recording) = answer.ok().flatten().filter(|it| it.id == log.0) else {
+            return Ok(None);
+        };
+        let (services, start) = (self.options.service_count, recording.start_position);
+        let snapshots = recording_log.snapshots();
+        let set = newest_snapshot(&snapshots, services);
+        let position = set.as_ref().map_or(Position(0), |set| set.position);
+        if position < start {
+            let has_snapshot = snapshots.iter().any(|it| it.position >= start);
+            let error = FeedError::NoSnapshot { start: start.0, services };
+            return if has_snapshot { Err(error) } else { Ok(None) };
+        }
+        (self.log, self.position, self.acks_due) = (Some(log), position, services);
+        let (key, label) = counters::recovery(set.as_ref(), self.options.cluster_id);
+        Ok(Some(State::Starting(Added::new(handle.add_counter(RECOVERY_TYPE, &key, &label)))))
+    }
+
+    fn request_replay(&mut self, archive: &mut ArchiveClient, now: Now) -> Option<State> {
+        let (State::Idle(at, request), Some(log)) = (&mut self.state, self.log) else {
+            return None;
+        };
+        if now.mono < *at {
+            return None;
+        }
+        let asked = *request.get_or_insert_with(|| archive.max_recorded_position(log.0));
+        if !archive.take(asked)?.is_ok_and(|end| end > self.position) {
+            (*at, *request) = (now.mono + RETRY_INTERVAL, None);
+            return None;
+        }
+        let parameters =
+            ReplayParameters { position: Some(self.position), ..ReplayParameters::default() };
+        let ChannelsConfig { replay_channel, replay_stream_id, .. } = &self.options.channels;
+        let stream_id = StreamId(*replay_stream_id);
+        Some(State::Requesting(archive.replay(log.0, replay_channel, stream_id, &parameters)))
+    }
+
+    fn subscribe(
+        &self,
+        session_id: SessionId,
+        handle: &Handle,
+        now: Now,
+    ) -> Result<State, FeedError> {
+        let ChannelsConfig { replay_channel, replay_stream_id, .. } = &self.options.channels;
+        let channel = ChannelUri::parse(replay_channel)?.with(key::SESSION_ID, session_id.0);
+        let channel = channel.to_string();
+        let join = JoinLog {
+            log_position: self.position.0,
+            max_log_position: i64::MAX,
+            member_id: NO_MEMBER,
+            log_session_id: session_id.0,
+            log_stream_id: *replay_stream_id,
+            is_startup: true,
+            role: Role::Follower,
+            is_standby: true,
+            log_channel: channel.as_bytes(),
+        };
+        let mut command = vec![0; join.encoded_length()];
+        join.encode(&mut command)?;
+        let subscription =
+            Added::new(handle.add_subscription(&channel, StreamId(*replay_stream_id)));
+        let replay = Replay { session_id, subscription, deadline: now.mono + IMAGE_TIMEOUT };
+        Ok(State::Joining(Box::new(replay), Some(command)))
+    }
+
+    /// Sends the command once the standby has the image itself, and waits for all services.
+    fn join(&mut self, now: Now) -> Result<Option<State>, FeedError> {
+        let State::Joining(replay, command) = &mut self.state else { return Ok(None) };
+        if let Some(message) = command {
+            let subscription = replay.subscription.poll()?;
+            if subscription.and_then(|it| it.image_by_session(replay.session_id)).is_none() {
+                return Ok((now.mono >= replay.deadline).then_some(State::Idle(now.mono, None)));
+            }
+            if self.to_services.poll()?.is_some_and(|it| it.offer(message).is_ok()) {
+                (*command, self.acks_due) = (None, self.options.service_count);
+            }
+        } else if self.acks_due == 0
+            && let State::Joining(replay, _) =
+                std::mem::replace(&mut self.state, State::Waiting(None))
+        {
+            return Ok(Some(State::Reading(replay)));
+        }
+        Ok(None)
+    }
+
+    fn read(&mut self, now: Now) -> Result<Option<State>, FeedError> {
+        let State::Reading(replay) = &mut self.state else { return Ok(None) };
+        let ended = State::Idle(now.mono, None);
+        let subscription = replay.subscription.poll()?;
+        let Some(image) = subscription.and_then(|it| it.image_by_session(replay.session_id)) else {
+            return Ok(Some(ended));
+        };
+        image.block_poll(BLOCK_LENGTH_MAX, |_| {});
+        self.position = image.position();
+        Ok((image.is_end_of_stream() || image.is_closed()).then_some(ended))
+    }
+}

@@ -1,0 +1,81 @@
+//! Launches a standby: a [backup](crate::backup) that also runs the services of the cluster behind
+//! its copy of the log. docs/backup.md describes its use.
+
+use cluster::cluster_backup::{self, Report};
+use cluster_service::{ClusteredService, Container, MarkFileError};
+use runtime::{Agent, Nanos, Now, Ports};
+
+use crate::backup::{self, BackupLaunchError};
+use crate::config::Config;
+use crate::node::Node;
+
+/// How long a standby waits after an error before it asks the next member. Each election ends the
+/// copy of the log, and the services lag behind until it continues.
+const COOL_DOWN: Nanos = Nanos::from_millis(500);
+
+/// Why a standby could not be launched. The parts that were already launched are closed again.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StandbyLaunchError {
+    /// A standby runs all services of the cluster in its own process.
+    #[error(
+        "{given} services are given, but aeron.cluster.service.count={configured}: a standby runs \
+         all services in its own process"
+    )]
+    #[allow(missing_docs)]
+    Services { given: usize, configured: i32 },
+    /// Driver, archive or the agent that makes the copies could not be launched.
+    #[error(transparent)]
+    Backup(#[from] BackupLaunchError),
+    /// The container of a service could not be launched.
+    #[error("service: {0}")]
+    Container(#[from] MarkFileError),
+}
+
+/// Launches a standby as one agent. `endpoints` are the consensus endpoints of the members:
+/// `host:port,...`. Every `interval`, the standby asks a member for new snapshots.
+///
+/// `config` has the directories and endpoints of the standby, as if it were a member. `report`
+/// receives messages for the operator. Blocks while it reads and creates files.
+///
+/// # Errors
+/// See [`StandbyLaunchError`].
+pub fn launch(
+    mut config: Config,
+    (endpoints, interval): (&str, Nanos),
+    services: Vec<Box<dyn ClusteredService>>,
+    report: Report,
+    ports: &Ports,
+    now: Now,
+) -> Result<Node, StandbyLaunchError> {
+    let (given, configured) = (services.len(), config.cluster.member.service_count);
+    if given != config.services.len() || usize::try_from(configured) != Ok(given) {
+        return Err(StandbyLaunchError::Services { given, configured });
+    }
+    let channels = &config.cluster.channels;
+    let options = cluster_backup::Config {
+        consensus_endpoints: endpoints.to_string(),
+        consensus_stream_id: channels.consensus_stream_id,
+        log_stream_id: channels.log_stream_id,
+        interval,
+        cool_down: COOL_DOWN,
+        ..backup::agent_options(&config).map_err(BackupLaunchError::from)?
+    };
+    let (member, client) = (config.cluster.clone(), config.client.clone());
+    let service_options = std::mem::take(&mut config.services);
+    let (driver, archive, copier) = backup::launch_parts(config, options, report, ports, now)?;
+    let copier = copier.with_services(&member);
+    let (mut containers, mut failure) = (Vec::new(), None);
+    for (options, service) in service_options.into_iter().zip(services) {
+        match Container::launch(options, client.clone(), service, ports, now) {
+            Ok(container) => containers.push(container),
+            Err(cause) => failure = Some(cause),
+        }
+    }
+    let mut standby = Node::standby(driver, archive, copier, containers);
+    if let Some(cause) = failure {
+        standby.on_close(now);
+        return Err(cause.into());
+    }
+    Ok(standby)
+}
