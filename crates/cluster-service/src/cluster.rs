@@ -1,5 +1,7 @@
 //! [`Cluster`]: the handle through which a service uses the cluster while it handles an event.
 
+mod recording;
+
 use client::Handle;
 use wire::cluster::{Role, TimeUnit};
 use wire::position::{Position, StreamId};
@@ -7,6 +9,8 @@ use wire::position::{Position, StreamId};
 use crate::message_claim::MessageClaim;
 use crate::requests::{MessageTooLong, Requests};
 use crate::service::{ClusterSessionId, TimerId};
+
+pub use recording::Recording;
 
 /// Context of the log event that the service is handling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

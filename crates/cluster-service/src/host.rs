@@ -223,7 +223,8 @@ impl Host {
         Ok(step)
     }
 
-    /// Handles one message of the log. `position` is the log position after it.
+    /// Handles one message of the log. `position` is the log position after it. Without `handle`,
+    /// no channels to clients are opened.
     ///
     /// # Errors
     /// An event is invalid or contradicts earlier ones, or the log is of another major version of
@@ -234,7 +235,7 @@ impl Host {
         &mut self,
         message: &[u8],
         position: Position,
-        handle: &Handle,
+        handle: Option<&Handle>,
     ) -> Result<EventOutcome, String> {
         if let Some((header, payload)) = SessionMessageHeader::split(message) {
             self.event.position = position;
@@ -252,7 +253,7 @@ impl Host {
         &mut self,
         message: &[u8],
         position: Position,
-        handle: &Handle,
+        handle: Option<&Handle>,
     ) -> Result<EventOutcome, String> {
         let decoded =
             Log::decode(message).map_err(|error| format!("invalid log message: {error}"))?;
@@ -311,7 +312,7 @@ impl Host {
     fn on_session_open(
         &mut self,
         event: &SessionOpenEvent<'_>,
-        handle: &Handle,
+        handle: Option<&Handle>,
     ) -> Result<(), String> {
         self.event.time = event.timestamp;
         let id = ClusterSessionId(event.cluster_session_id);
@@ -323,7 +324,10 @@ impl Host {
         if !self.sessions.open(id, session) {
             return Err(format!("session {} opened twice", id.0));
         }
-        if self.is_responder && self.event.role == Role::Leader {
+        if let Some(handle) = handle
+            && self.is_responder
+            && self.event.role == Role::Leader
+        {
             self.sessions.connect(id, handle);
         }
         self.call("on_session_open", |service, cluster| service.on_session_open(cluster, id));

@@ -279,7 +279,7 @@ fn handle_event(
     position: Position,
     handle: &Handle,
 ) -> Result<Flow, String> {
-    let outcome = host.on_log(message, position, handle)?;
+    let outcome = host.on_log(message, position, Some(handle))?;
     if host.has_failed() || host.sessions.is_waiting() {
         return Ok(Flow::Pause);
     }

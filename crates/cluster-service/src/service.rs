@@ -6,6 +6,7 @@ use wire::position::{Position, SessionId};
 
 use crate::cluster::Cluster;
 use crate::snapshot::SnapshotWriter;
+use crate::trace::Payload;
 
 /// Id of a client's session with the cluster: 1 or higher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -158,5 +159,14 @@ pub trait ClusteredService: Send {
     /// not started or has failed, or if the process is killed.
     fn on_terminate(&mut self, cluster: &mut Cluster<'_>) {
         let _ = cluster;
+    }
+
+    /// Describes a message or a snapshot record in one line, for the reports of the test kit and of
+    /// `coracle replay`. Nodes never call this method. The result must not depend on the state.
+    ///
+    /// With `None`, reports show the bytes as text or as hexadecimal digits.
+    fn describe(&self, payload: Payload<'_>) -> Option<String> {
+        let _ = payload;
+        None
     }
 }

@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use cluster_service::cluster::{Cluster, GaugeId};
 use cluster_service::{
-    Admission, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
+    Admission, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits, Payload,
     SnapshotWriter, Step,
 };
 
@@ -240,6 +240,29 @@ impl ClusteredService for OrderBookService {
             && (kind == ORDER || self.write_answers(&answer, writer))
             && self.write_orders(order.as_ref(), writer);
         if is_complete { Step::Done } else { Step::More }
+    }
+
+    fn describe(&self, payload: Payload<'_>) -> Option<String> {
+        match payload {
+            Payload::Request(bytes) => Some(format!("{:?}", Command::decode(bytes)?)),
+            Payload::Answer(bytes) => Some(format!("{:?}", Report::decode(bytes)?)),
+            Payload::SnapshotRecord([TOTALS, record @ ..]) => {
+                let [arrivals, executed, _, _, trades, volume] = read_words::<6>(record)?;
+                let commands = format!("{executed} commands, {arrivals} orders");
+                Some(format!("totals: {commands}, {trades} trades, volume {volume}"))
+            }
+            Payload::SnapshotRecord([CLIENT, record @ ..]) => {
+                let [client, number] = read_words::<2>(record)?.map(u64::cast_signed);
+                Some(format!("client {client}: executed up to request {number}"))
+            }
+            Payload::SnapshotRecord([ANSWER, record @ ..]) => {
+                Some(format!("a record of Deduplication, {} bytes", record.len()))
+            }
+            Payload::SnapshotRecord([ORDER, record @ ..]) => {
+                Some(format!("{:?}", decode_order(record)?))
+            }
+            _ => None,
+        }
     }
 }
 

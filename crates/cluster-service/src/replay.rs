@@ -1,0 +1,232 @@
+//! [`Replayer`]: runs a service over a recorded snapshot and log, without a cluster.
+//!
+//! The replayer calls the service through the same code as a container does, so the service sees
+//! the sessions, timers and service messages that it would see on a member. The caller reads the
+//! recordings.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use wire::cluster::ingress::payload_length_max;
+use wire::cluster::{CloseReason, Role};
+use wire::position::Position;
+
+use crate::cluster::Cluster;
+use crate::config::Config;
+use crate::host::Host;
+use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
+use crate::snapshot::{PendingSnapshot, SnapshotWriter};
+use crate::snapshot_records::{self, LoadProgress};
+use crate::trace::{LogEvent, Output};
+
+/// [`Replayer::state`] gives up after this many successive calls of `take_snapshot` that write
+/// nothing.
+const EMPTY_STEPS_MAX: usize = 1_000_000;
+
+/// Where a replay begins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplayStart {
+    /// Log position of the snapshot; 0 without a snapshot.
+    pub position: Position,
+    /// Cluster time of the snapshot; 0 without a snapshot.
+    pub time: i64,
+    /// Leadership term of the snapshot; -1 without a snapshot.
+    pub leadership_term_id: i64,
+    /// Length of the log's terms in bytes, which limits the length of service messages.
+    pub term_length: i32,
+    /// Version of the application that wrote the log.
+    pub app_version: i32,
+    /// Id of the service on its node.
+    pub service_id: i32,
+}
+
+/// A message of the log, and what the service did for it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplayedEvent {
+    /// Log position after the message.
+    pub position: Position,
+    /// Cluster time of the message.
+    pub time: i64,
+    /// `None` if services do not receive this message, such as a request for a snapshot.
+    pub event: Option<LogEvent>,
+    /// If the service failed or panicked, the last output is [`Output::Fail`].
+    pub outputs: Vec<Output>,
+}
+
+/// Runs a service as member 0 and as the leader. What the service sends goes nowhere.
+///
+/// Call [`Replayer::on_snapshot`] for each message of the snapshot if there is one, then
+/// [`Replayer::start`], then [`Replayer::on_log`] for each message of the log.
+pub struct Replayer {
+    host: Host,
+    shared: Arc<Mutex<Shared>>,
+    progress: LoadProgress,
+    longest_message: usize,
+}
+
+/// Shared by the [`Replayer`] and the [`RecordedService`] in its host.
+struct Shared {
+    service: Box<dyn ClusteredService>,
+    /// The event that the service has handled last.
+    last: ReplayedEvent,
+}
+
+impl Replayer {
+    /// Does not call the service yet.
+    #[must_use]
+    pub fn new(service: Box<dyn ClusteredService>, start: &ReplayStart) -> Self {
+        let shared = Arc::new(Mutex::new(Shared { service, last: ReplayedEvent::default() }));
+        let ReplayStart { service_id, app_version, .. } = *start;
+        let config = Config { service_id, app_version, ..Config::default() };
+        let mut host = Host::new(Box::new(RecordedService(Arc::clone(&shared))), &config);
+        host.event.position = start.position;
+        host.event.time = start.time;
+        host.event.leadership_term_id = start.leadership_term_id;
+        let longest_message = payload_length_max(start.term_length);
+        Self { host, shared, progress: LoadProgress::Start, longest_message }
+    }
+
+    /// Restores one message of the recording of a snapshot.
+    ///
+    /// # Errors
+    /// The message is invalid, or the service refuses it.
+    pub fn on_snapshot(&mut self, message: &[u8]) -> Result<(), String> {
+        self.progress = snapshot_records::read(&mut self.host, self.progress, message)?;
+        Ok(())
+    }
+
+    /// Starts the service, and makes it the leader.
+    ///
+    /// # Errors
+    /// The snapshot is incomplete, or the service fails.
+    pub fn start(&mut self) -> Result<(), String> {
+        if self.progress == LoadProgress::Records {
+            return Err("the end marker of the snapshot is missing".to_string());
+        }
+        self.host.on_start();
+        self.host.requests.set_longest_message(self.longest_message);
+        self.host.event.member_id = 0;
+        self.host.set_role(Role::Leader);
+        // As on a follower, sending then succeeds without a channel to the client.
+        self.host.sessions.set_leading(false);
+        self.host.take_failure().map_or(Ok(()), Err)
+    }
+
+    /// Executes one message of the log. `position` is the log position after it. After an
+    /// [`Output::Fail`], the state of the service is undefined.
+    ///
+    /// # Errors
+    /// The message is invalid, or contradicts earlier ones.
+    pub fn on_log(&mut self, message: &[u8], position: Position) -> Result<ReplayedEvent, String> {
+        self.host.on_log(message, position, None)?;
+        // The log already contains the results of these requests.
+        self.host.requests.drain(|_, _| true);
+        let mut last = std::mem::take(&mut lock(&self.shared).last);
+        let failure = self.host.take_failure();
+        if !matches!(last.outputs.last(), Some(Output::Fail(_))) {
+            last.outputs.extend(failure.map(Output::Fail));
+        }
+        Ok(ReplayedEvent { position, time: self.host.event.time, ..last })
+    }
+
+    /// Lets the service write a snapshot, and passes each message of it to `on_record`.
+    ///
+    /// # Errors
+    /// The service panics or fails, or does not finish its snapshot.
+    pub fn state(&mut self, mut on_record: impl FnMut(&[u8])) -> Result<(), String> {
+        let (mut pending, mut empty_steps) = (PendingSnapshot::default(), 0);
+        while empty_steps < EMPTY_STEPS_MAX {
+            let step = self.host.take_snapshot(&mut pending)?;
+            empty_steps += 1;
+            pending.drain(|record| {
+                empty_steps = 0;
+                on_record(record);
+                true
+            });
+            if step == Step::Done {
+                return Ok(());
+            }
+        }
+        Err("take_snapshot writes nothing more, but does not return Step::Done".to_string())
+    }
+
+    /// Label and value of each gauge of the service.
+    pub fn gauges(&self) -> impl Iterator<Item = (&str, i64)> {
+        self.host.gauges.iter().map(|(_, label, value)| (label, value))
+    }
+
+    /// Calls `read` with the service, for example to let the service describe its messages.
+    pub fn with_service<T>(&self, read: impl FnOnce(&dyn ClusteredService) -> T) -> T {
+        read(&*lock(&self.shared).service)
+    }
+}
+
+/// Ignores poisoning: the host reports a panic of the service.
+fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Passes calls on to the service, and stores each event with its outputs.
+struct RecordedService(Arc<Mutex<Shared>>);
+
+impl RecordedService {
+    fn on_event(&self, cluster: &mut Cluster<'_>, event: LogEvent) {
+        let Shared { service, last } = &mut *lock(&self.0);
+        // Stored before the call, so that the event is known after a panic.
+        let event = last.event.insert(event);
+        last.outputs = cluster.record(|cluster| event.deliver(&mut **service, cluster)).outputs;
+    }
+}
+
+impl ClusteredService for RecordedService {
+    fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, message: &[u8]) {
+        lock(&self.0).service.on_snapshot(cluster, message);
+    }
+
+    fn on_start(&mut self, cluster: &mut Cluster<'_>) {
+        lock(&self.0).service.on_start(cluster);
+    }
+
+    fn on_session_open(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
+        self.on_event(cluster, LogEvent::SessionOpen(session));
+    }
+
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClusterSessionId>,
+        message: &[u8],
+    ) {
+        self.on_event(cluster, LogEvent::Message(session, message.to_vec()));
+    }
+
+    fn on_session_close(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClusterSessionId,
+        reason: CloseReason,
+    ) {
+        self.on_event(cluster, LogEvent::SessionClose(session, reason));
+    }
+
+    fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
+        self.on_event(cluster, LogEvent::Timer(timer));
+    }
+
+    fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, term: &LeadershipTerm) {
+        self.on_event(cluster, LogEvent::NewTerm(*term));
+    }
+
+    fn take_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        writer: &mut SnapshotWriter<'_>,
+    ) -> Step {
+        lock(&self.0).service.take_snapshot(cluster, writer)
+    }
+
+    fn on_role_change(&mut self, cluster: &mut Cluster<'_>, role: Role) {
+        lock(&self.0).service.on_role_change(cluster, role);
+    }
+}

@@ -1,0 +1,178 @@
+//! What a service receives and what it does, as values that tools can compare and print. The test
+//! kit (docs/testing.md) and `coracle replay` (docs/replay.md) use them.
+
+use std::fmt::Write as _;
+
+use wire::cluster::CloseReason;
+use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
+
+use crate::cluster::Cluster;
+use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
+
+/// [`Payload::text`] shows at most this many bytes.
+const SHOWN_LENGTH_MAX: usize = 256;
+
+/// Bytes in a format of the service: see [`ClusteredService::describe`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Payload<'a> {
+    /// A message of a client, without the header that `ExactlyOnce` adds.
+    Request(&'a [u8]),
+    /// A message to a client, without the header that `Deduplication` adds.
+    Answer(&'a [u8]),
+    /// A message that a service has offered to the cluster.
+    ServiceMessage(&'a [u8]),
+    /// A message of the service's snapshot.
+    SnapshotRecord(&'a [u8]),
+}
+
+/// An event of the log, with the arguments that the service receives for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs)] // The methods of `ClusteredService` explain the variants.
+pub enum LogEvent {
+    SessionOpen(ClusterSessionId),
+    Message(Option<ClusterSessionId>, Vec<u8>),
+    SessionClose(ClusterSessionId, CloseReason),
+    Timer(TimerId),
+    NewTerm(LeadershipTerm),
+}
+
+/// Something that a service has done through its [`Cluster`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs)] // The methods of `Cluster` explain the variants.
+pub enum Output {
+    Send(ClusterSessionId, Vec<u8>),
+    ScheduleTimer(TimerId, i64),
+    CancelTimer(TimerId),
+    CloseSession(ClusterSessionId),
+    Offer(Vec<u8>),
+    Fail(String),
+}
+
+impl Payload<'_> {
+    /// The service's description of the bytes. If it has none: the bytes in quotes if they are
+    /// text, otherwise in hexadecimal digits.
+    #[must_use]
+    pub fn text(self, service: &dyn ClusteredService) -> String {
+        let (Self::Request(bytes)
+        | Self::Answer(bytes)
+        | Self::ServiceMessage(bytes)
+        | Self::SnapshotRecord(bytes)) = self;
+        service.describe(self).unwrap_or_else(|| text_or_digits(bytes))
+    }
+}
+
+impl LogEvent {
+    /// Calls the method of the service that handles this event.
+    pub fn deliver(&self, service: &mut dyn ClusteredService, cluster: &mut Cluster<'_>) {
+        match self {
+            Self::SessionOpen(session) => service.on_session_open(cluster, *session),
+            Self::Message(session, bytes) => service.on_session_message(cluster, *session, bytes),
+            Self::SessionClose(id, reason) => service.on_session_close(cluster, *id, *reason),
+            Self::Timer(timer) => service.on_timer(cluster, *timer),
+            Self::NewTerm(term) => service.on_new_leadership_term(cluster, term),
+        }
+    }
+
+    /// One line for people. `service` describes the payload.
+    #[must_use]
+    pub fn text(&self, service: &dyn ClusteredService) -> String {
+        match self {
+            Self::SessionOpen(session) => format!("session {} opens", session.0),
+            Self::Message(Some(session), bytes) => {
+                format!("session {} sends {}", session.0, request_text(bytes, service))
+            }
+            Self::Message(None, bytes) => {
+                format!("a service sends {}", Payload::ServiceMessage(bytes).text(service))
+            }
+            Self::SessionClose(id, reason) => format!("session {} closes ({reason:?})", id.0),
+            Self::Timer(timer) => format!("timer {} expires", timer.0),
+            Self::NewTerm(term) => {
+                format!("member {} leads in term {}", term.leader_member_id, term.id)
+            }
+        }
+    }
+}
+
+impl Output {
+    /// One line for people, whose subject is the service. `service` describes the payload.
+    #[must_use]
+    pub fn text(&self, service: &dyn ClusteredService) -> String {
+        match self {
+            Self::Send(session, bytes) => send_text(session.0, bytes, service),
+            Self::ScheduleTimer(timer, deadline) => format!("sets timer {} to {deadline}", timer.0),
+            Self::CancelTimer(timer) => format!("cancels timer {}", timer.0),
+            Self::CloseSession(session) => format!("closes session {}", session.0),
+            Self::Offer(bytes) => {
+                format!("offers {}", Payload::ServiceMessage(bytes).text(service))
+            }
+            Self::Fail(cause) => format!("fails: {cause}"),
+        }
+    }
+}
+
+fn request_text(bytes: &[u8], service: &dyn ClusteredService) -> String {
+    if let Some((Marked { header, .. }, payload)) = Marked::<RequestHeader>::decode(bytes) {
+        return format!("request {}: {}", header.number, Payload::Request(payload).text(service));
+    }
+    match OpenEpoch::decode(bytes) {
+        Some(_) => "the request of ExactlyOnce for a new epoch".to_string(),
+        None => Payload::Request(bytes).text(service),
+    }
+}
+
+fn send_text(session: i64, bytes: &[u8], service: &dyn ClusteredService) -> String {
+    if let Some((Marked { header, .. }, payload)) = Marked::<AnswerHeader>::decode(bytes) {
+        let (number, refuses) = (header.number, format!("refuses a request of session {session}"));
+        return match header.status {
+            AnswerStatus::Executed => {
+                let answer = Payload::Answer(payload).text(service);
+                format!("answers request {number} of session {session}: {answer}")
+            }
+            AnswerStatus::Expected => format!("{refuses}: request {number} is expected"),
+            AnswerStatus::Forgotten => format!("{refuses}: the client is unknown"),
+            AnswerStatus::Other(_) => format!("{refuses}: the client has a newer process"),
+        };
+    }
+    match EpochOpened::decode(bytes) {
+        Some(opened) if opened.first > 0 => {
+            format!("opens epoch {} for the client of session {session}", opened.epoch)
+        }
+        Some(opened) => format!("tells session {session} that its epoch is {}", opened.epoch),
+        None => format!("sends to session {session}: {}", Payload::Answer(bytes).text(service)),
+    }
+}
+
+fn text_or_digits(bytes: &[u8]) -> String {
+    let is_printable = |letter: char| !letter.is_control() || letter == '\n' || letter == '\t';
+    let mut text = String::new();
+    if let Some(valid) = str::from_utf8(bytes).ok().filter(|it| it.chars().all(is_printable)) {
+        let shown = valid.char_indices().take_while(|(at, _)| *at < SHOWN_LENGTH_MAX);
+        text = format!("{:?}", shown.map(|(_, letter)| letter).collect::<String>());
+    } else {
+        for (index, byte) in bytes.iter().take(SHOWN_LENGTH_MAX).enumerate() {
+            let separator = if index > 0 && index % 8 == 0 { " " } else { "" };
+            // Writing to a string cannot fail.
+            let _ = write!(text, "{separator}{byte:02x}");
+        }
+    }
+    if bytes.len() > SHOWN_LENGTH_MAX {
+        let _ = write!(text, "... ({} bytes)", bytes.len());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_quoted_other_bytes_are_digits_and_both_are_shortened() {
+        assert_eq!(text_or_digits(b"buy 5\n"), r#""buy 5\n""#);
+        assert_eq!(text_or_digits(&[1, 0, 0, 0, 0, 0, 0, 0, 255]), "0100000000000000 ff");
+        assert!(text_or_digits(&[b'a'; 300]).ends_with("a\"... (300 bytes)"));
+        assert!(text_or_digits(&[0; 300]).ends_with("00... (300 bytes)"));
+    }
+}
