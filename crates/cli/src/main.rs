@@ -25,6 +25,7 @@ mod output;
 mod place;
 mod properties;
 mod recordings;
+mod replay;
 mod stat;
 mod streams;
 mod table;
@@ -76,6 +77,11 @@ enum Command {
     Cluster(cluster_commands::Arguments),
     /// Inspect, verify or repair the recordings of an archive.
     Recordings(recordings::Arguments),
+    /// Run a service over the log of a member or a backup, or compare two builds of it.
+    Replay(replay::Arguments),
+    /// Runs a service of this program for `coracle replay`.
+    #[command(hide = true)]
+    ReplayWorker { service: String },
     /// Show the counters of a driver, of Coracle or Aeron.
     Stat(stat::Arguments),
     /// Show the distinct errors that a driver, an archive and a member have recorded.
@@ -117,7 +123,8 @@ type Failure = Box<dyn std::error::Error>;
 fn main() -> ExitCode {
     let command = Arguments::parse().command;
     // Scripts use these commands. Their exit code is 1 if the answer is no, and 2 after an error.
-    let is_for_scripts = matches!(command, Command::Cluster(_) | Command::Recordings(_));
+    let is_for_scripts =
+        matches!(command, Command::Cluster(_) | Command::Recordings(_) | Command::Replay(_));
     let result = match command {
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Driver(arguments) => driver::run(&arguments),
@@ -134,6 +141,8 @@ fn main() -> ExitCode {
         Command::KeepLog(arguments) => keep_log::run(&arguments),
         Command::Cluster(arguments) => cluster_commands::run(&arguments),
         Command::Recordings(arguments) => recordings::run(&arguments),
+        Command::Replay(arguments) => replay::run(&arguments),
+        Command::ReplayWorker { service } => replay::serve(&service),
         Command::Stat(arguments) => stat::run(&arguments),
         Command::Errors(arguments) => errors::run(&arguments),
         Command::Loss(arguments) => loss::run(&arguments),

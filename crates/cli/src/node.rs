@@ -153,7 +153,7 @@ fn flags(arguments: &Arguments) -> NodeOptions {
 }
 
 /// Creates the service with this name. An empty name stands for the default.
-fn service(name: &str) -> Result<Box<dyn ClusteredService>, Failure> {
+pub(crate) fn service(name: &str) -> Result<Box<dyn ClusteredService>, Failure> {
     match name {
         "" | "echo" => Ok(Box::new(EchoService::default())),
         "order-book" => Ok(Box::new(OrderBookService::default())),

@@ -14,6 +14,9 @@
 //!
 //! [`monitor`] provides metrics, health checks and events of a running driver, archive or member.
 //!
+//! With the cargo feature `testkit`, the module `testkit` tests a service on a simulated cluster
+//! under faults: see docs/testing.md.
+//!
 //! To run the agents on your own threads, use the lower-level crates, which are re-exported here.
 //! [`os::ports`] gives them access to the operating system.
 //!
@@ -58,6 +61,7 @@ mod port_warning;
 mod program_arguments;
 pub mod properties;
 mod relief_thread;
+pub mod replay;
 mod service_container;
 mod wait;
 
@@ -73,6 +77,8 @@ pub use memory;
 pub use node;
 pub use os;
 pub use runtime;
+#[cfg(feature = "testkit")]
+pub use service_test as testkit;
 pub use wire;
 
 pub use archive_session::{ArchiveSession, ArchiveSessionError};
@@ -98,8 +104,8 @@ pub mod service {
     pub use cluster_service::cluster::GaugeId;
     pub use cluster_service::{
         Admission, CloseReason, Cluster, ClusterSessionId, ClusteredService, Deduplication,
-        DeduplicationLimits, LeadershipTerm, MessageClaim, Role, SendError, SnapshotWriter, Step,
-        TimerId,
+        DeduplicationLimits, LeadershipTerm, MessageClaim, Payload, Role, SendError,
+        SnapshotWriter, Step, TimerId,
     };
     pub use runtime::{Nanos, Now, Work};
 }

@@ -270,6 +270,8 @@ fn threads_of(
 /// docs/node.md describes the TOML file, and docs/options.md the other arguments and the
 /// environment. The program runs until the cluster is shut down, or a signal asks the program to
 /// end ([`os::signal::termination`]). It writes warnings and errors to standard error.
+///
+/// `coracle replay` can run the service of such a program over a log: see docs/replay.md.
 pub fn run_service(service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitCode {
     run_services(|| [service()])
 }
@@ -280,6 +282,9 @@ pub fn run_services<const COUNT: usize>(
     services: impl FnOnce() -> [Box<dyn ClusteredService>; COUNT],
 ) -> ExitCode {
     exit_code(|| {
+        if crate::replay::is_requested() {
+            return crate::replay::serve(services().into());
+        }
         let arguments = ProgramArguments::of_process()?;
         let (file, flags) = (arguments.file.as_deref(), NodeOptions::default());
         let mut merged = NodeConfiguration::merge(file, flags, &arguments.sources)?;

@@ -175,6 +175,9 @@ impl Drop for ClientThread {
 /// program to end ([`os::signal::termination`]). It writes errors to standard error.
 pub fn run_service_container(service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitCode {
     exit_code(|| {
+        if crate::replay::is_requested() {
+            return crate::replay::serve_only(service());
+        }
         let arguments = ProgramArguments::of_process()?;
         let (options, mut given) = configure(&arguments)?;
         let configuration = given.configuration_with(&options.derived_values(&arguments));

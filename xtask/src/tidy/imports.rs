@@ -33,7 +33,7 @@ const LAYERS_0_TO_6: [&str; 14] = [
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 25] = [
+const CRATES: [Crate; 26] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -67,6 +67,25 @@ const CRATES: [Crate; 25] = [
     // The first 11 crates of the list are those of layers 0 to 5, except `os` and `sim`.
     Crate { name: "node", layer: 6, imports: LAYERS_0_TO_6.split_at(11).0 },
     Crate {
+        name: "service-test",
+        layer: 7,
+        imports: &[
+            "wire",
+            "memory",
+            "runtime",
+            "os",
+            "sim",
+            "client",
+            "driver",
+            "consensus",
+            "cluster",
+            "cluster-service",
+            "cluster-client",
+            "node",
+            "order-book",
+        ],
+    },
+    Crate {
         name: "coracle",
         layer: 7,
         imports: &[
@@ -83,6 +102,7 @@ const CRATES: [Crate; 25] = [
             "cluster-service",
             "cluster-client",
             "node",
+            "service-test",
         ],
     },
     Crate {

@@ -1,0 +1,135 @@
+//! [`Pass`]: one execution of the log by one or more builds, each in a new process.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::process::Command;
+
+use coracle::replay::{Batch, EventText, StateText, WORKER_FLAG, Worker, WorkerError};
+
+use super::source::{Messages, Source};
+use crate::Failure;
+
+/// A batch has at most this many events, and ends once it has [`BATCH_LENGTH`] bytes. The programs
+/// keep a batch in memory.
+const BATCH_EVENTS: u64 = 4_096;
+const BATCH_LENGTH: usize = 4 << 20;
+
+/// A program with a service.
+pub(super) enum Build {
+    /// The name of a service of this program.
+    BuiltIn(String),
+    Program(PathBuf),
+}
+
+impl Build {
+    fn command(&self) -> Result<Command, Failure> {
+        let (program, arguments) = match self {
+            Self::BuiltIn(name) => (std::env::current_exe()?, vec!["replay-worker", name]),
+            // A file in the current directory counts before a program of that name in PATH.
+            Self::Program(path) if path.is_file() => {
+                (std::path::absolute(path)?, vec![WORKER_FLAG])
+            }
+            Self::Program(path) => (path.clone(), vec![WORKER_FLAG]),
+        };
+        let mut command = Command::new(program);
+        command.args(arguments);
+        Ok(command)
+    }
+}
+
+impl fmt::Display for Build {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::BuiltIn(name) => f.write_str(name),
+            Self::Program(path) => path.display().fmt(f),
+        }
+    }
+}
+
+pub(super) struct Pass<'a> {
+    builds: &'a [Build],
+    /// The process of each build.
+    workers: Vec<Worker>,
+    log: Messages<'a>,
+    count: u64,
+    position: i64,
+}
+
+impl<'a> Pass<'a> {
+    /// Starts the builds, from the snapshot if the source has one.
+    pub(super) fn begin(source: &'a Source, builds: &'a [Build]) -> Result<Self, Failure> {
+        let mut workers = Vec::new();
+        for build in builds {
+            let worker = Worker::spawn(build.command()?, &source.start);
+            workers.push(worker.map_err(|error| format!("{build}: {error}"))?);
+        }
+        let position = source.start.position.0;
+        let mut pass = Self { builds, workers, log: source.log()?, count: 0, position };
+        if let Some(mut snapshot) = source.snapshot()? {
+            while let Some((_, message)) = snapshot.next()? {
+                pass.ask_all(|worker| worker.on_snapshot(message))?;
+            }
+        }
+        pass.ask_all(Worker::start)?;
+        Ok(pass)
+    }
+
+    /// How many events the builds have been given.
+    pub(super) const fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Log position after the last of these events.
+    pub(super) const fn position(&self) -> i64 {
+        self.position
+    }
+
+    /// Lets the builds execute more events, but not beyond `count_max` in all. Returns the result
+    /// of each build; `None` if there are no such events.
+    pub(super) fn next_batch(&mut self, count_max: u64) -> Result<Option<Vec<Batch>>, Failure> {
+        let (before, mut length) = (self.count, 0);
+        while self.count < count_max.min(before + BATCH_EVENTS) && length < BATCH_LENGTH {
+            let Some((position, message)) = self.log.next()? else { break };
+            for (worker, build) in self.workers.iter_mut().zip(self.builds) {
+                worker.on_log(message, position).map_err(|error| format!("{build}: {error}"))?;
+            }
+            (self.count, self.position) = (self.count + 1, position);
+            length += message.len();
+        }
+        if self.count == before {
+            return Ok(None);
+        }
+        self.ask_all(Worker::end_batch)?;
+        self.ask_all(Worker::receive_batch).map(Some)
+    }
+
+    pub(super) fn has_equal_states(&mut self) -> Result<bool, Failure> {
+        let hashes = self.ask_all(Worker::state_hash)?;
+        Ok(hashes.iter().all(|hash| *hash == hashes[0]))
+    }
+
+    /// The events of the last batch, as the build with this index describes them.
+    pub(super) fn explain(&mut self, index: usize) -> Result<Vec<EventText>, Failure> {
+        self.ask(index, Worker::explain_batch)
+    }
+
+    pub(super) fn state(&mut self, index: usize) -> Result<StateText, Failure> {
+        self.ask(index, Worker::state)
+    }
+
+    fn ask<T>(
+        &mut self,
+        index: usize,
+        ask: impl FnOnce(&mut Worker) -> Result<T, WorkerError>,
+    ) -> Result<T, Failure> {
+        let build = &self.builds[index];
+        ask(&mut self.workers[index]).map_err(|error| format!("{build}: {error}").into())
+    }
+
+    fn ask_all<T>(
+        &mut self,
+        ask: impl Fn(&mut Worker) -> Result<T, WorkerError>,
+    ) -> Result<Vec<T>, Failure> {
+        (0..self.workers.len()).map(|index| self.ask(index, &ask)).collect()
+    }
+}

@@ -1,0 +1,28 @@
+//! Runs the service of another program over a recorded log: the two sides of `coracle replay`
+//! (docs/replay.md).
+//!
+//! ```text
+//! coracle replay: reads the recordings -> Worker ==socket==> PROGRAM --replay-worker: serve
+//! ```
+//!
+//! [`run_service`](crate::run_service) calls [`serve`] if its only argument is [`WORKER_FLAG`]. The
+//! socket is the standard input of that program, so the service may print what it likes.
+
+mod protocol;
+mod server;
+mod worker;
+
+pub use cluster_service::replay::ReplayStart;
+pub use protocol::{Batch, EventText, StateText};
+pub use server::{serve, serve_only};
+pub use worker::{Worker, WorkerError};
+
+/// The argument with which `coracle replay` starts a program.
+pub const WORKER_FLAG: &str = "--replay-worker";
+
+/// Whether `coracle replay` has started this process. A program with its own `main` function then
+/// calls [`serve`] instead of starting a node.
+#[must_use]
+pub fn is_requested() -> bool {
+    std::env::args_os().skip(1).eq([WORKER_FLAG])
+}

@@ -1,0 +1,138 @@
+//! The messages between `coracle replay` and a program. Both may be built from different versions
+//! of Coracle, so an incompatible change needs a new [`GREETING`].
+//!
+//! The program first writes the greeting. Each request is a byte for its kind, the length of its
+//! body (u32, little-endian), and the body. Each reply is a line of JSON.
+
+use std::io::{self, Read, Write};
+
+use cluster_service::trace::Output;
+use serde::{Deserialize, Serialize};
+
+pub(super) const GREETING: &[u8; 17] = b"coracle replay 1\n";
+/// Longest body of a request in bytes: twice the longest message of a log.
+const BODY_LENGTH_MAX: usize = 32 << 20;
+
+/// The kinds of requests.
+pub(super) mod request {
+    /// The first request. Body: the fields of `ReplayStart` as a JSON array. Reply: `()`.
+    pub(in crate::replay) const BEGIN: u8 = b'b';
+    /// Body: a message of the snapshot. No reply.
+    pub(in crate::replay) const SNAPSHOT: u8 = b's';
+    /// Starts the service. Reply: `()`, or the first error of the snapshot.
+    pub(in crate::replay) const START: u8 = b'r';
+    /// Body: the log position after a message (i64, little-endian), and the message. No reply.
+    pub(in crate::replay) const EVENT: u8 = b'e';
+    /// Reply: the `Batch` of the events since the previous request of this kind.
+    pub(in crate::replay) const END_BATCH: u8 = b'f';
+    /// Reply: an `EventText` for each event of the last batch.
+    pub(in crate::replay) const EXPLAIN: u8 = b'x';
+    /// Reply: a hash of the service's snapshot.
+    pub(in crate::replay) const STATE_HASH: u8 = b'h';
+    /// Reply: the `StateText`.
+    pub(in crate::replay) const STATE: u8 = b't';
+}
+
+/// What a service did for a number of log messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Batch {
+    /// For each message, a hash of the service's outputs.
+    pub hashes: Vec<u64>,
+    /// Whether the service failed at the last of these messages. It has not executed later ones.
+    pub has_failed: bool,
+}
+
+/// A log message and the outputs of the service, for people.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EventText {
+    /// Log position after the message.
+    pub position: i64,
+    /// Cluster time of the message.
+    pub time: i64,
+    /// `None` if services do not receive this message.
+    pub event: Option<String>,
+    /// One line for each output.
+    pub outputs: Vec<String>,
+}
+
+/// The state of a service, for people.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StateText {
+    /// Label and value of each gauge.
+    pub gauges: Vec<(String, i64)>,
+    /// Hash and text of each message of the service's snapshot.
+    pub records: Vec<(u64, String)>,
+}
+
+pub(super) fn write_request(target: &mut impl Write, kind: u8, parts: &[&[u8]]) -> io::Result<()> {
+    let length: usize = parts.iter().map(|part| part.len()).sum();
+    target.write_all(&[kind])?;
+    target.write_all(&u32::try_from(length).map_err(io::Error::other)?.to_le_bytes())?;
+    parts.iter().try_for_each(|part| target.write_all(part))
+}
+
+/// Reads the next request into `body`, and returns its kind; `None` at the end of the input.
+pub(super) fn read_request(source: &mut impl Read, body: &mut Vec<u8>) -> io::Result<Option<u8>> {
+    let mut header = [0; 5];
+    match source.read_exact(&mut header) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+        result => result?,
+    }
+    let [kind, length @ ..] = header;
+    let length = u32::from_le_bytes(length) as usize;
+    if length > BODY_LENGTH_MAX {
+        return Err(io::Error::other(format!("a request of {length} bytes is too long")));
+    }
+    body.resize(length, 0);
+    source.read_exact(body)?;
+    Ok(Some(kind))
+}
+
+/// FNV-1a, because the hashers of the standard library may change between versions of Rust.
+pub(super) fn hash(seed: u64, bytes: &[u8]) -> u64 {
+    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+    let length = (bytes.len() as u64).to_le_bytes();
+    let hash = length.iter().chain(bytes).fold(seed ^ 0xcbf2_9ce4_8422_2325, step);
+    // Callers add hashes. Without this mixing, similar records could cancel each other out.
+    let mixed = (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    mixed ^ (mixed >> 29)
+}
+
+pub(super) fn hash_outputs(outputs: &[Output]) -> u64 {
+    outputs.iter().fold(0, |sum, output| {
+        let other;
+        let (words, bytes): ([i64; 3], &[u8]) = match output {
+            Output::Send(session, bytes) => ([1, session.0, 0], bytes),
+            Output::ScheduleTimer(timer, deadline) => ([2, timer.0, *deadline], &[]),
+            Output::CancelTimer(timer) => ([3, timer.0, 0], &[]),
+            Output::CloseSession(session) => ([4, session.0, 0], &[]),
+            Output::Offer(bytes) => ([5, 0, 0], bytes),
+            // Two builds may word the same failure differently.
+            Output::Fail(_) => ([6, 0, 0], &[]),
+            _ => {
+                other = format!("{output:?}");
+                ([0; 3], other.as_bytes())
+            }
+        };
+        hash(hash(sum, words.map(i64::to_le_bytes).as_flattened()), bytes)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_is_read_as_it_was_written_and_bad_lengths_are_errors() {
+        let (mut bytes, mut body) = (Vec::new(), Vec::new());
+        write_request(&mut bytes, request::EVENT, &[b"ab", b"c"]).unwrap();
+        assert_eq!(read_request(&mut &bytes[..], &mut body).unwrap(), Some(request::EVENT));
+        assert_eq!(body, b"abc");
+        assert_eq!(read_request(&mut &bytes[..0], &mut body).unwrap(), None);
+        assert!(read_request(&mut &bytes[..7], &mut body).is_err());
+        assert!(read_request(&mut &[0xff; 5][..], &mut body).is_err());
+    }
+}

@@ -1,0 +1,170 @@
+//! [`serve`]: the side of a replay that runs in the program with the service.
+
+use std::error::Error;
+use std::fs::File;
+use std::io::{self, BufReader, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::FileTypeExt as _;
+
+use cluster_service::ClusteredService;
+use cluster_service::replay::{ReplayStart, ReplayedEvent, Replayer};
+use cluster_service::trace::{Output, Payload};
+use serde::Serialize;
+use wire::position::Position;
+
+use super::WORKER_FLAG;
+use super::protocol::{self, Batch, EventText, GREETING, StateText, request};
+
+/// Runs one of the services for `coracle replay`, until that command ends. `services` are in the
+/// order of their ids.
+///
+/// # Errors
+/// `coracle replay` has not started this process, or the connection to it has failed. Failures of
+/// the service are reported to the command instead.
+pub fn serve(services: Vec<Box<dyn ClusteredService>>) -> Result<(), Box<dyn Error>> {
+    serve_selected(|id| {
+        let count = services.len();
+        let service = usize::try_from(id).ok().and_then(|index| services.into_iter().nth(index));
+        service
+            .ok_or_else(|| format!("there is no service with the id {id}: the program has {count}"))
+    })
+}
+
+/// Like [`serve`], for a program whose only service may have any id.
+///
+/// # Errors
+/// As [`serve`].
+pub fn serve_only(service: Box<dyn ClusteredService>) -> Result<(), Box<dyn Error>> {
+    serve_selected(|_| Ok(service))
+}
+
+/// `select` returns the service with an id.
+fn serve_selected(
+    select: impl FnOnce(i32) -> Result<Box<dyn ClusteredService>, String>,
+) -> Result<(), Box<dyn Error>> {
+    let socket = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    if !socket.metadata()?.file_type().is_socket() {
+        let usage = "run `coracle replay PLACE --program PROGRAM`";
+        return Err(format!("{WORKER_FLAG} is only for `coracle replay`: {usage}").into());
+    }
+    (&socket).write_all(GREETING)?;
+    let (mut input, mut body) = (BufReader::with_capacity(1 << 16, &socket), Vec::new());
+    if protocol::read_request(&mut input, &mut body)? != Some(request::BEGIN) {
+        return Ok(());
+    }
+    let mut start = ReplayStart::default();
+    let ReplayStart { position, time, leadership_term_id, .. } = &mut start;
+    (
+        position.0,
+        *time,
+        *leadership_term_id,
+        start.term_length,
+        start.app_version,
+        start.service_id,
+    ) = serde_json::from_slice(&body)?;
+    let replayer = match select(start.service_id) {
+        Ok(service) => Replayer::new(service, &start),
+        Err(error) => return reply(&socket, &Err::<(), _>(error)),
+    };
+    reply(&socket, &Ok(()))?;
+    let mut server = Server { replayer, batch: Vec::new(), last_batch: Vec::new(), error: None };
+    while let Some(kind) = protocol::read_request(&mut input, &mut body)? {
+        server.on_request(kind, &body, &socket)?;
+    }
+    Ok(())
+}
+
+struct Server {
+    replayer: Replayer,
+    /// The events since the last end of a batch.
+    batch: Vec<ReplayedEvent>,
+    last_batch: Vec<ReplayedEvent>,
+    /// The first error of a request without a reply. The next reply reports it.
+    error: Option<String>,
+}
+
+impl Server {
+    fn on_request(&mut self, kind: u8, body: &[u8], socket: &File) -> Result<(), Box<dyn Error>> {
+        match kind {
+            request::SNAPSHOT | request::EVENT if self.error.is_some() => {}
+            request::SNAPSHOT => {
+                let result = self.replayer.on_snapshot(body);
+                self.error = result.err().map(|cause| format!("cannot load the snapshot: {cause}"));
+            }
+            request::EVENT => {
+                let (position, message) =
+                    body.split_first_chunk().ok_or("an event is too short")?;
+                self.on_event(i64::from_le_bytes(*position), message);
+            }
+            request::START => {
+                let result = self.error.take().map_or_else(|| self.replayer.start(), Err);
+                reply(socket, &result)?;
+            }
+            request::END_BATCH => reply(socket, &self.end_batch())?,
+            request::EXPLAIN => reply(socket, &Ok(self.explain()))?,
+            request::STATE_HASH => {
+                // A sum, so that the order of the records does not matter.
+                let mut sum = 0_u64;
+                let add = |record: &[u8]| sum = sum.wrapping_add(protocol::hash(0, record));
+                let result = self.replayer.state(add);
+                reply(socket, &result.map(|()| sum))?;
+            }
+            request::STATE => reply(socket, &self.state())?,
+            _ => return Err(format!("unknown request {kind} of coracle replay").into()),
+        }
+        Ok(())
+    }
+
+    fn has_failed(&self) -> bool {
+        self.batch.last().is_some_and(|it| matches!(it.outputs.last(), Some(Output::Fail(_))))
+    }
+
+    fn on_event(&mut self, position: i64, message: &[u8]) {
+        if self.has_failed() {
+            return;
+        }
+        match self.replayer.on_log(message, Position(position)) {
+            Ok(event) => self.batch.push(event),
+            Err(cause) => self.error = Some(format!("at log position {position}: {cause}")),
+        }
+    }
+
+    fn end_batch(&mut self) -> Result<Batch, String> {
+        let has_failed = self.has_failed();
+        self.last_batch = std::mem::take(&mut self.batch);
+        let hashes = self.last_batch.iter().map(|it| protocol::hash_outputs(&it.outputs)).collect();
+        self.error.clone().map_or(Ok(Batch { hashes, has_failed }), Err)
+    }
+
+    fn explain(&self) -> Vec<EventText> {
+        self.replayer.with_service(|service| {
+            let text = |replayed: &ReplayedEvent| EventText {
+                position: replayed.position.0,
+                time: replayed.time,
+                event: replayed.event.as_ref().map(|event| event.text(service)),
+                outputs: replayed.outputs.iter().map(|output| output.text(service)).collect(),
+            };
+            self.last_batch.iter().map(text).collect()
+        })
+    }
+
+    fn state(&mut self) -> Result<StateText, String> {
+        let mut records = Vec::new();
+        self.replayer.state(|record| records.push(record.to_vec()))?;
+        let records = self.replayer.with_service(|service| {
+            let text = |record: &[u8]| Payload::SnapshotRecord(record).text(service);
+            records.iter().map(|record| (protocol::hash(0, record), text(record))).collect()
+        });
+        let gauges = self.replayer.gauges().map(|(label, value)| (label.into(), value)).collect();
+        Ok(StateText { gauges, records })
+    }
+}
+
+fn reply<T: Serialize>(
+    mut socket: &File,
+    result: &Result<T, String>,
+) -> Result<(), Box<dyn Error>> {
+    let mut line = serde_json::to_vec(result)?;
+    line.push(b'\n');
+    Ok(socket.write_all(&line)?)
+}

@@ -1,0 +1,171 @@
+//! [`Clients`]: the agent with all clients of a run. They share one client of the driver.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+
+use client::{Client, Connecting, Handle};
+use cluster_client::{
+    ClusterClient, ExactlyOnce, ExactlyOnceError, ExactlyOnceOptions, NoCredentials, OfferError,
+    SubmitError,
+};
+use runtime::{Agent, Halt, Nanos, Now, Work};
+
+use crate::lock;
+use crate::problem::{FailureKind, Problem};
+
+/// Maximum number of fragments that a client reads in one pass.
+const FRAGMENT_LIMIT: usize = 64;
+/// Shorter than the time for which faults lose answers, so that clients repeat messages.
+const RESEND_AFTER: Nanos = Nanos::from_millis(150);
+
+/// What the run and one client tell each other.
+#[derive(Default)]
+pub(crate) struct Mailbox {
+    /// Messages that the client has not sent yet.
+    pub(crate) unsent: VecDeque<Vec<u8>>,
+    /// The oldest message that `ExactlyOnce` has sent and that has no answer yet.
+    pub(crate) unanswered: Option<Vec<u8>>,
+    /// Set by the run: the client is to close its session and open a new one.
+    pub(crate) must_reconnect: bool,
+    pub(crate) is_connected: bool,
+    /// Why the client cannot continue.
+    pub(crate) problem: Option<Problem>,
+}
+
+pub(crate) struct Clients {
+    stage: Stage,
+    config: cluster_client::Config,
+    is_exactly_once: bool,
+    mailboxes: Arc<Mutex<Vec<Mailbox>>>,
+}
+
+enum Stage {
+    Connecting(Box<Connecting>),
+    Running(Box<Client>, Vec<Session>),
+}
+
+enum Session {
+    Plain(Box<ClusterClient>),
+    Numbered(Box<ExactlyOnce>),
+}
+
+impl Clients {
+    pub(crate) fn new(
+        connecting: Connecting,
+        config: cluster_client::Config,
+        is_exactly_once: bool,
+        mailboxes: Arc<Mutex<Vec<Mailbox>>>,
+    ) -> Self {
+        Self { stage: Stage::Connecting(Box::new(connecting)), config, is_exactly_once, mailboxes }
+    }
+
+    fn open_session(&self, name: i64, handle: &Handle, now: Now) -> Session {
+        let cluster = connect(&self.config, handle, now);
+        if !self.is_exactly_once {
+            return Session::Plain(Box::new(cluster));
+        }
+        let options =
+            ExactlyOnceOptions { resend_after: RESEND_AFTER, ..ExactlyOnceOptions::new(name) };
+        Session::Numbered(Box::new(ExactlyOnce::new(cluster, options)))
+    }
+}
+
+impl Agent for Clients {
+    fn name(&self) -> &'static str {
+        "clients"
+    }
+
+    fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
+        let failed = |error: &dyn std::error::Error| Halt::Failed(error.to_string());
+        let (client, sessions) = match &mut self.stage {
+            Stage::Running(client, sessions) => (client, sessions),
+            Stage::Connecting(connecting) => {
+                let Some(client) = connecting.poll(now).map_err(|it| failed(&it))? else {
+                    return Ok(Work::NONE.due(now.mono + Nanos::from_millis(1)));
+                };
+                let names = (1..).take(lock(&self.mailboxes).len());
+                let sessions = names.map(|it| self.open_session(it, &client, now)).collect();
+                self.stage = Stage::Running(Box::new(client), sessions);
+                return Ok(Work::done(1));
+            }
+        };
+        let mut work = Work::NONE;
+        for (session, mailbox) in sessions.iter_mut().zip(lock(&self.mailboxes).iter_mut()) {
+            if std::mem::take(&mut mailbox.must_reconnect) {
+                session.replace(connect(&self.config, client, now));
+            }
+            let result = match session {
+                Session::Plain(cluster) => step_plain(cluster, mailbox, now),
+                Session::Numbered(client) => step_numbered(client, mailbox, now),
+            };
+            match result {
+                Ok(done) => work = work.and(done),
+                Err(problem) => drop(mailbox.problem.get_or_insert(problem)),
+            }
+        }
+        Ok(work.and(client.do_work(now).map_err(|it| failed(&it))?))
+    }
+}
+
+impl Session {
+    /// Closes the session, and continues with `new`.
+    fn replace(&mut self, new: ClusterClient) {
+        match self {
+            Self::Plain(cluster) => std::mem::replace(&mut **cluster, new).close(),
+            Self::Numbered(client) => client.replace_cluster(new).close(),
+        }
+    }
+}
+
+fn connect(config: &cluster_client::Config, handle: &Handle, now: Now) -> ClusterClient {
+    ClusterClient::connect(config.clone(), Box::new(NoCredentials), handle.clone(), now)
+}
+
+fn step_plain(
+    cluster: &mut ClusterClient,
+    mailbox: &mut Mailbox,
+    now: Now,
+) -> Result<Work, Problem> {
+    let work = cluster.do_work(now).unwrap_or_else(|_| {
+        cluster.reconnect(now);
+        Work::done(1)
+    });
+    let mut done = cluster.poll(FRAGMENT_LIMIT, now, |_| {});
+    mailbox.is_connected = cluster.is_connected();
+    while let Some(message) = mailbox.unsent.front() {
+        match cluster.offer(message) {
+            Ok(()) => done += usize::from(mailbox.unsent.pop_front().is_some()),
+            Err(error @ OfferError::MessageTooLong { .. }) => return Err(too_long(&error)),
+            Err(_) => break,
+        }
+    }
+    Ok(work.and(Work::done(done)))
+}
+
+fn step_numbered(
+    client: &mut ExactlyOnce,
+    mailbox: &mut Mailbox,
+    now: Now,
+) -> Result<Work, Problem> {
+    while let Some(message) = mailbox.unsent.front() {
+        match client.try_submit(message) {
+            Ok(_) => drop(mailbox.unsent.pop_front()),
+            Err(SubmitError::WindowFull(_)) => break,
+            Err(error) => return Err(too_long(&error)),
+        }
+    }
+    let to_problem = |error| match error {
+        ExactlyOnceError::MessageTooLong { .. } => too_long(&error),
+        _ => Problem::new(FailureKind::Cluster, format!("a client cannot continue: {error}")),
+    };
+    let work = client.do_work(now).map_err(to_problem)?;
+    let done = client.poll(FRAGMENT_LIMIT, now, |_, _| {}).map_err(to_problem)?;
+    mailbox.is_connected = client.cluster().is_connected();
+    mailbox.unanswered = client.unanswered().next().map(|(_, payload)| payload.to_vec());
+    Ok(work.and(Work::done(done)))
+}
+
+fn too_long(error: &dyn std::error::Error) -> Problem {
+    Problem::setup(format!("a client cannot send: {error}"))
+        .with_advice("Raise the limit with Simulation::term_length.")
+}

@@ -1,0 +1,315 @@
+//! Finds out what a service depends on besides its log.
+//!
+//! A new instance executes the log of a run as the leader: this is the baseline. Each experiment
+//! then executes the log again, with one condition changed, and compares the instance with the
+//! baseline after every event. So a difference names its cause, and is found even if no fault of
+//! the run happened to reveal it.
+
+use cluster_service::{Role, SendError};
+use runtime::{EpochNanos, Nanos, Now};
+
+use crate::answers;
+use crate::history::Entry;
+use crate::instance::{Instance, Observation};
+use crate::offline::{Comparer, Conditions, Offline};
+use crate::problem::{FailureKind, Problem};
+
+/// [`Experiment::Again`] is repeated until it has executed about this many events. So a short,
+/// minimised log is repeated often, and shows a random difference reliably.
+const REPEATED_EVENTS: usize = 300;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Experiment {
+    /// Nothing is changed.
+    Again,
+    /// Nothing is changed, but the wall clock shows another second than for the baseline.
+    Later,
+    /// The instance takes no snapshots, not even to read its state.
+    NoSnapshots,
+    /// The instance takes a snapshot after every event, in addition to those that read its state.
+    TakeSnapshots,
+    /// After every event, a new instance starts from a snapshot of the previous one.
+    Restore,
+    Follower,
+    OtherMember,
+    FailedSends,
+    BackgroundWork,
+    /// Every message that is executed comes a second time, as after a lost answer.
+    RepeatedMessages,
+}
+
+/// The log of a run, and what the baseline did for each entry.
+pub(crate) struct Baseline<'a> {
+    pub(crate) log: &'a [Entry],
+    pub(crate) observations: Vec<Observation>,
+}
+
+impl<'a> Baseline<'a> {
+    pub(crate) fn new(log: &'a [Entry], comparer: &Comparer) -> Result<Self, Problem> {
+        let mut observations = Vec::new();
+        if let Some(first) = log.first() {
+            let mut offline = comparer.start(Conditions::LEADER, first)?;
+            for entry in log {
+                let observed = observe(&mut offline, entry, true);
+                observations.push(observed.map_err(|it| it.at(entry, comparer.describer()))?);
+            }
+        }
+        Ok(Self { log, observations })
+    }
+
+    /// Runs all experiments except [`Experiment::Later`].
+    pub(crate) fn run_all(
+        &self,
+        comparer: &mut Comparer,
+        is_exactly_once: bool,
+    ) -> Result<(), Problem> {
+        use Experiment::{
+            Again, BackgroundWork, FailedSends, Follower, NoSnapshots, OtherMember,
+            RepeatedMessages, Restore, TakeSnapshots,
+        };
+        let repetitions = (REPEATED_EVENTS / self.log.len().max(1)).clamp(1, 30);
+        (0..repetitions).try_for_each(|_| self.run(Again, comparer))?;
+        let changed = [
+            NoSnapshots,
+            TakeSnapshots,
+            Restore,
+            Follower,
+            OtherMember,
+            FailedSends,
+            BackgroundWork,
+        ];
+        for experiment in changed.into_iter().chain(is_exactly_once.then_some(RepeatedMessages)) {
+            if let Err(problem) = self.run(experiment, comparer) {
+                // The changed condition is the cause only if the log alone gives no difference.
+                (0..30).try_for_each(|_| self.run(Again, comparer))?;
+                return Err(problem);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn run(
+        &self,
+        experiment: Experiment,
+        comparer: &mut Comparer,
+    ) -> Result<(), Problem> {
+        let Some(first) = self.log.first() else { return Ok(()) };
+        let mut offline = comparer.start(experiment.conditions(), first)?;
+        let is_repeating = experiment == Experiment::RepeatedMessages;
+        // A repeated message changes the state of `Deduplication`, so that experiment compares only
+        // outputs.
+        let reads_state = !is_repeating && experiment != Experiment::NoSnapshots;
+        let mut requests = answers::RequestFilter::new(true);
+        for (entry, expected) in self.log.iter().zip(&self.observations) {
+            let mut observed = observe(&mut offline, entry, reads_state);
+            if is_repeating && requests.admit(entry).is_some() {
+                observed = observed.and_then(|first| repeat(&mut offline, entry, first));
+            }
+            let lines = match observed {
+                Ok(observation) => comparer.difference(entry, expected, &observation),
+                Err(problem) => Some([vec!["continues".to_string()], lines_of(problem)]),
+            };
+            let result = match lines {
+                Some(lines) => Err(experiment.problem(lines)),
+                None => experiment.after_event(&mut offline, entry, comparer),
+            };
+            result.map_err(|problem| problem.at(entry, comparer.describer()))?;
+        }
+        Ok(())
+    }
+}
+
+fn observe(
+    offline: &mut Offline,
+    entry: &Entry,
+    reads_state: bool,
+) -> Result<Observation, Problem> {
+    offline.at(entry, |instance, cluster| {
+        let mut observation = instance.on_event(cluster, &entry.event)?;
+        observation.state = reads_state.then(|| instance.state(cluster)).transpose()?;
+        Ok(observation)
+    })
+}
+
+/// Delivers a request a second time. Returns `first`, the observation of the first delivery, unless
+/// the service has given another answer now.
+fn repeat(
+    offline: &mut Offline,
+    entry: &Entry,
+    first: Observation,
+) -> Result<Observation, Problem> {
+    let second = observe(offline, entry, false)?;
+    let [one, two] = [&first, &second].map(|it| answers::numbered_answers(&it.outputs).next());
+    Ok(if one.is_some() && two.is_some() && one != two { second } else { first })
+}
+
+fn lines_of(problem: Problem) -> Vec<String> {
+    let lines: Vec<_> = problem.evidence.into_iter().flat_map(|(_, lines)| lines).collect();
+    if lines.is_empty() { vec![problem.headline] } else { lines }
+}
+
+impl Experiment {
+    const fn conditions(self) -> Conditions {
+        let leader = Conditions::LEADER;
+        match self {
+            Self::Follower => Conditions { role: Role::Follower, ..leader },
+            Self::OtherMember => Conditions { member_id: 1, ..leader },
+            Self::FailedSends => {
+                Conditions { send_error: Some(SendError::BackPressured), ..leader }
+            }
+            _ => leader,
+        }
+    }
+
+    fn after_event(
+        self,
+        offline: &mut Offline,
+        entry: &Entry,
+        comparer: &Comparer,
+    ) -> Result<(), Problem> {
+        match self {
+            Self::TakeSnapshots => drop(offline.at(entry, Instance::snapshot)?),
+            Self::Restore => {
+                let records = offline.at(entry, Instance::snapshot)?;
+                *offline = comparer.restore(Conditions::LEADER, entry, &records)?;
+            }
+            Self::BackgroundWork => offline.at(entry, |instance, cluster| {
+                // One second for each 32 bytes of the log, so that all periodic work is due.
+                let mono = Nanos::from_secs(cluster.position().0 / 32);
+                let now = Now { mono, epoch: EpochNanos(mono.0) };
+                // The members report failures of this method. Here it may fail without a fault of
+                // the service, because no driver answers its requests.
+                let _ = instance.call("do_background_work", cluster, |service, cluster| {
+                    let _ = service.do_background_work(cluster, now);
+                });
+            }),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// `lines` are those about the baseline, then those about the instance of this experiment.
+    fn problem(self, lines: [Vec<String>; 2]) -> Problem {
+        let (kind, headline, subjects) = self.finding();
+        let advice = match self {
+            Self::Again if is_reordered(&lines) => {
+                "The same things come in another order. The usual cause is a loop over a HashMap \
+                 or HashSet, whose order is random: use BTreeMap or BTreeSet. Results of threads \
+                 come in a random order too."
+            }
+            _ => self.advice(),
+        };
+        let [one, two] = lines;
+        Problem { needs_later_clock: self == Self::Later, ..Problem::new(kind, headline) }
+            .with_lines(subjects[0], one)
+            .with_lines(subjects[1], two)
+            .with_advice(advice)
+    }
+
+    /// Kind and headline of a difference, and names for the baseline and the other instance.
+    const fn finding(self) -> (FailureKind, &'static str, [&'static str; 2]) {
+        match self {
+            Self::Again => (
+                FailureKind::Nondeterministic,
+                "the service is not deterministic: two members differ after the same log",
+                ["one member", "another member"],
+            ),
+            Self::Later => (
+                FailureKind::Nondeterministic,
+                "the service depends on when it executes the log",
+                ["one member", "a member that runs a second later"],
+            ),
+            Self::NoSnapshots => (
+                FailureKind::Snapshot,
+                "taking a snapshot changes the service",
+                ["a member that took snapshots", "a member that took none"],
+            ),
+            Self::TakeSnapshots => (
+                FailureKind::Snapshot,
+                "taking a snapshot changes the service",
+                ["one member", "a member that took more snapshots"],
+            ),
+            Self::Restore => (
+                FailureKind::Snapshot,
+                "a snapshot does not restore the whole state",
+                ["a member that kept running", "a member that started from a snapshot"],
+            ),
+            Self::Follower => (
+                FailureKind::DependsOnMember,
+                "the service depends on the role of its member",
+                ["the leader", "a follower"],
+            ),
+            Self::OtherMember => (
+                FailureKind::DependsOnMember,
+                "the service depends on the id of its member",
+                ["member 0", "member 1"],
+            ),
+            Self::FailedSends => (
+                FailureKind::DependsOnSend,
+                "the service depends on whether a message to a client could be sent",
+                ["a member whose sends succeed", "a member whose sends fail"],
+            ),
+            Self::BackgroundWork => (
+                FailureKind::BackgroundWork,
+                "do_background_work changes the replicated state",
+                ["a member without background work", "a member with background work"],
+            ),
+            Self::RepeatedMessages => (
+                FailureKind::ExecutedTwice,
+                "a request that a client repeats is executed twice",
+                ["a member that got each request once", "a member that got each request twice"],
+            ),
+        }
+    }
+
+    const fn advice(self) -> &'static str {
+        match self {
+            Self::Again => {
+                "The state must follow from the log alone. Look for a clock (use Cluster::time), \
+                 random numbers (keep a seeded generator in the state), a loop over a HashMap or \
+                 HashSet (use BTreeMap or BTreeSet), threads, and static variables."
+            }
+            Self::Later => {
+                "Use Cluster::time instead of the machine's clock: it comes from the log, so it is \
+                 the same on all members and after a restart."
+            }
+            Self::NoSnapshots | Self::TakeSnapshots => {
+                "take_snapshot must change nothing. If it keeps a cursor, it must reset the cursor \
+                 when it returns Step::Done."
+            }
+            Self::Restore => {
+                "The snapshot was taken before this event. take_snapshot must write every field \
+                 that affects later events, including Deduplication::records, and on_snapshot \
+                 must read all of them."
+            }
+            Self::Follower => {
+                "Every member must do the same for each event. Do not let Cluster::role or \
+                 on_role_change decide about state, timers or service messages."
+            }
+            Self::OtherMember => "Do not use Cluster::member_id for the state or for answers.",
+            Self::FailedSends => {
+                "Cluster::send fails only on the leader, for example if the client is slow. The \
+                 state must not depend on its result, and the service must not panic on an error."
+            }
+            Self::BackgroundWork => {
+                "Members do background work at different times. Change the state in on_timer \
+                 instead."
+            }
+            Self::RepeatedMessages => {
+                "A client repeats a request until it gets the answer. Change the state only if \
+                 Deduplication::admit returns Admission::Execute."
+            }
+        }
+    }
+}
+
+/// Whether both instances have the same words, in another order.
+fn is_reordered(lines: &[Vec<String>; 2]) -> bool {
+    let [one, two] = lines.each_ref().map(|lines| {
+        let mut words: Vec<_> =
+            lines.iter().flat_map(|line| line.split(|it: char| !it.is_alphanumeric())).collect();
+        words.sort_unstable();
+        words
+    });
+    one == two && lines[0] != lines[1]
+}

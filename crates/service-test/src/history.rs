@@ -1,0 +1,144 @@
+//! [`History`]: the log of a run, as the services of the members have seen it. Compares each member
+//! with the first one that executed the same event.
+
+use std::sync::Arc;
+
+use client::Handle;
+use cluster_service::cluster::Event;
+use cluster_service::trace::LogEvent;
+use cluster_service::{Cluster, ClusterSessionId, SendError};
+use wire::position::{Position, StreamId};
+
+use crate::instance::Observation;
+use crate::nodes::MEMBERS;
+use crate::offline::Comparer;
+use crate::problem::{FailureKind, Problem};
+use crate::setup::Setup;
+
+/// An event of the log, with everything that a service can read while it handles the event.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    pub(crate) event: LogEvent,
+    pub(crate) context: Event,
+    /// The open sessions, ascending.
+    pub(crate) sessions: Vec<ClusterSessionId>,
+    /// The response channel and stream of each session, in the same order.
+    pub(crate) channels: Vec<(String, StreamId)>,
+    pub(crate) longest_message: usize,
+}
+
+impl Entry {
+    pub(crate) fn new(event: LogEvent, cluster: &Cluster<'_>) -> Self {
+        let sessions = cluster.sessions().to_vec();
+        let channel_of = |&session| {
+            let (channel, stream) = cluster.response_channel(session).unwrap_or(("", StreamId(0)));
+            (channel.to_string(), stream)
+        };
+        let channels = sessions.iter().map(channel_of).collect();
+        let (context, longest_message) = (cluster.event(), cluster.longest_message());
+        Self { event, context, sessions, channels, longest_message }
+    }
+}
+
+/// How far the service of a running member has come.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    /// How many entries of the log the service has executed, or has restored from a snapshot.
+    pub(crate) executed: usize,
+    pub(crate) is_leader: bool,
+}
+
+pub(crate) struct History {
+    pub(crate) log: Vec<Entry>,
+    /// For each entry: the member that executed it first, and what that member did.
+    first: Vec<(usize, Observation)>,
+    /// `None` while the member's service has not started.
+    pub(crate) members: [Option<Progress>; MEMBERS],
+    /// The leader of the newest term in the log.
+    pub(crate) leader: Option<usize>,
+    pub(crate) comparer: Comparer,
+    /// The first problem. It ends the run.
+    pub(crate) problem: Option<Problem>,
+    /// How often a member has started from a snapshot.
+    pub(crate) restores: u64,
+    /// The error for the last message that was too long for its client.
+    pub(crate) too_long: Option<SendError>,
+}
+
+impl History {
+    pub(crate) fn new(setup: &Arc<Setup>) -> Self {
+        Self {
+            log: Vec::new(),
+            first: Vec::new(),
+            members: [None; MEMBERS],
+            leader: None,
+            comparer: Comparer::new(setup),
+            problem: None,
+            restores: 0,
+            too_long: None,
+        }
+    }
+
+    pub(crate) fn report(&mut self, problem: Problem) {
+        self.problem.get_or_insert(problem);
+    }
+
+    /// The service of a member has started, from a snapshot at `position` unless that is 0.
+    pub(crate) fn on_start(&mut self, member: usize, position: Position, aeron: Option<&Handle>) {
+        let executed = self.log.partition_point(|entry| entry.context.position <= position);
+        self.members[member] = Some(Progress { executed, is_leader: false });
+        self.restores += u64::from(position.0 > 0);
+        self.comparer.aeron = aeron.cloned();
+    }
+
+    /// The service of a member has failed at this entry. Adds the entry if it is new.
+    pub(crate) fn on_failed_event(&mut self, member: usize, entry: Entry) {
+        if self.members[member].is_some_and(|progress| progress.executed == self.log.len()) {
+            self.log.push(entry);
+        }
+    }
+
+    /// Adds the entry to the log, or compares it with the one that another member has added.
+    pub(crate) fn on_event(&mut self, member: usize, entry: Entry, observation: Observation) {
+        let (Some(progress), None) = (&mut self.members[member], &self.problem) else { return };
+        let index = progress.executed;
+        progress.executed += 1;
+        if matches!(observation.send_error, Some(SendError::TooLong { .. })) {
+            self.too_long = observation.send_error;
+        }
+        let Some(known) = self.log.get(index) else {
+            if let LogEvent::NewTerm(term) = &entry.event {
+                self.leader = usize::try_from(term.leader_member_id).ok();
+            }
+            self.log.push(entry);
+            self.first.push((member, observation));
+            return;
+        };
+        let (other, expected) = &self.first[index];
+        if (&known.event, known.context.position) != (&entry.event, entry.context.position) {
+            let problem = Problem::new(FailureKind::Cluster, "members have different logs")
+                .with_lines(format!("member {other}"), vec![format!("gets {known:?}")])
+                .with_lines(format!("member {member}"), vec![format!("gets {entry:?}")])
+                .with_advice("This is a fault of Coracle, not of the service. Please report it.");
+            return self.report(problem);
+        }
+        let Some([one, two]) = self.comparer.difference(known, expected, &observation) else {
+            return;
+        };
+        let problem = Problem::new(FailureKind::Nondeterministic, "members differ")
+            .at(known, self.comparer.describer())
+            .with_lines(name(*other, expected), one)
+            .with_lines(name(member, &observation), two)
+            .with_advice(
+                "The service must depend on nothing but the log. Look for clocks, random numbers, \
+                 threads, static variables, and the iteration order of HashMap and HashSet.",
+            );
+        self.report(problem);
+    }
+}
+
+fn name(member: usize, observation: &Observation) -> String {
+    let role = if observation.is_leader { "leader" } else { "follower" };
+    let origin = if observation.is_restored { ", started from a snapshot" } else { "" };
+    format!("member {member} ({role}{origin})")
+}

@@ -1,0 +1,51 @@
+//! Layer 7 of ARCHITECTURE.md: tests a service on a simulated cluster under faults.
+//!
+//! Programs use this crate as `coracle::testkit`, with the feature `testkit` of the crate
+//! `coracle`. docs/testing.md is the manual, and [`Simulation`] is the entry point.
+//!
+//! ```text
+//! seed -> plan: messages and faults -> three nodes in a simulated world -> log
+//!                                      (members are compared after each event)
+//! log -> experiments: new instances of the service execute the log, each under one changed
+//!        condition -> model
+//! problem -> the plan is minimised -> report
+//! ```
+//!
+//! The nodes are those of production. Only this crate's own threads and its time limits use the
+//! operating system.
+
+#![forbid(unsafe_code)]
+
+mod answers;
+mod clients;
+mod experiments;
+mod history;
+mod instance;
+mod member_service;
+mod minimise;
+mod nodes;
+mod offline;
+mod panics;
+mod plan;
+mod problem;
+mod report;
+mod run;
+mod setup;
+mod simulation;
+mod state;
+mod sweep;
+
+pub use answers::Request;
+pub use plan::Fault;
+pub use problem::FailureKind;
+pub use report::{Failure, Summary};
+pub use runtime::Nanos;
+pub use runtime::random::Rng;
+pub use simulation::Simulation;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Ignores poisoning: a panic of the service is reported as a problem.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,131 @@
+//! [`MemberService`]: the service that a simulated node runs. It passes every call on to the user's
+//! service, and reports to the [`History`].
+
+use std::sync::{Arc, Mutex};
+
+use cluster_service::trace::LogEvent;
+use cluster_service::{
+    CloseReason, Cluster, ClusterSessionId, ClusteredService, LeadershipTerm, Role, SnapshotWriter,
+    Step, TimerId,
+};
+use runtime::{Now, Work};
+
+use crate::history::{Entry, History};
+use crate::instance::Instance;
+use crate::lock;
+use crate::problem::Problem;
+
+pub(crate) struct MemberService {
+    pub(crate) member: usize,
+    pub(crate) instance: Instance,
+    pub(crate) history: Arc<Mutex<History>>,
+}
+
+impl MemberService {
+    fn on_event(&mut self, cluster: &mut Cluster<'_>, event: LogEvent) {
+        let entry = Entry::new(event, cluster);
+        let observed = self.instance.on_event(cluster, &entry.event).and_then(|mut observation| {
+            observation.state = Some(self.instance.state(cluster)?);
+            Ok(observation)
+        });
+        match observed {
+            Ok(observation) => lock(&self.history).on_event(self.member, entry, observation),
+            Err(problem) => {
+                let problem = problem.at(&entry, self.instance.service());
+                // The experiments need the event to find out why only this member has failed.
+                lock(&self.history).on_failed_event(self.member, entry);
+                self.fail(cluster, problem);
+            }
+        }
+    }
+
+    fn call(
+        &mut self,
+        method: &str,
+        cluster: &mut Cluster<'_>,
+        call: impl FnOnce(&mut dyn ClusteredService, &mut Cluster<'_>),
+    ) {
+        if let Err(problem) = self.instance.call(method, cluster, call) {
+            self.fail(cluster, problem);
+        }
+    }
+
+    fn fail(&self, cluster: &mut Cluster<'_>, problem: Problem) {
+        cluster.fail(problem.headline.clone());
+        lock(&self.history).report(problem);
+    }
+}
+
+impl ClusteredService for MemberService {
+    fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, message: &[u8]) {
+        if let Err(problem) = self.instance.on_snapshot(cluster, message) {
+            self.fail(cluster, problem);
+        }
+    }
+
+    fn on_start(&mut self, cluster: &mut Cluster<'_>) {
+        lock(&self.history).on_start(self.member, cluster.position(), cluster.aeron());
+        self.call("on_start", cluster, |service, cluster| service.on_start(cluster));
+    }
+
+    fn on_session_open(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
+        self.on_event(cluster, LogEvent::SessionOpen(session));
+    }
+
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClusterSessionId>,
+        message: &[u8],
+    ) {
+        self.on_event(cluster, LogEvent::Message(session, message.to_vec()));
+    }
+
+    fn on_session_close(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClusterSessionId,
+        reason: CloseReason,
+    ) {
+        self.on_event(cluster, LogEvent::SessionClose(session, reason));
+    }
+
+    fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
+        self.on_event(cluster, LogEvent::Timer(timer));
+    }
+
+    fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, term: &LeadershipTerm) {
+        self.on_event(cluster, LogEvent::NewTerm(*term));
+    }
+
+    fn do_background_work(&mut self, cluster: &mut Cluster<'_>, now: Now) -> Work {
+        let mut work = Work::NONE;
+        self.call("do_background_work", cluster, |service, cluster| {
+            work = service.do_background_work(cluster, now);
+        });
+        work
+    }
+
+    fn take_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        writer: &mut SnapshotWriter<'_>,
+    ) -> Step {
+        let mut step = Step::Done;
+        self.call("take_snapshot", cluster, |service, cluster| {
+            step = service.take_snapshot(cluster, writer);
+        });
+        step
+    }
+
+    fn on_role_change(&mut self, cluster: &mut Cluster<'_>, role: Role) {
+        if let Some(progress) = &mut lock(&self.history).members[self.member] {
+            progress.is_leader = role == Role::Leader;
+        }
+        self.call("on_role_change", cluster, |service, it| service.on_role_change(it, role));
+    }
+
+    fn on_terminate(&mut self, cluster: &mut Cluster<'_>) {
+        self.call("on_terminate", cluster, |service, cluster| service.on_terminate(cluster));
+    }
+}

@@ -1,0 +1,206 @@
+//! One run: executes a plan on the simulated cluster, and then checks its log.
+//!
+//! Faults come one at a time, while messages are in flight. Before the next fault, all members must
+//! have caught up. So the cluster survives every plan, and also every part of a plan.
+
+use std::sync::Arc;
+
+use cluster_service::trace::{LogEvent, Payload};
+use runtime::Nanos;
+use runtime::random::Rng;
+
+use crate::answers;
+use crate::experiments::{Baseline, Experiment};
+use crate::lock;
+use crate::nodes::Nodes;
+use crate::plan::{Action, Fault, PlanStep};
+use crate::problem::{FailureKind, Problem};
+use crate::report::Summary;
+use crate::setup::Setup;
+
+/// Simulated time within which the cluster has to recover from a fault, or to answer a request.
+const RECOVERY_TIMEOUT: Nanos = Nanos::from_secs(30);
+/// Simulated time between two looks at the cluster while the run waits.
+const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
+
+/// Runs a plan. With `waits_for_clock`, also runs [`Experiment::Later`]: that takes up to 1 s.
+pub(crate) fn run(
+    setup: &Arc<Setup>,
+    seed: u64,
+    plan: &[PlanStep],
+    waits_for_clock: bool,
+) -> Result<Summary, Problem> {
+    let nodes = Nodes::new(setup, seed)?;
+    let mut run = Run { nodes, fault: FaultPhase::None, summary: Summary::default() };
+    let in_cluster = run.execute(plan, setup.idle_time);
+    let mut summary = run.summary;
+    let history = &mut *lock(&run.nodes.history);
+    // The experiments come first even if the cluster has shown a problem: they name its cause.
+    let baseline = Baseline::new(&history.log, &history.comparer)?;
+    let next_second = Nanos::from_secs(1).0 - os::clock::now().epoch.0 % Nanos::from_secs(1).0;
+    let later = os::clock::now().mono + Nanos(next_second) + Nanos::from_millis(1);
+    baseline.run_all(&mut history.comparer, setup.is_exactly_once)?;
+    if waits_for_clock
+        || in_cluster.as_ref().is_err_and(|it| it.kind == FailureKind::Nondeterministic)
+    {
+        os::thread::sleep((later - os::clock::now().mono).max(Nanos(0)));
+        baseline.run(Experiment::Later, &mut history.comparer)?;
+    }
+    summary.answers_compared = answers::check(setup, &baseline, history.comparer.describer())?;
+    in_cluster?;
+    let count = |is_counted: fn(&LogEvent) -> bool| {
+        history.log.iter().filter(|entry| is_counted(&entry.event)).count() as u64
+    };
+    summary.seeds = 1;
+    summary.events = history.log.len() as u64;
+    summary.messages = count(|event| matches!(event, LogEvent::Message(Some(_), _)));
+    summary.timers = count(|event| matches!(event, LogEvent::Timer(_)));
+    summary.elections = count(|event| matches!(event, LogEvent::NewTerm(_)));
+    summary.starts_from_snapshots = history.restores;
+    summary.has_unstable_snapshots = history.comparer.has_unstable_snapshots;
+    summary.simulated_time = run.nodes.world.elapsed();
+    Ok(summary)
+}
+
+struct Run {
+    nodes: Nodes,
+    fault: FaultPhase,
+    summary: Summary,
+}
+
+/// Times are those of the simulated world.
+enum FaultPhase {
+    None,
+    Scheduled { at: Nanos, fault: Fault, leader: usize, rng: Rng },
+    Active { until: Nanos },
+}
+
+impl Run {
+    fn execute(&mut self, plan: &[PlanStep], idle_time: Nanos) -> Result<(), Problem> {
+        self.recover()?;
+        for step in plan {
+            self.advance(step.delay)?;
+            match &step.action {
+                Action::Send { client, payload } => {
+                    lock(&self.nodes.mailboxes)[*client].unsent.push_back(payload.clone());
+                }
+                Action::Inject(fault) => {
+                    let leader = self.recover()?;
+                    let mut rng = self.nodes.world.rng(&format!("step {}", step.number));
+                    // The next messages are then in flight when the fault begins.
+                    let delay = Nanos::from_micros(rng.below(10_000).cast_signed());
+                    let at = self.nodes.world.elapsed() + delay;
+                    self.fault = FaultPhase::Scheduled { at, fault: *fault, leader, rng };
+                }
+            }
+        }
+        self.recover()?;
+        self.advance(idle_time)?;
+        self.recover().map(drop)
+    }
+
+    /// Runs the world for `span`, and begins and ends the fault when that is due.
+    fn advance(&mut self, span: Nanos) -> Result<(), Problem> {
+        let end = self.nodes.world.elapsed() + span;
+        loop {
+            let now = self.nodes.world.elapsed();
+            let due = match &mut self.fault {
+                FaultPhase::Scheduled { at, fault, leader, rng } if *at <= now => {
+                    let until = now + self.nodes.inject(*fault, *leader, rng);
+                    self.summary.faults += 1;
+                    self.fault = FaultPhase::Active { until };
+                    until
+                }
+                FaultPhase::Active { until } if *until <= now => {
+                    self.fault = FaultPhase::None;
+                    self.nodes.heal()?;
+                    end
+                }
+                FaultPhase::Scheduled { at: due, .. } | FaultPhase::Active { until: due } => *due,
+                FaultPhase::None => end,
+            };
+            self.nodes.world.run_for(due.min(end) - now);
+            self.check()?;
+            if self.nodes.world.elapsed() >= end {
+                return Ok(());
+            }
+        }
+    }
+
+    fn check(&self) -> Result<(), Problem> {
+        let of_client = || lock(&self.nodes.mailboxes).iter().find_map(|it| it.problem.clone());
+        lock(&self.nodes.history).problem.clone().or_else(of_client).map_or(Ok(()), Err)
+    }
+
+    /// Waits until the fault is over, the clients have nothing more to do, and all members have
+    /// caught up. Returns the leader.
+    fn recover(&mut self) -> Result<usize, Problem> {
+        while !matches!(self.fault, FaultPhase::None) {
+            self.advance(POLL_INTERVAL)?;
+        }
+        let deadline = self.nodes.world.elapsed() + RECOVERY_TIMEOUT;
+        // The log may grow without end, for example by timers, so members need not reach its end.
+        let mut target = None;
+        while self.nodes.world.elapsed() < deadline {
+            if self.are_clients_idle() {
+                let length = *target.get_or_insert_with(|| lock(&self.nodes.history).log.len());
+                if let Some(leader) = self.leader_of_whole_cluster(length) {
+                    return Ok(leader);
+                }
+            }
+            self.advance(POLL_INTERVAL)?;
+            self.nodes.supervise()?;
+        }
+        Err(self.timeout_problem())
+    }
+
+    fn are_clients_idle(&self) -> bool {
+        let mailboxes = lock(&self.nodes.mailboxes);
+        let has_connected = |index: usize| mailboxes[index].is_connected;
+        // A service may close sessions at once, so a session in the log is enough at the start.
+        let has_started = (0..mailboxes.len()).all(has_connected)
+            || lock(&self.nodes.history).log.len() > mailboxes.len();
+        has_started && mailboxes.iter().all(|it| it.unsent.is_empty() && it.unanswered.is_none())
+    }
+
+    /// The leader, if it is the only one, and every member has executed `length` entries.
+    fn leader_of_whole_cluster(&self, length: usize) -> Option<usize> {
+        let history = lock(&self.nodes.history);
+        let leader = history.leader?;
+        let mut members = history.members.iter().enumerate();
+        let is_whole = members.all(|(member, progress)| {
+            progress.is_some_and(|it| it.executed >= length && it.is_leader == (member == leader))
+        });
+        is_whole.then_some(leader)
+    }
+
+    fn timeout_problem(&self) -> Problem {
+        let history = lock(&self.nodes.history);
+        let seconds = RECOVERY_TIMEOUT.as_millis() / 1_000;
+        let unanswered = lock(&self.nodes.mailboxes).iter().find_map(|it| it.unanswered.clone());
+        let is_whole =
+            history.members.iter().all(Option::is_some) && self.nodes.last_halt.is_none();
+        if let Some(request) = unanswered.filter(|_| is_whole) {
+            let request = Payload::Request(&request).text(history.comparer.describer());
+            let advice = match history.too_long {
+                Some(error) => format!("Sending failed: {error}. See Simulation::term_length."),
+                None => "With exactly_once, the service must pass each message to \
+                         Deduplication::admit. It must send the bytes of Admission::Reply, and \
+                         those that Deduplication::answer returns."
+                    .to_string(),
+            };
+            return Problem::new(FailureKind::WrongAnswer, "a request is never answered")
+                .with_lines(
+                    "a client",
+                    vec![format!("has waited {seconds} s to complete {request}")],
+                )
+                .with_advice(advice);
+        }
+        let headline = format!("the cluster has not recovered after {seconds} s of simulated time");
+        let mut lines = vec![format!("has {} events, {:?}", history.log.len(), history.members)];
+        lines.extend(self.nodes.last_halt.clone());
+        Problem::new(FailureKind::Cluster, headline).with_lines("the cluster", lines).with_advice(
+            "If no option of the test explains this, it is a fault of Coracle. Please report it.",
+        )
+    }
+}

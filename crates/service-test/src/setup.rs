@@ -1,0 +1,45 @@
+//! [`Setup`]: what the user has given to a [`Simulation`](crate::Simulation), without the type of
+//! the service. So the rest of this crate is not generic, and is compiled only once.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use cluster_service::ClusteredService;
+use runtime::Nanos;
+use runtime::random::Rng;
+
+use crate::answers::Request;
+use crate::plan::Fault;
+use crate::state::StateValue;
+
+/// A service that can be converted back to the user's type.
+pub(crate) trait AnyService: ClusteredService + Any {}
+
+impl<S: ClusteredService + Any> AnyService for S {}
+
+/// Creates a new value for each seed, member or experiment.
+pub(crate) type Factory<T> = Arc<dyn Fn() -> T + Send + Sync>;
+/// Reads something from a service, which it converts to the user's type first.
+pub(crate) type Reader<T> = Arc<dyn Fn(&dyn Any) -> T + Send + Sync>;
+/// Returns the next message of a client.
+pub(crate) type Generator = Box<dyn FnMut(&mut Rng) -> Vec<u8>>;
+/// Executes a request, and returns the expected answer.
+pub(crate) type Model = Box<dyn FnMut(&Request<'_>) -> Vec<u8>>;
+
+/// The methods of [`Simulation`](crate::Simulation) explain the fields.
+#[derive(Clone)]
+pub(crate) struct Setup {
+    pub(crate) service: Factory<Box<dyn AnyService>>,
+    pub(crate) generator: Option<Factory<Generator>>,
+    pub(crate) model: Option<Factory<Model>>,
+    pub(crate) state: Option<Reader<Arc<dyn StateValue>>>,
+    pub(crate) invariants: Vec<Reader<()>>,
+    pub(crate) is_exactly_once: bool,
+    pub(crate) seeds: u64,
+    pub(crate) message_count: usize,
+    pub(crate) clients: usize,
+    pub(crate) faults: Vec<Fault>,
+    pub(crate) idle_time: Nanos,
+    pub(crate) term_length: i32,
+    pub(crate) properties: Vec<(String, String)>,
+}
