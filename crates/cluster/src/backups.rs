@@ -46,6 +46,8 @@ pub struct Backups {
 struct Requester {
     session: Session,
     link: Link,
+    /// Whether the sender is a member that joins from a snapshot.
+    is_member: bool,
     /// The request is dropped at this time.
     deadline: Nanos,
 }
@@ -73,6 +75,11 @@ impl Backups {
     /// member.
     pub fn clear(&mut self) {
         self.requesters.clear();
+    }
+
+    /// Like [`Backups::clear`], but keeps the requests of members that join from a snapshot.
+    pub(crate) fn retain_members(&mut self) {
+        self.requesters.retain(|requester| requester.is_member);
     }
 
     /// Handles a message of a backup or a standby. Its sender must receive the reply, or answer a
@@ -133,7 +140,8 @@ impl Backups {
 impl Requester {
     fn new(id: ClusterSessionId, request: Request, handle: &Handle, deadline: Nanos) -> Self {
         let pending = handle.add_publication(&request.response_channel, request.response_stream_id);
-        Self { session: Session::new(id, request), link: Link::Requested(pending), deadline }
+        let (link, is_member) = (Link::Requested(pending), request.is_of_member());
+        Self { session: Session::new(id, request), link, is_member, deadline }
     }
 
     fn advance(

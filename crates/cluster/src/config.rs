@@ -38,6 +38,9 @@ runtime::config! {
         /// Whether the cluster is new, so that a majority may elect the first leader without the
         /// other members. Must be false once any member has a log.
         is_new: bool = false, "coracle.cluster.is.new";
+        /// Whether this member fetches a snapshot from another member if its log ends before the
+        /// leader's log begins. The snapshot replaces this member's log and snapshots.
+        joins_from_snapshot: bool = true, "coracle.cluster.join.from.snapshot";
         /// Directory of the member's files, such as recording.log and node-state.dat.
         directory: PathBuf = PathBuf::from("aeron-cluster"), "aeron.cluster.dir";
         /// Directory of the services' mark files; if empty, `aeron.cluster.dir`.
@@ -215,6 +218,9 @@ pub struct Config {
     /// For tests only: which rules of docs/election.md are switched on.
     #[doc(hidden)]
     pub rules: consensus::Rules,
+    /// For tests only: a member that joins from a snapshot records only the term of that snapshot.
+    #[doc(hidden)]
+    pub joins_without_older_terms: bool,
 }
 
 impl Default for Config {
@@ -229,6 +235,7 @@ impl Default for Config {
             archive_storage: None,
             other_archives_stream: None,
             rules: consensus::Rules::default(),
+            joins_without_older_terms: false,
         }
     }
 }

@@ -211,6 +211,16 @@ impl Directory {
         Ok(())
     }
 
+    /// Records that no corrupt part of the log has to be truncated any more. The loss itself stays.
+    /// Blocks on file access.
+    pub(crate) fn forget_cut(&mut self) -> io::Result<()> {
+        let Some(loss) = self.loss.as_mut().filter(|loss| loss.cut.is_some()) else {
+            return Ok(());
+        };
+        loss.cut = None;
+        self.loss_file.store(loss)
+    }
+
     #[deprecated(note = "renamed to record_loss")]
     #[doc(hidden)]
     pub fn lose(&mut self, position: Position, end: Position) -> io::Result<()> {

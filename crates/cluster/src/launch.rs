@@ -2,20 +2,24 @@
 //! stages:
 //!
 //! ```text
-//! Connecting  connects to the driver
-//! Joining     adds the streams and counters of the module
-//! Archive     connects to the archive
-//! LookUp      finds the recording of the log in the archive, and truncates it if it is corrupt
-//! Loading     checks the snapshots, and loads that of the module
-//! Running     runs the module
-//! Ended       has ended, or could not start
+//! Connecting    connects to the driver
+//! Joining       adds the streams and counters of the module
+//! Archive       connects to the archive
+//! LookUp        finds the recording of the log in the archive, and truncates it if it is corrupt
+//! SnapshotJoin  installs a snapshot of another member, if the leader lacks the log that is needed
+//! Loading       checks the snapshots, and loads that of the module
+//! Running       runs the module
+//! Restarting    has fetched a snapshot while it ran: begins again once the services have ended
+//! Ended         has ended, or could not start
 //! ```
 
 mod error;
 mod joining;
 mod loading;
 mod look_up;
+mod restarting;
 mod running;
+mod snapshot_join;
 
 use client::{Client, Connecting};
 use consensus::Consensus;
@@ -25,11 +29,14 @@ pub use error::LaunchError;
 use joining::{Joined, Joining};
 use loading::Loading;
 use look_up::LookUp;
+use restarting::Restarting;
+use snapshot_join::SnapshotJoin;
 
 use crate::authentication::Authenticator;
 use crate::config::{Config, Settings};
 use crate::directory::Directory;
 use crate::module::Module;
+use crate::snapshot_join::Progress;
 use crate::transfer::CloseHandle;
 
 /// Stream id of the archive's responses to the module of cluster 0. Services use the ids after it.
@@ -50,6 +57,10 @@ struct StartupContext {
     settings: Settings,
     /// Options of the module's session with its archive.
     archive: archive_client::Config,
+    /// Progress of a join from a snapshot.
+    progress: Progress,
+    /// How often this start has checked whether the member needs a snapshot of another member.
+    fetches: usize,
 }
 
 enum Stage {
@@ -57,8 +68,10 @@ enum Stage {
     Joining(Box<Joining>),
     Archive(Box<(Joined, archive_client::Connecting)>),
     LookUp(Box<LookUp>),
+    SnapshotJoin(Box<SnapshotJoin>),
     Loading(Box<Loading>),
     Running(Box<Module>),
+    Restarting(Box<Restarting>),
     Ended,
 }
 
@@ -67,6 +80,8 @@ enum Stage {
 pub struct ConsensusModule {
     name: String,
     config: Config,
+    /// Options of the clients of driver and archive, for a restart.
+    connections: (client::Config, archive_client::Config),
     ports: Ports,
     stage: Stage,
     close_handle: CloseHandle,
@@ -119,12 +134,15 @@ pub fn launch(
         name: if aeron.name.is_empty() { name.clone() } else { aeron.name },
         ..aeron
     };
+    let connections = (aeron.clone(), archive.clone());
     let connecting = Client::connect(aeron, ports, now);
-    let startup = StartupContext { directory, authenticator, settings, archive };
+    let (progress, fetches) = (Progress::new(settings.cluster_id), 0);
+    let startup = StartupContext { directory, authenticator, settings, archive, progress, fetches };
     let stage = Stage::Connecting(Box::new((connecting, startup)));
     Ok(ConsensusModule {
         name,
         config,
+        connections,
         ports: ports.clone(),
         close_handle: CloseHandle::default(),
         stage,
@@ -170,7 +188,13 @@ impl ConsensusModule {
             Stage::Joining(it) => Ok(self.join(it, now)?),
             Stage::Archive(it) => Ok(self.connect_archive(it, now)?),
             Stage::LookUp(it) => Ok(self.look_up(it, now)?),
+            Stage::SnapshotJoin(it) => Ok(self.join_from_snapshot(it, now)?),
             Stage::Loading(it) => Ok(self.load(it, now)?),
+            Stage::Running(module) if module.is_restart_due() => {
+                self.stage = Stage::Restarting(Box::new(Restarting::new(*module, now)));
+                Ok(Work::done(1))
+            }
+            Stage::Restarting(it) => self.restart(it, now),
             Stage::Running(mut module) => {
                 let work = module.do_work(now);
                 // Keep the module even after an error, because `on_close` closes it.
@@ -203,7 +227,9 @@ impl Agent for ConsensusModule {
             Stage::Archive(mut connecting) => connecting.0.client.close(),
             Stage::LookUp(mut look_up) => look_up.joined.client.close(),
             Stage::Loading(mut loading) => loading.joined.client.close(),
+            Stage::SnapshotJoin(mut joining) => joining.joined.client.close(),
             Stage::Running(mut module) => module.close(),
+            Stage::Restarting(restarting) => drop(restarting.close()),
         }
     }
 }

@@ -38,6 +38,7 @@ pub mod services;
 pub mod session_counters;
 pub mod snapshot;
 pub mod snapshot_archive;
+mod snapshot_join;
 pub mod statistics;
 pub mod storage;
 #[cfg(test)]

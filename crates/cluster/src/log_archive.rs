@@ -415,6 +415,13 @@ impl LogArchive {
         self.recording_id
     }
 
+    /// Where the recording of the log began and ended when it last stopped; `None` if it has never
+    /// stopped.
+    pub(crate) fn stopped_range(&self) -> Option<(Position, Position)> {
+        let recording = self.recording.as_ref()?;
+        Some((recording.start_position, recording.stop_position?))
+    }
+
     /// The module's session with its archive, stepped by [`LogArchive::poll`].
     pub const fn archive(&mut self) -> &mut ArchiveClient {
         &mut self.environment.archive

@@ -15,6 +15,7 @@ mod event_log;
 mod events;
 mod heartbeats;
 mod monitoring;
+mod snapshot_join;
 mod transfer;
 mod validation;
 
@@ -47,6 +48,7 @@ use crate::storage::StorageWatch;
 use corruption::ReportTimer;
 use event_log::LoggedState;
 use heartbeats::HeartbeatWatch;
+pub(crate) use snapshot_join::RunningJoin;
 use transfer::TransferState;
 use validation::SnapshotValidation;
 
@@ -77,6 +79,7 @@ pub(crate) struct Module {
     pub(crate) gauges: Gauges,
     pub(crate) statistics: Statistics,
     pub(crate) recovery: RecoveryCounter,
+    pub(crate) snapshot_join: RunningJoin,
     pub(crate) persister: Persister,
     pub(crate) authenticator: Box<dyn Authenticator>,
     pub(crate) mark: MarkFile,
@@ -199,6 +202,7 @@ impl Module {
             self.receive_transfer_events(is_full_pass, now)?;
             if is_full_pass {
                 self.receive_refusals(now);
+                self.advance_snapshot_join(now);
                 work = work.and(self.answer_backups(now));
             }
             work = work.and(self.receive_from_clients(is_full_pass, now)?);

@@ -17,6 +17,7 @@
 //! that of the write-ahead log.
 
 mod entries;
+mod from_snapshot;
 mod rewrite;
 
 use std::io;

@@ -35,6 +35,7 @@ pub mod recording_log;
 pub mod retention;
 pub mod service;
 pub mod snapshot;
+pub mod snapshot_join;
 pub mod transfer;
 
 use crate::bytes::SemanticVersion;

@@ -5,6 +5,9 @@ use wire::bytes::SemanticVersion;
 use wire::cluster::CLIENT_PROTOCOL_VERSION;
 use wire::cluster::peer::Peer;
 use wire::position::{Position, StreamId};
+use wire::uri::{ChannelUri, key};
+
+use crate::snapshot_join::QUERY_ALIAS;
 
 /// A message of a backup or a standby to this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +55,26 @@ pub enum RequestKind {
     Heartbeat,
     /// Asks this member to copy a snapshot from the standby.
     StandbySnapshot,
+}
+
+impl FromBackup {
+    /// Whether the sender may be a member that joins from a snapshot. Only its session shows who
+    /// has sent a challenge response.
+    pub(crate) fn may_be_of_member(&self) -> bool {
+        match self {
+            Self::Request(request) => request.is_of_member(),
+            Self::ChallengeResponse { .. } => true,
+        }
+    }
+}
+
+impl Request {
+    /// Whether the sender claims to be a member that joins from a snapshot. It is authenticated
+    /// like any backup.
+    pub(crate) fn is_of_member(&self) -> bool {
+        let channel = ChannelUri::parse(&self.response_channel);
+        channel.is_ok_and(|channel| channel.value(key::ALIAS) == Some(QUERY_ALIAS))
+    }
 }
 
 /// Converts a message. Returns `None` for messages of members, and for a response channel that is

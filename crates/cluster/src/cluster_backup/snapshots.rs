@@ -67,6 +67,13 @@ impl SnapshotCopies {
         Ok(())
     }
 
+    /// Asks the archive to stop the copy that is under way, and does not wait for the answer.
+    pub(crate) fn stop(&self, archive: &mut ArchiveClient) {
+        if let Some(id) = self.current.as_ref().and_then(|current| current.replication_id) {
+            archive.stop_replication(id);
+        }
+    }
+
     pub(crate) fn on_signal(&mut self, signal: &RecordingSignalEvent) {
         let Some(current) = &mut self.current else { return };
         if current.replication_id != Some(signal.correlation_id) {

@@ -4,6 +4,8 @@ use archive_client::{Config as ArchiveConfig, Secret};
 use wire::position::StreamId;
 use wire::uri::{ChannelUri, Media, key};
 
+use crate::channels::destination;
+use crate::config::Settings;
 use crate::members::ClusterMember;
 
 /// Channels of requests to the archive of a member, and of the archive's responses.
@@ -47,6 +49,24 @@ impl SourceArchive {
             source.response_channel = channel.to_string();
             source.replication_channel.clone_from(&source.response_channel);
             source.replication_response_channel.clone_from(&source.response_channel);
+        }
+        source
+    }
+
+    /// How a member reaches the archive of another member. It uses the channels on which it also
+    /// copies the log.
+    pub(crate) fn of_peer(
+        member: &ClusterMember,
+        settings: &Settings,
+        stream_id: StreamId,
+        secret: &Secret,
+    ) -> Self {
+        let mut source = Self::new(member, "", stream_id, secret);
+        source.control_channel = destination(&settings.leader_archive, &member.archive).to_string();
+        if member.archive_response.is_none() {
+            source.replication_channel = settings.replication.to_string();
+            let endpoint = settings.replication.value(key::ENDPOINT).unwrap_or_default();
+            source.response_channel = destination(&settings.replication, endpoint).to_string();
         }
         source
     }

@@ -58,6 +58,11 @@ pub(super) enum StartError {
     Corrupt { recording_id: i64, position: i64 },
     #[error("no snapshot can be used, and the log has nothing before position {0}")]
     NoSnapshot(i64),
+    #[error(
+        "this member has fetched a snapshot from another member, but a service has not ended \
+         within {0} s: start the node and its services again"
+    )]
+    ServicesRemain(i64),
     #[error("cluster directory: {0}")]
     Io(#[from] io::Error),
 }

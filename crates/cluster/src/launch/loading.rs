@@ -57,6 +57,9 @@ impl ConsensusModule {
         // The replay begins at the position of the snapshot, or at 0 if there is none. The log
         // recording must not begin later.
         if set.as_ref().map_or(0, |set| set.position.0) < log_start {
+            if self.may_fetch(&joined) {
+                return self.begin_snapshot_join(joined, archive, recording, now);
+            }
             return Err(StartError::NoSnapshot(log_start));
         }
         let core = Consensus::new(settings.consensus.clone(), &recovery, self.ports.seed, now);

@@ -43,13 +43,22 @@ impl ConsensusModule {
         now: Now,
     ) -> Result<Work, StartError> {
         let work = connecting.0.step(now)?.due(connecting.1.deadline());
-        let Some(mut archive) = connecting.1.poll(now)? else {
+        let Some(archive) = connecting.1.poll(now)? else {
             self.stage = Stage::Archive(connecting);
             return Ok(work);
         };
-        let joined = connecting.0;
+        self.look_up_log(connecting.0, archive, now)
+    }
+
+    /// Begins to look up the recording that recording.log names as the log.
+    pub(super) fn look_up_log(
+        &mut self,
+        joined: Joined,
+        mut archive: ArchiveClient,
+        now: Now,
+    ) -> Result<Work, StartError> {
         match joined.startup.directory.recording_id() {
-            None => self.start(joined, archive, None, now),
+            None => self.begin_snapshot_join(joined, archive, None, now),
             Some(id) => {
                 let step = LookUpStep::List(archive.list_recording(id.0));
                 let deadline = now.mono + CORRUPTION_REPORT_TIMEOUT;
@@ -85,7 +94,7 @@ impl ConsensusModule {
                 },
                 Some(Some(recording)) if recording.stop_position.is_some() => {
                     let LookUp { joined, archive, .. } = *lookup;
-                    return self.start(joined, archive, Some(recording), now);
+                    return self.begin_snapshot_join(joined, archive, Some(recording), now);
                 }
                 // The recording is active: an earlier process of this member has not stopped it.
                 Some(Some(_)) => {

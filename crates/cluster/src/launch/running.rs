@@ -13,7 +13,7 @@ use crate::egress::codec::Announcement;
 use crate::ingress::Ingress;
 use crate::log_archive::LogArchive;
 use crate::members;
-use crate::module::{Module, RecoveryCounter, State};
+use crate::module::{Module, RecoveryCounter, RunningJoin, State};
 use crate::session_counters::SessionCounters;
 use crate::statistics::Statistics;
 
@@ -29,8 +29,14 @@ impl ConsensusModule {
         snapshots: Option<&SnapshotSet>,
     ) {
         let Joined { client, startup, services, peers, gauges } = joined;
-        let StartupContext { mut directory, authenticator, settings, archive: archive_config } =
-            startup;
+        let StartupContext {
+            mut directory,
+            authenticator,
+            settings,
+            archive: archive_config,
+            progress,
+            ..
+        } = startup;
         let findings = std::mem::take(&mut directory.findings);
         let handle = client.handle();
         let (key, label) = counters::recovery(snapshots, self.config.member.cluster_id);
@@ -56,6 +62,7 @@ impl ConsensusModule {
             gauges,
             statistics: Statistics::new(&handle, self.config.member.cluster_id),
             recovery,
+            snapshot_join: RunningJoin::new(&self.config, progress, archive_config),
             persister,
             authenticator,
             mark,

@@ -66,14 +66,16 @@ impl Module {
     }
 
     fn perform_archive_actions(&mut self, now: Now) -> Result<usize, Halt> {
-        let Self { core, log, state, settings, events, .. } = self;
+        let Self { core, log, state, settings, events, snapshot_join, .. } = self;
         let mut failure = None;
-        let done = core.drain_archive(|action| match log.perform(action, now) {
-            Ok(outcome) => outcome,
-            Err(error) => {
+        let done = core.drain_archive(|action| {
+            if snapshot_join.delays(action, log, now) {
+                return Outcome::BackPressured;
+            }
+            log.perform(action, now).unwrap_or_else(|error| {
                 failure = Some(failed(error));
                 Outcome::BackPressured
-            }
+            })
         });
         while let Some(request) = log.next_request_to_core() {
             match request {

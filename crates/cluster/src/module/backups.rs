@@ -12,7 +12,8 @@ use crate::counters::Gauge;
 
 impl Module {
     /// Answers backups and standbys while this member is in service. Otherwise drops their
-    /// requests, as Aeron does. The senders then ask another member.
+    /// requests, as Aeron does. The senders then ask another member. A member that joins from a
+    /// snapshot gets an answer during an election too, because the leader may need it for a quorum.
     pub(super) fn answer_backups(&mut self, now: Now) -> Work {
         let is_serving = matches!(
             self.core.module_state(),
@@ -21,7 +22,7 @@ impl Module {
         let is_in_service = is_serving && self.core.election_state() == ElectionState::Closed;
         let timeouts = self.settings.consensus.timeouts;
         while let Some(message) = self.peers.next_from_backup() {
-            if !is_in_service {
+            if !is_in_service && !message.may_be_of_member() {
                 continue;
             }
             let Some(message) = self.with_refined_channel(message) else { continue };
@@ -30,7 +31,7 @@ impl Module {
             self.state.backups.receive(message, &handle, authenticator, timeout, now);
         }
         if !is_in_service {
-            self.state.backups.clear();
+            self.state.backups.retain_members();
         }
         if self.state.backups.is_empty() {
             return Work::NONE;

@@ -77,7 +77,7 @@ impl Module {
 
     /// Passes the messages of other members to the core. Returns the number of fragments read.
     fn receive_from_members(&mut self, now: Now) -> usize {
-        let Self { core, peers, state, settings, events, .. } = self;
+        let Self { core, peers, state, settings, events, snapshot_join, .. } = self;
         let mut warnings = Vec::new();
         let fragments = peers.receive_introduced(
             |introduction, message| {
@@ -92,6 +92,7 @@ impl Module {
                     warnings.extend(state.heartbeats.on_heartbeat(from, timeouts, now.mono));
                 }
                 events.log_all(|| event_log::received(&message));
+                snapshot_join.on_message(&message, now);
                 core.handle(now, Input::Peer(message));
             },
             |error| state.findings.push(error.to_string()),

@@ -52,7 +52,7 @@ impl RecordingLog {
         Ok(true)
     }
 
-    fn replace(&mut self, content: &[u8]) -> Result<(), RecordingLogError> {
+    pub(super) fn replace(&mut self, content: &[u8]) -> Result<(), RecordingLogError> {
         let Entries { terms, snapshots, end } = Entries::read(content)?;
         self.file.replace(content)?;
         self.file.settle()?;
@@ -101,7 +101,7 @@ fn seed<'a>(sorted: &[Entry<'a>]) -> Vec<Entry<'a>> {
     seed
 }
 
-fn encode(entries: &[Entry<'_>]) -> Result<Vec<u8>, RecordingLogError> {
+pub(super) fn encode(entries: &[Entry<'_>]) -> Result<Vec<u8>, RecordingLogError> {
     let too_long = |error: EncodeError| io::Error::other(error);
     let (mut content, mut bytes) = (Vec::new(), [0; ENTRY_LENGTH_MAX]);
     for entry in entries {

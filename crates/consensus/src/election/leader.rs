@@ -277,6 +277,10 @@ impl Leader {
         let (now, id) = (ctx.mono(), report.follower_member_id);
         let (term, rules) = (ctx.leadership.term, ctx.config.rules);
         let log = (report.log_leadership_term_id, report.log_position);
+        if report.log_position.0 < 0 {
+            // A member that joins from a snapshot asks for a term, and reports no log.
+            return self.send_term(ctx, Some(id), report.log_leadership_term_id.min(term));
+        }
         if ctx.is_newcomer(id) {
             // The member has a new directory. It counts for no quorum before the next election.
             if let Some(member) = ctx.members.get_mut(id) {

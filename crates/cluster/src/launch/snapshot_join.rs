@@ -1,0 +1,224 @@
+//! The stage `SnapshotJoin`: before the services start, completes an earlier join from a snapshot,
+//! and joins from a snapshot if the leader lacks the log that this member needs.
+//!
+//! The member takes no part in elections meanwhile. So it gives up after a few attempts, and at
+//! once if the other members have no leader. The running module then continues to try.
+
+use archive_client::{ArchiveClient, Recording};
+use consensus::{Consensus, Introduction, LeadershipTermId, PeerMessage};
+use runtime::{Nanos, Now, Work};
+use wire::cluster::snapshot_join::JoinPhase;
+
+use super::error::StartError;
+use super::joining::Joined;
+use super::{ConsensusModule, LOOK_INTERVAL, Stage, StartupContext};
+use crate::config::Config;
+use crate::snapshot_join::{
+    Deletions, Fetch, FetchResult, JoinContext, Journal, JournalFile, LeaderSearch, Listing,
+    install, leftovers, usable_log_end,
+};
+
+/// Longest time for which the start waits for the answer of a leader.
+const SEARCH_TIMEOUT: Nanos = Nanos::from_millis(500);
+/// The same if the member cannot start without a snapshot of another member.
+const RESCUE_SEARCH_TIMEOUT: Nanos = Nanos::from_secs(10);
+/// Maximum number of fetches in one start. A further fetch follows a failed one, and one after
+/// which the leader has already purged the log behind the snapshot.
+const FETCHES_MAX: usize = 3;
+
+pub(super) struct SnapshotJoin {
+    pub(super) joined: Joined,
+    archive: ArchiveClient,
+    /// The stopped recording of the log.
+    recording: Option<Recording>,
+    journal: JournalFile,
+    introduction: Introduction,
+    step: Step,
+}
+
+enum Step {
+    /// There is a journal: lists the recordings, to install and to delete the right ones.
+    List(Journal, Listing),
+    Delete(Deletions),
+    Search(LeaderSearch),
+    Fetch(Fetch),
+}
+
+/// What follows a pass of the stage.
+enum Next {
+    Pass,
+    /// Looks up the recording of the log again, and repeats the stage.
+    LookUp,
+    Start,
+}
+
+impl ConsensusModule {
+    /// Called when the recording of the log is known and has stopped.
+    pub(super) fn begin_snapshot_join(
+        &mut self,
+        joined: Joined,
+        mut archive: ArchiveClient,
+        recording: Option<Recording>,
+        now: Now,
+    ) -> Result<Work, StartError> {
+        let StartupContext { directory, settings, .. } = &joined.startup;
+        let journal = JournalFile::new(&self.ports.files, &self.config.member.directory);
+        let step = if let Some(content) = journal.read()? {
+            Step::List(content, Listing::begin(&mut archive))
+        } else if self.may_fetch(&joined) {
+            let is_rescue = usable_log_end(directory, recording.as_ref(), settings).is_none();
+            let timeout = if is_rescue { RESCUE_SEARCH_TIMEOUT } else { SEARCH_TIMEOUT };
+            let terms = directory.recording_log.terms().into_iter().map(|record| record.term);
+            let log_term = terms.max().unwrap_or(LeadershipTermId::NONE);
+            Step::Search(LeaderSearch::new(log_term, now.mono + timeout, is_rescue))
+        } else {
+            return self.start(joined, archive, recording, now);
+        };
+        let (recovery, _) = directory.recovery(settings.consensus.service_count, None);
+        let core = Consensus::new(settings.consensus.clone(), &recovery, self.ports.seed, now);
+        let introduction = core.introduction();
+        let stage = SnapshotJoin { joined, archive, recording, journal, introduction, step };
+        self.stage = Stage::SnapshotJoin(Box::new(stage));
+        Ok(Work::done(1))
+    }
+
+    /// Whether this start may try another fetch. The other members must be able to have a leader
+    /// without this one.
+    pub(super) fn may_fetch(&self, joined: &Joined) -> bool {
+        let StartupContext { settings, fetches, .. } = &joined.startup;
+        crate::snapshot_join::IS_READY
+            && self.config.member.joins_from_snapshot
+            && settings.members.len() > settings.consensus.quorum()
+            && *fetches < FETCHES_MAX
+    }
+
+    pub(super) fn join_from_snapshot(
+        &mut self,
+        mut stage: Box<SnapshotJoin>,
+        now: Now,
+    ) -> Result<Work, StartError> {
+        let mut work = stage.joined.step(now)?.and(stage.archive.poll(now)?);
+        work = work.and(Work::done(stage.receive_from_members(now)));
+        let next = match stage.step {
+            Step::List(..) | Step::Delete(_) => stage.complete_journal(&self.config, now)?,
+            Step::Search(_) | Step::Fetch(_) => stage.fetch(&self.config, now),
+        };
+        stage.joined.startup.progress.show(&stage.joined.client.handle());
+        if matches!(next, Next::Pass) {
+            self.stage = Stage::SnapshotJoin(stage);
+            return Ok(work.due(now.mono + LOOK_INTERVAL));
+        }
+        let SnapshotJoin { joined, archive, recording, .. } = *stage;
+        match next {
+            Next::LookUp => self.look_up_log(joined, archive, now),
+            Next::Pass | Next::Start => self.start(joined, archive, recording, now),
+        }
+    }
+}
+
+impl SnapshotJoin {
+    /// Returns the number of fragments read.
+    fn receive_from_members(&mut self, now: Now) -> usize {
+        let Self { joined: Joined { client, peers, startup, .. }, step, .. } = self;
+        let findings = &mut startup.directory.findings;
+        peers.advance(now, |error| findings.push(error.to_string()));
+        client.poll_events(|event| {
+            if let (Some(member), Step::Search(search)) = (peers.refused_member(&event), &mut *step)
+            {
+                search.on_leaderless(member);
+            }
+        });
+        let on_message = |message: PeerMessage| match (&mut *step, &message) {
+            (Step::Search(search), _) => search.on_message(&message),
+            (Step::Fetch(fetch), PeerMessage::NewLeadershipTerm(term)) => {
+                fetch.on_leader_message(term, now);
+            }
+            _ => {}
+        };
+        let fragments = peers.receive(on_message, |error| findings.push(error.to_string()));
+        // The findings wait until the module runs, and a member may repeat an invalid message.
+        findings.dedup();
+        fragments
+    }
+
+    /// Installs the snapshot of the journal, deletes the leftovers, and then removes the journal.
+    fn complete_journal(&mut self, config: &Config, now: Now) -> Result<Next, StartError> {
+        let Self { joined, archive, recording, journal: file, step, .. } = self;
+        let StartupContext { directory, settings, progress, .. } = &mut joined.startup;
+        match step {
+            Step::List(journal, listing) => {
+                let Some(all) = listing.poll(archive)? else { return Ok(Next::Pass) };
+                let recordings = (&all[..], recording.as_ref());
+                let member = (&mut *directory, config, &*settings);
+                install((file, journal), recordings, member, progress, now)?;
+                let named = directory.recording_log.recording_ids();
+                let ids = leftovers(journal, &all, &named, settings);
+                *step = Step::Delete(Deletions::new(ids));
+                Ok(Next::Pass)
+            }
+            Step::Delete(deletions) => {
+                match deletions.poll(archive, now) {
+                    Ok(false) => return Ok(Next::Pass),
+                    Ok(true) => {}
+                    Err(error) => directory.findings.push(format!(
+                        "cannot delete a recording that a join from a snapshot has left: {error}"
+                    )),
+                }
+                file.remove()?;
+                let is_installed = progress.phase == JoinPhase::Installing;
+                progress.phase = if is_installed { JoinPhase::Installed } else { JoinPhase::Idle };
+                Ok(Next::LookUp)
+            }
+            Step::Search(_) | Step::Fetch(_) => Ok(Next::Pass),
+        }
+    }
+
+    /// Advances the search for the leader, and the fetch that follows it.
+    fn fetch(&mut self, config: &Config, now: Now) -> Next {
+        let Self { joined, recording, journal, introduction, step, .. } = self;
+        let StartupContext { directory, settings, archive, progress, fetches, .. } =
+            &mut joined.startup;
+        let (handle, peers) = (&joined.client.handle(), &mut joined.peers);
+        let context = &mut JoinContext {
+            handle,
+            config,
+            settings,
+            archive,
+            peers,
+            introduction,
+            journal,
+            progress,
+        };
+        let result = match step {
+            Step::Search(search) => {
+                let Some(leader) = search.poll(context, now) else { return Next::Pass };
+                let log_end = usable_log_end(directory, recording.as_ref(), settings);
+                if let Some(leader) = leader.filter(|it| log_end < Some(it.log_position)) {
+                    *step = Step::Fetch(Fetch::new(leader, log_end, *fetches));
+                    return Next::Pass;
+                }
+                FetchResult::Unnecessary
+            }
+            Step::Fetch(fetch) => {
+                let was_needed = fetch.is_needed();
+                match fetch.poll(context, || directory.recording_log.recording_ids(), now) {
+                    None => return Next::Pass,
+                    // The leader's archive does not answer. The running module checks again if it
+                    // gets no log.
+                    Some(FetchResult::Failed(_)) if !was_needed => FetchResult::Unnecessary,
+                    Some(result) => result,
+                }
+            }
+            Step::List(..) | Step::Delete(_) => return Next::Pass,
+        };
+        *fetches += 1;
+        match result {
+            FetchResult::Unnecessary => Next::Start,
+            FetchResult::Fetched => Next::LookUp,
+            FetchResult::Failed(error) => {
+                directory.findings.push(error.finding());
+                Next::LookUp
+            }
+        }
+    }
+}

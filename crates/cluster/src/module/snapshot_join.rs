@@ -1,0 +1,165 @@
+//! Notices that a running member gets no log from the leader, and then fetches a snapshot if the
+//! leader lacks that log. The core continues to vote meanwhile.
+//!
+//! Once the snapshot is fetched, the module and its services start again: see
+//! `launch/restarting.rs`.
+
+use consensus::{ArchiveAction, ElectionState, ModuleState, NewLeadershipTerm, PeerMessage};
+use runtime::{Nanos, Now};
+use wire::cluster::snapshot_join::JoinPhase;
+use wire::position::Position;
+
+use super::Module;
+use crate::config::Config;
+use crate::log_archive::LogArchive;
+use crate::snapshot_join::{Fetch, FetchResult, JoinContext, JournalFile, Progress};
+
+/// How long the log may stay behind the leader's without growing, before the leader's archive is
+/// asked where its log begins.
+const STALL_TIME: Nanos = Nanos::from_millis(250);
+/// Time from the end of a fetch to the beginning of the next one.
+const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
+
+/// The state of joins in a running module.
+pub(crate) struct RunningJoin {
+    is_enabled: bool,
+    pub(crate) progress: Progress,
+    /// Options of a session with this member's archive.
+    archive: archive_client::Config,
+    /// The last announcement of a leader, until a fetch uses it.
+    leader: Option<NewLeadershipTerm>,
+    /// The end of this member's log, and since when that is its end during an election.
+    log_end: Option<(Position, Nanos)>,
+    fetch: Option<Fetch>,
+    failed_attempts: usize,
+    /// No fetch begins before this time.
+    next_fetch: Nanos,
+    /// Whether the last fetch has not shown that the leader lacks the log that this member needs.
+    may_copy_log: bool,
+}
+
+impl RunningJoin {
+    pub(crate) const fn new(
+        config: &Config,
+        progress: Progress,
+        archive: archive_client::Config,
+    ) -> Self {
+        Self {
+            is_enabled: crate::snapshot_join::IS_READY && config.member.joins_from_snapshot,
+            progress,
+            archive,
+            leader: None,
+            log_end: None,
+            fetch: None,
+            failed_attempts: 0,
+            next_fetch: Nanos(0),
+            may_copy_log: false,
+        }
+    }
+
+    /// Whether an action of the core has to wait, because it would copy the leader's log while a
+    /// snapshot is being fetched, or into an empty recording.
+    ///
+    /// A copy into an empty recording begins wherever the leader's recording does. So that copy
+    /// waits until it is known that no part of the log would be missing before it.
+    pub(super) fn delays(&self, action: &ArchiveAction, log: &LogArchive, now: Now) -> bool {
+        let is_checked = self.may_copy_log && now.mono < self.next_fetch;
+        matches!(action, ArchiveAction::Replicate { .. })
+            && self.is_enabled
+            && (self.fetch.as_ref().is_some_and(Fetch::is_needed) || is_empty(log) && !is_checked)
+    }
+
+    pub(super) fn on_message(&mut self, message: &PeerMessage, now: Now) {
+        let PeerMessage::NewLeadershipTerm(message) = message else { return };
+        self.leader = Some(*message);
+        if let Some(fetch) = &mut self.fetch {
+            fetch.on_leader_message(message, now);
+        }
+    }
+}
+
+/// Whether this member has no recording of the log, or one without any frame.
+fn is_empty(log: &LogArchive) -> bool {
+    log.recording_id().is_none() || log.stopped_range().is_some_and(|(start, stop)| start == stop)
+}
+
+impl Module {
+    /// Whether the module has to start again now, to install a snapshot.
+    pub(crate) fn is_restart_due(&self) -> bool {
+        let progress = &self.snapshot_join.progress;
+        progress.phase == JoinPhase::Restarting
+            && progress.is_shown()
+            && self.core.is_persisted()
+            && self.core.halted().is_none()
+    }
+
+    /// Called in each full pass.
+    pub(super) fn advance_snapshot_join(&mut self, now: Now) {
+        let is_electing = self.core.election_state() != ElectionState::Closed;
+        let is_started = self.core.module_state() != ModuleState::Init;
+        let join = &mut self.snapshot_join;
+        let may_fetch = join.is_enabled && join.progress.phase != JoinPhase::Restarting;
+        if join.fetch.is_some() {
+            self.advance_fetch(is_electing, now);
+        } else if is_electing && is_started && may_fetch {
+            self.begin_fetch_if_stalled(now);
+        } else {
+            (join.leader, join.log_end) = (None, None);
+        }
+        self.snapshot_join.progress.show(&self.client.handle());
+    }
+
+    fn begin_fetch_if_stalled(&mut self, now: Now) {
+        let Self { core, log, snapshot_join: join, .. } = self;
+        if log.stopped_range().is_some_and(|(start, _)| start > core.log_position()) {
+            // The leader has purged its log just before a copy into an empty recording began. The
+            // next start finds no snapshot from which this log continues, and fetches one.
+            join.progress.phase = JoinPhase::Restarting;
+            return;
+        }
+        let end = if log.recording_id().is_some() { core.append_position() } else { Position(0) };
+        let since = join.log_end.filter(|&(known, _)| known == end).map_or(now.mono, |it| it.1);
+        join.log_end = Some((end, since));
+        let awaits_check =
+            is_empty(log) && core.election_state() == ElectionState::FollowerLogReplication;
+        if now.mono < join.next_fetch || !awaits_check && now.mono < since + STALL_TIME {
+            return;
+        }
+        let leader = join.leader.take_if(|leader| leader.log_position > end);
+        join.fetch = leader.map(|leader| Fetch::new(leader, Some(end), join.failed_attempts));
+    }
+
+    fn advance_fetch(&mut self, is_electing: bool, now: Now) {
+        let Self { client, config, settings, core, peers, persister, state, files, .. } = self;
+        let join = &mut self.snapshot_join;
+        let Some(fetch) = &mut join.fetch else { return };
+        let was_needed = fetch.is_needed();
+        if !is_electing {
+            fetch.cancel();
+        }
+        let context = &mut JoinContext {
+            handle: &client.handle(),
+            config,
+            settings,
+            archive: &join.archive,
+            peers,
+            introduction: &core.introduction(),
+            journal: &JournalFile::new(files, &config.member.directory),
+            progress: &mut join.progress,
+        };
+        let named = || persister.recording_log().recording_ids();
+        let Some(result) = fetch.poll(context, named, now) else { return };
+        (join.fetch, join.may_copy_log) = (None, !was_needed);
+        join.next_fetch = now.mono + RETRY_INTERVAL;
+        match result {
+            FetchResult::Unnecessary => {}
+            FetchResult::Fetched => join.progress.phase = JoinPhase::Restarting,
+            // A leader that has just died is no news for the error log.
+            FetchResult::Failed(_) if !was_needed && join.leader.is_none() => {}
+            FetchResult::Failed(error) => {
+                join.failed_attempts += usize::from(was_needed);
+                state.findings.push(error.finding());
+            }
+        }
+    }
+}

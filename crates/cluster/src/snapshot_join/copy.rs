@@ -1,0 +1,170 @@
+//! Copies the recordings of a snapshot into this member's archive, and creates the recording in
+//! which the log continues.
+
+use archive_client::{ArchiveClient, Recording, Request};
+use client::CorrelationId;
+use consensus::{MemberId, RecordingId, SnapshotEntry, SnapshotSet};
+use runtime::{Nanos, Now};
+use wire::position::Position;
+
+use super::log_seed::LogSeed;
+use super::remote::archive_of;
+use super::{JoinContext, JoinError};
+use crate::cluster_backup::plan::Snapshot;
+use crate::cluster_backup::snapshots::SnapshotCopies;
+use crate::cluster_backup::source_archive::SourceArchive;
+use crate::log_archive::recording::RecordedPosition;
+
+/// The copy is given up if it makes no progress for this time, as when its source has died.
+const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(5);
+/// How often the copied bytes are counted.
+const COUNT_INTERVAL: Nanos = Nanos::from_millis(50);
+
+/// The entries of recording.log for a snapshot: those of the services, then that of the module.
+pub(super) fn entries(set: &SnapshotSet) -> Vec<SnapshotEntry> {
+    let &SnapshotSet { term, position, timestamp, .. } = set;
+    let parts = (0..).zip(set.services.iter().copied()).chain([(-1, set.module)]);
+    let entry = |(service_id, recording_id)| SnapshotEntry {
+        recording_id,
+        term,
+        position,
+        timestamp,
+        service_id,
+    };
+    parts.map(entry).collect()
+}
+
+/// The work of this member's archive for a fetch.
+pub(super) struct Copy {
+    source: SourceArchive,
+    /// The source's descriptions of the snapshot's recordings, in the order of [`entries`].
+    originals: Vec<Recording>,
+    /// The leader's description of the log.
+    log: Recording,
+    copies: SnapshotCopies,
+    step: Step,
+    next_count: Nanos,
+    deadline: Nanos,
+}
+
+enum Step {
+    Snapshot,
+    Log(Box<LogSeed>),
+    /// Waits until the archive has stopped each new recording, and so has all of it on disk.
+    Stopping {
+        log: RecordingId,
+        /// The recordings that may not have stopped yet, with the positions where they must end.
+        open: Vec<(RecordingId, Position)>,
+        /// The request for the stop position of the last recording in `open`.
+        request: Option<Request<Option<Position>>>,
+    },
+}
+
+fn length(recording: &Recording) -> i64 {
+    recording.stop_position.map_or(0, |stop| stop.0 - recording.start_position.0)
+}
+
+impl Copy {
+    pub(super) fn begin(
+        context: &mut JoinContext<'_>,
+        (source, set): (MemberId, &SnapshotSet),
+        originals: Vec<Recording>,
+        log: Recording,
+        now: Now,
+    ) -> Result<Self, JoinError> {
+        if let Some(active) = originals.iter().find(|it| it.stop_position.is_none()) {
+            return Err(JoinError::NoRecording { member: source, recording_id: active.id });
+        }
+        context.progress.bytes_total = originals.iter().map(length).sum();
+        // The copies do not need the base of the snapshot's term.
+        let snapshot = |entry| Snapshot { entry, term_base: Position(0) };
+        Ok(Self {
+            source: archive_of(context, source)?,
+            originals,
+            log,
+            copies: SnapshotCopies::new(entries(set).into_iter().map(snapshot).collect()),
+            step: Step::Snapshot,
+            next_count: now.mono,
+            deadline: now.mono + PROGRESS_TIMEOUT,
+        })
+    }
+
+    /// Returns the new recording of the log, and the entries of the copied snapshot, once all these
+    /// recordings have stopped. The caller polls `archive`.
+    pub(super) fn poll(
+        &mut self,
+        context: &mut JoinContext<'_>,
+        archive: &mut ArchiveClient,
+        now: Now,
+    ) -> Result<Option<(RecordingId, Vec<SnapshotEntry>)>, JoinError> {
+        self.copies.take_answer(archive)?;
+        if let Some((_, error)) = archive.next_failure() {
+            return Err(error.into());
+        }
+        self.count_bytes(context, archive, now);
+        if now.mono >= self.deadline {
+            return Err(JoinError::Stalled);
+        }
+        let progress = &context.progress;
+        match &mut self.step {
+            Step::Snapshot => {
+                while let Some(signal) = archive.next_signal() {
+                    self.copies.on_signal(&signal);
+                }
+                if self.copies.poll(archive, &self.source, context.handle)? {
+                    let (handle, id) = (context.handle, context.settings.cluster_id);
+                    let seed = LogSeed::begin(handle, id, &self.log, progress.position);
+                    self.step = Step::Log(Box::new(seed));
+                    self.deadline = now.mono + PROGRESS_TIMEOUT;
+                }
+            }
+            Step::Log(seed) => {
+                if let Some((log, end)) = seed.poll(archive)? {
+                    let ends = self.originals.iter().filter_map(|it| it.stop_position);
+                    let open = [(log, end)].into_iter().chain(self.copies.recordings().zip(ends));
+                    self.step = Step::Stopping { log, open: open.collect(), request: None };
+                }
+            }
+            Step::Stopping { log, open, request } => {
+                let Some(&(id, end)) = open.last() else {
+                    let entries = self.copies.copied().iter().map(|it| it.entry).collect();
+                    return Ok(Some((*log, entries)));
+                };
+                let asked = *request.get_or_insert_with(|| archive.stop_position(id.0));
+                let Some(stop) = archive.take(asked).transpose()? else { return Ok(None) };
+                *request = None;
+                if stop.is_some_and(|stop| stop != end) {
+                    return Err(JoinError::Incomplete(id.0));
+                }
+                open.truncate(open.len() - usize::from(stop.is_some()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Asks the archive to stop the replication that is under way.
+    pub(super) fn stop(&self, archive: &mut ArchiveClient) {
+        self.copies.stop(archive);
+    }
+
+    /// Shows how many bytes are copied. If the number has grown, postpones the deadline.
+    fn count_bytes(&mut self, context: &mut JoinContext<'_>, archive: &ArchiveClient, now: Now) {
+        if now.mono < self.next_count {
+            return;
+        }
+        self.next_count = now.mono + COUNT_INTERVAL;
+        let complete = self.copies.copied().len();
+        let (handle, archive_id) = (context.handle, archive.archive_id());
+        let current = self.copies.recordings().nth(complete).zip(self.originals.get(complete));
+        let partial = current.and_then(|(id, original)| {
+            let counter = RecordedPosition::find(handle, archive_id, id, CorrelationId(0))?;
+            Some((counter.get(handle)?.0 - original.start_position.0).max(0))
+        });
+        let bytes = self.originals.iter().take(complete).map(length).sum::<i64>();
+        let bytes = bytes + partial.unwrap_or(0);
+        if bytes > context.progress.bytes_copied {
+            context.progress.bytes_copied = bytes;
+            self.deadline = now.mono + PROGRESS_TIMEOUT;
+        }
+    }
+}

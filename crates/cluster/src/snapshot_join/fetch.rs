@@ -1,0 +1,291 @@
+//! [`Fetch`]: one attempt to get everything that this member needs to start from a snapshot.
+
+use archive_client::{ArchiveClient, Connecting, NoCredentials, Recording};
+use consensus::{MemberId, NewLeadershipTerm, SnapshotSet, TermRecord};
+use runtime::Now;
+use wire::cluster::snapshot_join::JoinPhase;
+use wire::position::Position;
+
+use super::copy::{Copy, entries};
+use super::journal::{Fetched, Journal, Signature};
+use super::leftovers::{Deletions, Listing};
+use super::remote::{Descriptions, SnapshotSearch};
+use super::terms::TermWalk;
+use super::{JoinContext, JoinError};
+
+/// How a fetch has ended.
+#[derive(Debug)]
+pub(crate) enum FetchResult {
+    /// The leader has the log that this member lacks, or the caller has cancelled the fetch.
+    Unnecessary,
+    /// The journal describes a snapshot that is ready for its installation.
+    Fetched,
+    Failed(JoinError),
+}
+
+/// Blocks on file access when the copy begins and when it ends, to write the journal.
+pub(crate) struct Fetch {
+    leader: NewLeadershipTerm,
+    /// Where this member's log ends; `None` if the member needs a snapshot in any case.
+    log_end: Option<Position>,
+    failed_attempts: usize,
+    step: Step,
+}
+
+/// The snapshot to copy.
+struct Offer {
+    source: MemberId,
+    set: SnapshotSet,
+    /// The leader's recording of the log.
+    log: Recording,
+    /// Empty until the leader has named them.
+    terms: Vec<TermRecord>,
+}
+
+/// A copy that is under way, with a session of its own with this member's archive.
+struct Copying {
+    archive: ArchiveClient,
+    copy: Copy,
+    journal: Journal,
+    terms: Vec<TermRecord>,
+}
+
+/// Deletes the copies of a fetch that was given up.
+struct Cleaning {
+    archive: ArchiveClient,
+    journal: Journal,
+    listing: Listing,
+    deletions: Option<Deletions>,
+    result: FetchResult,
+}
+
+enum Step {
+    Begin,
+    /// Asks the leader's archive where the log begins.
+    CheckLog(Box<Descriptions>),
+    FindSnapshot(Box<(Recording, SnapshotSearch)>),
+    CollectTerms(Box<(Offer, TermWalk)>),
+    /// Asks the source's archive for the lengths of the snapshot's recordings.
+    Describe(Box<(Offer, Descriptions)>),
+    /// Connects to this member's archive.
+    Connect(Box<(Offer, Vec<Recording>, Connecting)>),
+    Copy(Box<Copying>),
+    Clean(Box<Cleaning>),
+    Over(FetchResult),
+}
+
+impl Fetch {
+    /// `leader` is the last announcement of the leader.
+    pub(crate) const fn new(
+        leader: NewLeadershipTerm,
+        log_end: Option<Position>,
+        failed_attempts: usize,
+    ) -> Self {
+        Self { leader, log_end, failed_attempts, step: Step::Begin }
+    }
+
+    /// Whether it is known that the leader lacks the log that this member needs.
+    pub(crate) const fn is_needed(&self) -> bool {
+        !matches!(self.step, Step::Begin | Step::CheckLog(_))
+    }
+
+    pub(crate) fn on_leader_message(&mut self, message: &NewLeadershipTerm, now: Now) {
+        if let Step::CollectTerms(collecting) = &mut self.step {
+            collecting.1.on_answer(message, now);
+        }
+    }
+
+    /// Gives the fetch up. Keep polling it, so that it deletes its copies.
+    pub(crate) fn cancel(&mut self) {
+        self.step = match std::mem::replace(&mut self.step, Step::Begin) {
+            Step::Copy(copying) => copying.give_up(FetchResult::Unnecessary),
+            step @ Step::Clean(_) => step,
+            _ => Step::Over(FetchResult::Unnecessary),
+        };
+    }
+
+    /// Returns the result once the fetch has ended. `named` are the recordings that recording.log
+    /// names. The caller polls the client of the driver.
+    pub(crate) fn poll(
+        &mut self,
+        context: &mut JoinContext<'_>,
+        named: impl FnOnce() -> Vec<i64>,
+        now: Now,
+    ) -> Option<FetchResult> {
+        let next = match std::mem::replace(&mut self.step, Step::Begin) {
+            Step::Copy(copying) => copying.advance(context, now),
+            Step::Clean(cleaning) => cleaning.advance(context, named, now),
+            step => self
+                .prepare(step, context, now)
+                .unwrap_or_else(|error| Step::Over(FetchResult::Failed(error))),
+        };
+        let Step::Over(result) = next else {
+            self.step = next;
+            return None;
+        };
+        let phase = &mut context.progress.phase;
+        let was_under_way = matches!(*phase, JoinPhase::Searching | JoinPhase::Copying);
+        if was_under_way && !matches!(result, FetchResult::Fetched) {
+            *phase = JoinPhase::Idle;
+        }
+        Some(result)
+    }
+
+    /// Advances the steps before the copy, which leave nothing behind if they fail.
+    fn prepare(
+        &self,
+        mut step: Step,
+        context: &mut JoinContext<'_>,
+        now: Now,
+    ) -> Result<Step, JoinError> {
+        let leader = self.leader.leader_member_id;
+        match &mut step {
+            Step::Begin => {
+                let ids = [self.leader.leader_recording_id];
+                let descriptions = Descriptions::request(context, leader, ids, now)?;
+                return Ok(Step::CheckLog(Box::new(descriptions)));
+            }
+            Step::CheckLog(descriptions) => {
+                if let Some(log) = descriptions.poll(now)?.and_then(|mut all| all.pop()) {
+                    return Ok(self.on_log(log, context));
+                }
+            }
+            Step::FindSnapshot(finding) => {
+                if let Some((source, set)) = finding.1.poll(context, now)? {
+                    (context.progress.source, context.progress.position) = (source, set.position);
+                    let walk = TermWalk::new(&self.leader, &set, now);
+                    let offer = Offer { source, set, log: finding.0.clone(), terms: Vec::new() };
+                    return Ok(Step::CollectTerms(Box::new((offer, walk))));
+                }
+            }
+            _ => return prepare_copy(step, context, now),
+        }
+        Ok(step)
+    }
+
+    /// Decides from the description of the leader's log whether this member needs a snapshot.
+    fn on_log(&self, log: Recording, context: &mut JoinContext<'_>) -> Step {
+        if self.log_end.is_some_and(|end| end >= log.start_position) {
+            return Step::Over(FetchResult::Unnecessary);
+        }
+        context.progress.begin();
+        // A snapshot at position 0 is the beginning of a log, and has no term.
+        let position_min = log.start_position.max(Position(1));
+        let leader = self.leader.leader_member_id;
+        let search = SnapshotSearch::begin(context, leader, position_min, self.failed_attempts);
+        Step::FindSnapshot(Box::new((log, search)))
+    }
+}
+
+/// Advances the steps between the choice of a snapshot and its copy.
+fn prepare_copy(step: Step, context: &mut JoinContext<'_>, now: Now) -> Result<Step, JoinError> {
+    match step {
+        Step::CollectTerms(mut collecting) => {
+            let Some(terms) = collecting.1.poll(context, now)? else {
+                return Ok(Step::CollectTerms(collecting));
+            };
+            let offer = Offer { terms, ..collecting.0 };
+            let ids = entries(&offer.set).into_iter().map(|entry| entry.recording_id);
+            let descriptions = Descriptions::request(context, offer.source, ids, now)?;
+            Ok(Step::Describe(Box::new((offer, descriptions))))
+        }
+        Step::Describe(mut describing) => {
+            let Some(originals) = describing.1.poll(now)? else {
+                return Ok(Step::Describe(describing));
+            };
+            let (config, credentials) = (context.archive.clone(), Box::new(NoCredentials));
+            let connecting = ArchiveClient::connect(config, credentials, context.handle, now)?;
+            Ok(Step::Connect(Box::new((describing.0, originals, connecting))))
+        }
+        Step::Connect(mut connecting) => {
+            let Some(archive) = connecting.2.poll(now)? else {
+                return Ok(Step::Connect(connecting));
+            };
+            let (Offer { source, set, log, terms }, originals, _) = *connecting;
+            // An earlier attempt may have left a journal, with recordings that are still to delete.
+            let mut journal = context.journal.read()?.unwrap_or_default();
+            journal.fetched = None;
+            journal.add_copies(originals.iter().map(Signature::of));
+            let copy = Copy::begin(context, (source, &set), originals, log, now)?;
+            context.journal.store(&journal)?;
+            context.progress.phase = JoinPhase::Copying;
+            Ok(Step::Copy(Box::new(Copying { archive, copy, journal, terms })))
+        }
+        other => Ok(other),
+    }
+}
+
+impl Copying {
+    fn advance(mut self: Box<Self>, context: &mut JoinContext<'_>, now: Now) -> Step {
+        match self.poll(context, now) {
+            Ok(false) => Step::Copy(self),
+            Ok(true) => {
+                self.archive.close();
+                Step::Over(FetchResult::Fetched)
+            }
+            // The journal may describe the snapshot although its write has failed. So the copies
+            // stay, and the next attempt or the next start deletes or installs them.
+            Err(error @ JoinError::Journal(_)) => Step::Over(FetchResult::Failed(error)),
+            Err(error) => self.give_up(FetchResult::Failed(error)),
+        }
+    }
+
+    /// Returns true once the journal describes the complete copy.
+    fn poll(&mut self, context: &mut JoinContext<'_>, now: Now) -> Result<bool, JoinError> {
+        let _ = self.archive.poll(now)?;
+        let Some((log, snapshots)) = self.copy.poll(context, &mut self.archive, now)? else {
+            return Ok(false);
+        };
+        let progress = &mut *context.progress;
+        progress.bytes_copied = progress.bytes_total;
+        let (terms, source) = (std::mem::take(&mut self.terms), progress.source);
+        self.journal.fetched = Some(Fetched { source, log, terms, snapshots });
+        context.journal.store(&self.journal)?;
+        Ok(true)
+    }
+
+    fn give_up(self: Box<Self>, result: FetchResult) -> Step {
+        let Self { mut archive, copy, journal, .. } = *self;
+        copy.stop(&mut archive);
+        let listing = Listing::begin(&mut archive);
+        Step::Clean(Box::new(Cleaning { archive, journal, listing, deletions: None, result }))
+    }
+}
+
+impl Cleaning {
+    fn advance(
+        mut self: Box<Self>,
+        context: &JoinContext<'_>,
+        named: impl FnOnce() -> Vec<i64>,
+        now: Now,
+    ) -> Step {
+        // After an error the journal stays, so that the next start deletes the copies.
+        if matches!(self.poll(context, named, now), Ok(false)) {
+            return Step::Clean(self);
+        }
+        self.archive.close();
+        Step::Over(self.result)
+    }
+
+    /// Returns true once the copies and the journal are deleted.
+    fn poll(
+        &mut self,
+        context: &JoinContext<'_>,
+        named: impl FnOnce() -> Vec<i64>,
+        now: Now,
+    ) -> Result<bool, JoinError> {
+        let _ = self.archive.poll(now)?;
+        let Some(deletions) = &mut self.deletions else {
+            if let Some(all) = self.listing.poll(&mut self.archive)? {
+                let ids = super::leftovers(&self.journal, &all, &named(), context.settings);
+                self.deletions = Some(Deletions::new(ids));
+            }
+            return Ok(false);
+        };
+        let is_done = deletions.poll(&mut self.archive, now)?;
+        if is_done {
+            context.journal.remove()?;
+        }
+        Ok(is_done)
+    }
+}

@@ -1,0 +1,223 @@
+//! `snapshot-join.dat`: the state of a join, from the beginning of the copy until the last
+//! recording that the join has left behind is deleted.
+//!
+//! The file is a sequence of `i64`, then their CRC-32C as `u32`. It has five lists, each of which
+//! begins with the number of its items:
+//!
+//! | list | fields of an item |
+//! |---|---|
+//! | copies | stream id, initial term id, start time |
+//! | replaced recordings | recording id |
+//! | new log, with no item until the copy is complete | source member id, recording id |
+//! | terms | term, base |
+//! | parts of the snapshot | recording id, term, position, cluster time, service id |
+//!
+//! A change replaces the whole file, so a crash leaves the old or the new content.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use archive_client::Recording;
+use consensus::{LeadershipTermId, MemberId, RecordingId, SnapshotEntry, TermRecord};
+use runtime::files::{Files, SyncKind, read_exact_at, write_all_at};
+use wire::position::Position;
+
+const FILE_NAME: &str = "snapshot-join.dat";
+/// The next content, until it replaces the file.
+const NEW_FILE_NAME: &str = "snapshot-join.dat.new";
+
+/// The content of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Journal {
+    /// The recordings of other members that this member has begun to copy.
+    pub(super) copies: Vec<Signature>,
+    /// The ids of the recordings that recording.log named before the installation.
+    pub(super) replaced: Vec<i64>,
+    /// The snapshot to install, once it is copied.
+    pub(super) fetched: Option<Fetched>,
+}
+
+/// The properties that a copy shares with its original: stream id, initial term id and start time.
+/// They are known before the copy exists, unlike its recording id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Signature([i64; 3]);
+
+/// The content of the next recording.log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Fetched {
+    pub(super) source: MemberId,
+    pub(super) log: RecordingId,
+    pub(super) terms: Vec<TermRecord>,
+    pub(super) snapshots: Vec<SnapshotEntry>,
+}
+
+impl Signature {
+    pub(super) fn of(recording: &Recording) -> Self {
+        let Recording { stream_id, initial_term_id, start_timestamp_ms, .. } = recording;
+        Self([stream_id.0.into(), initial_term_id.0.into(), *start_timestamp_ms])
+    }
+}
+
+impl Journal {
+    pub(super) fn add_copies(&mut self, signatures: impl Iterator<Item = Signature>) {
+        for signature in signatures {
+            if !self.copies.contains(&signature) {
+                self.copies.push(signature);
+            }
+        }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        write_list(&mut bytes, &self.copies, |signature| signature.0);
+        write_list(&mut bytes, &self.replaced, |&id| [id]);
+        let fetched = self.fetched.as_ref();
+        write_list(&mut bytes, fetched.as_slice(), |it| [it.source.0.into(), it.log.0]);
+        write_list(&mut bytes, fetched.map_or(&[], |it| &it.terms), |it| [it.term.0, it.base.0]);
+        write_list(&mut bytes, fetched.map_or(&[], |it| &it.snapshots), |it| {
+            [it.recording_id.0, it.term.0, it.position.0, it.timestamp, it.service_id.into()]
+        });
+        let checksum = crc32c::crc32c(&bytes);
+        bytes.extend(checksum.to_le_bytes());
+        bytes
+    }
+
+    /// `None` if the bytes are corrupt.
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (content, checksum) = bytes.split_last_chunk()?;
+        if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
+            return None;
+        }
+        let words = &mut content.as_chunks().0.iter().map(|word| i64::from_le_bytes(*word));
+        let copies = read_list(words, |fields| Some(Signature(fields)))?;
+        let replaced = read_list(words, |[id]| Some(id))?;
+        let log = read_list(words, |[source, log]| {
+            Some((MemberId(source.try_into().ok()?), RecordingId(log)))
+        })?;
+        let terms = read_list(words, |[term, base]| {
+            Some(TermRecord { term: LeadershipTermId(term), base: Position(base) })
+        })?;
+        let snapshots = read_list(words, |[id, term, position, timestamp, service_id]| {
+            Some(SnapshotEntry {
+                recording_id: RecordingId(id),
+                term: LeadershipTermId(term),
+                position: Position(position),
+                timestamp,
+                service_id: service_id.try_into().ok()?,
+            })
+        })?;
+        let fetched = log.first().map(|&(source, log)| Fetched { source, log, terms, snapshots });
+        Some(Self { copies, replaced, fetched })
+    }
+}
+
+fn write_list<T, const N: usize>(bytes: &mut Vec<u8>, items: &[T], fields: fn(&T) -> [i64; N]) {
+    bytes.extend((items.len() as u64).to_le_bytes());
+    bytes.extend(items.iter().flat_map(fields).flat_map(i64::to_le_bytes));
+}
+
+fn read_list<T, const N: usize>(
+    words: &mut impl Iterator<Item = i64>,
+    item: fn([i64; N]) -> Option<T>,
+) -> Option<Vec<T>> {
+    let count = words.next()?;
+    let mut read_item = || item(words.by_ref().take(N).collect::<Vec<_>>().try_into().ok()?);
+    (0..count).map(|_| read_item()).collect()
+}
+
+/// The file of a cluster directory, which may be missing. All methods block on file access.
+pub(crate) struct JournalFile {
+    files: Arc<dyn Files>,
+    directory: PathBuf,
+}
+
+impl JournalFile {
+    pub(crate) fn new(files: &Arc<dyn Files>, directory: &Path) -> Self {
+        Self { files: Arc::clone(files), directory: directory.to_path_buf() }
+    }
+
+    /// Reads the journal; `None` if there is no file. A corrupt file counts as an empty journal:
+    /// the member then installs nothing, and fetches the snapshot again.
+    pub(crate) fn read(&self) -> io::Result<Option<Journal>> {
+        self.remove_file(NEW_FILE_NAME)?;
+        let path = self.directory.join(FILE_NAME);
+        if self.files.entry(&path)?.is_none() {
+            return Ok(None);
+        }
+        let file = self.files.open(&path)?;
+        let mut bytes = vec![0; usize::try_from(file.length()?).map_err(io::Error::other)?];
+        read_exact_at(&*file, &mut bytes, 0)?;
+        Ok(Some(Journal::decode(&bytes).unwrap_or_default()))
+    }
+
+    /// Replaces the journal. The new content is durable when this returns.
+    pub(super) fn store(&self, journal: &Journal) -> io::Result<()> {
+        self.remove_file(NEW_FILE_NAME)?;
+        let new_path = self.directory.join(NEW_FILE_NAME);
+        let file = self.files.create(&new_path)?;
+        write_all_at(&*file, &journal.encode(), 0)?;
+        file.sync(SyncKind::All)?;
+        self.files.rename(&new_path, &self.directory.join(FILE_NAME))?;
+        self.files.sync_directory(&self.directory)
+    }
+
+    /// Removes the journal durably.
+    pub(crate) fn remove(&self) -> io::Result<()> {
+        self.remove_file(FILE_NAME)?;
+        self.files.sync_directory(&self.directory)
+    }
+
+    fn remove_file(&self, name: &str) -> io::Result<()> {
+        let path = self.directory.join(name);
+        self.files.entry(&path)?.map_or(Ok(()), |_| self.files.remove(&path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+
+    fn complete() -> Journal {
+        let term = LeadershipTermId(2);
+        let entry = SnapshotEntry {
+            recording_id: RecordingId(7),
+            term,
+            position: Position(640),
+            timestamp: 9,
+            service_id: -1,
+        };
+        let (terms, snapshots) = (vec![TermRecord { term, base: Position(64) }], vec![entry]);
+        let fetched = Fetched { source: MemberId(1), log: RecordingId(8), terms, snapshots };
+        Journal {
+            copies: vec![Signature([107, -5, 3])],
+            replaced: vec![0, 1],
+            fetched: Some(fetched),
+        }
+    }
+
+    #[test]
+    fn a_journal_is_read_back_until_it_is_removed() {
+        let (files, directory) = testing::directory();
+        let file = JournalFile::new(&files, &directory);
+        assert_eq!(file.read().unwrap(), None);
+        for journal in [Journal { fetched: None, ..complete() }, complete()] {
+            file.store(&journal).unwrap();
+            assert_eq!(file.read().unwrap(), Some(journal));
+        }
+        file.remove().unwrap();
+        assert_eq!(file.read().unwrap(), None);
+    }
+
+    #[test]
+    fn a_changed_or_truncated_journal_is_refused() {
+        let bytes = complete().encode();
+        for index in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[index] ^= 1;
+            assert_eq!(Journal::decode(&changed), None, "byte {index}");
+            assert_eq!(Journal::decode(&bytes[..index]), None, "{index} bytes");
+        }
+    }
+}

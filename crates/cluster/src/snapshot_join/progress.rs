@@ -1,0 +1,91 @@
+//! Shows the progress of a join in counters: see [`wire::cluster::snapshot_join`].
+
+use client::{Counter, CounterTypeId, Handle, Pending};
+use consensus::MemberId;
+use wire::cluster::snapshot_join::{
+    BYTES_COPIED_TYPE, BYTES_TOTAL_TYPE, JoinPhase, PHASE_TYPE, POSITION_TYPE, SOURCE_TYPE,
+};
+use wire::position::Position;
+
+/// Types and names of the counters, in the order of [`Progress::values`]. The phase is the last
+/// one, so that a reader finds the values of a phase as soon as it sees that phase.
+const COUNTERS: [(CounterTypeId, &str); 5] = [
+    (BYTES_COPIED_TYPE, "bytes copied"),
+    (BYTES_TOTAL_TYPE, "bytes total"),
+    (POSITION_TYPE, "position"),
+    (SOURCE_TYPE, "source member"),
+    (PHASE_TYPE, "phase"),
+];
+
+/// The values of the counters. A member that never joins from a snapshot has no counters.
+pub(crate) struct Progress {
+    cluster_id: i32,
+    pub(crate) phase: JoinPhase,
+    pub(crate) bytes_copied: i64,
+    pub(crate) bytes_total: i64,
+    pub(crate) position: Position,
+    pub(crate) source: MemberId,
+    counters: Vec<Slot>,
+}
+
+enum Slot {
+    Requested(Pending<Counter>),
+    Created(Counter),
+    /// The driver has no space for the counter. The join continues without it.
+    Refused,
+}
+
+impl Progress {
+    pub(crate) const fn new(cluster_id: i32) -> Self {
+        Self {
+            cluster_id,
+            phase: JoinPhase::Idle,
+            bytes_copied: 0,
+            bytes_total: 0,
+            position: Position(0),
+            source: MemberId(-1),
+            counters: Vec::new(),
+        }
+    }
+
+    /// Resets the values for a new attempt.
+    pub(crate) fn begin(&mut self) {
+        let counters = std::mem::take(&mut self.counters);
+        *self = Self { phase: JoinPhase::Searching, counters, ..Self::new(self.cluster_id) };
+    }
+
+    /// Stores the values in the counters. Adds the counters when the first join begins.
+    pub(crate) fn show(&mut self, handle: &Handle) {
+        if self.counters.is_empty() && self.phase != JoinPhase::Idle {
+            let id = self.cluster_id;
+            let add = |(type_id, name)| {
+                let label = format!("Cluster snapshot join {name} - clusterId={id}");
+                Slot::Requested(handle.add_counter(type_id, &id.to_le_bytes(), &label))
+            };
+            self.counters.extend(COUNTERS.map(add));
+        }
+        let values = self.values();
+        for (slot, value) in self.counters.iter_mut().zip(values) {
+            if let Slot::Requested(pending) = slot {
+                match pending.poll() {
+                    Ok(None) => {}
+                    Ok(Some(counter)) => *slot = Slot::Created(counter),
+                    Err(_) => *slot = Slot::Refused,
+                }
+            }
+            if let Slot::Created(counter) = slot {
+                counter.set(value);
+            }
+        }
+    }
+
+    /// Whether the driver has answered the requests for all counters.
+    pub(crate) fn is_shown(&self) -> bool {
+        !self.counters.iter().any(|slot| matches!(slot, Slot::Requested(_)))
+    }
+
+    fn values(&self) -> [i64; COUNTERS.len()] {
+        let (source, phase) = (i64::from(self.source.0), self.phase as i64);
+        [self.bytes_copied, self.bytes_total, self.position.0, source, phase]
+    }
+}
