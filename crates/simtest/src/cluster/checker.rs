@@ -231,7 +231,7 @@ impl MemberChecker {
             let is_intact = since + SCRUB_SPAN <= now
                 && !record.last.is_lossy
                 && record.last.is_settled()
-                && record.disk.log(0, end).as_ref() == Some(&self.committed);
+                && find_difference(&mut record.disk, &self.committed, end).is_none();
             if is_intact {
                 record.corrupt_since = None;
             } else {
@@ -382,13 +382,8 @@ impl MemberChecker {
             return;
         }
         let end = self.committed_in.range(..term).map(|(_, &end)| end).max().unwrap_or(0);
-        let disk = &mut self.members[member].disk;
-        // An operator may have purged the beginning of the log.
-        let from = disk.log_start(end);
-        let log = disk.log(from, end);
-        let committed = self.committed.get(as_index(from)..as_index(end)).unwrap_or_default();
-        if log.as_deref() != Some(committed) {
-            let details = difference(log, committed, from);
+        if let Some(details) = find_difference(&mut self.members[member].disk, &self.committed, end)
+        {
             lock(&self.oracle).fail(format!("I-4: leader {member} of term {term}: {details}"));
         }
     }
@@ -451,16 +446,17 @@ impl MemberChecker {
     /// has committed different ones there. If not, records the violation.
     fn has_committed_log(&mut self, member: usize, from: i64, to: i64) -> bool {
         let known = as_position(self.committed.len());
-        let (begin, end) = (as_index(from), as_index(to.min(known)));
-        let violation = match self.members[member].disk.log(from, to) {
+        let (first, log) = self.members[member].disk.kept_log(from, to);
+        let (begin, end) = (as_index(first), as_index(to.min(known)));
+        let violation = match log {
             None => format!("I-6: member {member} commits {from} to {to}, not on its disk"),
-            Some(_) if from > known => {
+            Some(_) if first > known => {
                 format!(
-                    "I-6: member {member} commits from {from}, not from the last commit {known}"
+                    "I-6: member {member} commits from {first}, not from the last commit {known}"
                 )
             }
             Some(log) if end > begin && log[..end - begin] != self.committed[begin..end] => {
-                let details = difference(Some(log), &self.committed[begin..end], from);
+                let details = difference(Some(log), &self.committed[begin..end], first);
                 format!("I-3: member {member} commits another log: {details}")
             }
             Some(_) => return true,
@@ -469,12 +465,11 @@ impl MemberChecker {
         false
     }
 
-    /// Called at the end of a run: checks that every disk has the whole committed log (I-8).
+    /// Called at the end of a run: checks that every disk has the committed log (I-8).
     pub(super) fn check_final_logs(&mut self) {
         for member in 0..self.members.len() {
-            let log = self.members[member].disk.log(0, as_position(self.committed.len()));
-            if log.as_ref() != Some(&self.committed) {
-                let details = difference(log, &self.committed, 0);
+            let (disk, end) = (&mut self.members[member].disk, as_position(self.committed.len()));
+            if let Some(details) = find_difference(disk, &self.committed, end) {
                 lock(&self.oracle).fail(format!("I-8: member {member}: {details}"));
             }
             self.check_records(member);
@@ -489,6 +484,14 @@ fn as_position(length: usize) -> i64 {
 
 fn as_index(position: i64) -> usize {
     usize::try_from(position).unwrap_or_default()
+}
+
+/// Compares the log on a disk, from its start up to `end`, with the committed log. Describes the
+/// difference if there is one.
+fn find_difference(disk: &mut Disk, committed: &[u8], end: i64) -> Option<String> {
+    let (from, log) = disk.kept_log(0, end);
+    let committed = committed.get(as_index(from)..as_index(end)).unwrap_or_default();
+    (log.as_deref() != Some(committed)).then(|| difference(log, committed, from))
 }
 
 /// Describes how a log that begins at position `from` differs from the committed log.

@@ -45,30 +45,19 @@ pub(super) struct Disk {
     ports: Ports,
     /// Recording id of the log, once it was found.
     recording: Option<i64>,
+    /// Start position of that recording when it was last looked up.
+    start: i64,
 }
 
 impl Disk {
     pub(super) fn new(ports: Ports) -> Self {
-        Self { ports, recording: None }
+        Self { ports, recording: None, start: 0 }
     }
 
-    /// Recording id of the log, from the first term entry of `recording.log` that has one.
-    fn recording(&mut self) -> Option<i64> {
-        if self.recording.is_none() {
-            let file = self.ports.files.open(&Path::new(CLUSTER_DIRECTORY).join("recording.log"));
-            let file = file.ok()?;
-            let mut bytes = vec![0; usize::try_from(file.length().ok()?).ok()?];
-            read_exact_at(&*file, &mut bytes, 0).ok()?;
-            let mut reader = Reader::new(&bytes);
-            while let Ok(entry) = Entry::read(&mut reader) {
-                // A term entry without a recording id was written before the recording began.
-                let has_recording =
-                    |entry: &Entry<'_>| entry.kind == EntryKind::Term && entry.recording_id >= 0;
-                let entry = entry.filter(has_recording);
-                self.recording = self.recording.or_else(|| entry.map(|entry| entry.recording_id));
-            }
-        }
-        self.recording
+    /// Reads again which recording has the log, and where it begins.
+    fn find_log(&mut self) {
+        self.recording = records::log_recording(&self.ports);
+        self.start = records::log_start(&self.ports).unwrap_or(0);
     }
 
     /// Checks that leadership terms follow each other without a gap in one recording, and that no
@@ -128,27 +117,46 @@ impl Disk {
 
     /// Whether the member has a log.
     pub(super) fn has_log(&mut self) -> bool {
-        self.recording().is_some()
+        self.find_log();
+        self.recording.is_some()
     }
 
-    /// Position at which the first segment file of the log begins. It is above 0 if an operator has
-    /// purged segments. Returns 0 if no segment begins below `end`.
-    pub(super) fn log_start(&mut self, end: i64) -> i64 {
-        let Some(recording) = self.recording() else { return 0 };
-        let segment_length = Layout::new(0, TERM_LENGTH, SEGMENT_LENGTH).segment_length;
-        let is_there = |base: i64| {
-            let path = PathBuf::from(ARCHIVE_DIRECTORY).join(file_name(recording, base));
-            self.ports.files.entry(&path).is_ok_and(|entry| entry.is_some())
-        };
-        let bases = (0..).map(|segment| segment * segment_length);
-        bases.take_while(|&base| base < end).find(|&base| is_there(base)).unwrap_or(0)
+    /// Like [`Disk::log`], but without the part before the start of the log. Also returns the
+    /// position at which the returned bytes begin.
+    pub(super) fn kept_log(&mut self, from: i64, to: i64) -> (i64, Option<Vec<u8>>) {
+        let mut kept = self.read_kept(from, to);
+        if kept.1.is_none() {
+            self.find_log();
+            kept = self.read_kept(from, to);
+        }
+        kept
+    }
+
+    fn read_kept(&self, from: i64, to: i64) -> (i64, Option<Vec<u8>>) {
+        let mut first = from.max(self.start);
+        // If the member has joined from a snapshot, its log begins with a padding frame without
+        // content, which other members do not have.
+        if first == self.start && first > 0 {
+            let after = first + DATA_HEADER_LENGTH as i64;
+            let is_padding =
+                |it: Vec<u8>| it[TYPE_OFFSET..][..2] == FrameType::PADDING.0.to_le_bytes();
+            if self.read(first, after).is_some_and(is_padding) {
+                first = after;
+            }
+        }
+        (first.min(to), self.read(first.min(to), to))
     }
 
     /// The log between two positions, made comparable. Returns `None` if a part of it is missing,
     /// or if the positions are not the boundaries of frames.
     pub(super) fn log(&mut self, from: i64, to: i64) -> Option<Vec<u8>> {
-        let recording = self.recording()?;
-        let layout = Layout::new(0, TERM_LENGTH, SEGMENT_LENGTH);
+        let (first, log) = self.kept_log(from, to);
+        log.filter(|_| first == from)
+    }
+
+    fn read(&self, from: i64, to: i64) -> Option<Vec<u8>> {
+        let recording = self.recording?;
+        let layout = Layout::new(self.start, TERM_LENGTH, SEGMENT_LENGTH);
         let mut bytes = Vec::new();
         let mut position = from;
         while position < to {

@@ -65,8 +65,7 @@ pub(super) fn check_catalog(ports: &Ports) -> Result<(), String> {
             return Err(format!("stream {stream:?} has a second active recording: {id}"));
         }
     }
-    let entries = content(ports, &Path::new(CLUSTER_DIRECTORY).join("recording.log"));
-    check_entries(&entries.unwrap_or_default(), &recordings)
+    check_entries(&recording_log(ports), &recordings)
 }
 
 fn check_entries(bytes: &[u8], recordings: &BTreeMap<i64, CatalogEntry>) -> Result<(), String> {
@@ -86,18 +85,45 @@ fn check_entries(bytes: &[u8], recordings: &BTreeMap<i64, CatalogEntry>) -> Resu
     Ok(())
 }
 
+/// The valid entries of `recording.log` in `bytes`.
+fn valid_entries(bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
+    let mut reader = Reader::new(bytes);
+    std::iter::from_fn(move || Entry::read(&mut reader).ok()).flatten().filter(|it| it.is_valid)
+}
+
+fn recording_log(ports: &Ports) -> Vec<u8> {
+    content(ports, &Path::new(CLUSTER_DIRECTORY).join("recording.log")).unwrap_or_default()
+}
+
+/// Recording id of the log, from the first term entry of `recording.log` that has one. An entry
+/// without a recording id was written before the recording began.
+pub(super) fn log_recording(ports: &Ports) -> Option<i64> {
+    let bytes = recording_log(ports);
+    let mut terms = valid_entries(&bytes).filter(|entry| entry.kind == EntryKind::Term);
+    terms.find(|entry| entry.recording_id >= 0).map(|entry| entry.recording_id)
+}
+
+/// Start position of the log in the catalog; `None` if the member has no log.
+pub(super) fn log_start(ports: &Ports) -> Option<i64> {
+    let id = log_recording(ports)?;
+    let bytes = content(ports, &Path::new(ARCHIVE_DIRECTORY).join(catalog::FILE_NAME))?;
+    let mut at = catalog::HEADER_LENGTH;
+    loop {
+        let Frame { descriptor, length, .. } = Frame::decode(bytes.get(at..)?).ok()??;
+        if descriptor.recording_id == id {
+            return Some(descriptor.start_position);
+        }
+        at += length;
+    }
+}
+
 /// Log position and first segment of each valid snapshot of the consensus module. The fields of
 /// frame headers that depend on the recorded stream are zero, so that members can be compared.
 pub(super) fn module_snapshots(ports: &Ports) -> Vec<(i64, Vec<u8>)> {
-    let entries = content(ports, &Path::new(CLUSTER_DIRECTORY).join("recording.log"));
-    let entries = entries.unwrap_or_default();
-    let mut reader = Reader::new(&entries);
+    let entries = recording_log(ports);
+    let is_module = |it: &Entry<'_>| it.kind == EntryKind::Snapshot && it.service_id == MODULE;
     let mut snapshots = Vec::new();
-    while let Ok(entry) = Entry::read(&mut reader) {
-        let is_module = |it: &Entry<'_>| {
-            it.is_valid && it.kind == EntryKind::Snapshot && it.service_id == MODULE
-        };
-        let Some(entry) = entry.filter(is_module) else { continue };
+    for entry in valid_entries(&entries).filter(is_module) {
         let path = Path::new(ARCHIVE_DIRECTORY).join(file_name(entry.recording_id, 0));
         if let Some(bytes) = content(ports, &path) {
             snapshots.push((entry.log_position, comparable(bytes)));
