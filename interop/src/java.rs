@@ -47,6 +47,24 @@ impl Java {
         Ok(Self { class_path: format!("{}:{}", path_text(&jar), path_text(&classes)) })
     }
 
+    /// Compiles the Java files in `sources` into `classes`, and adds those to the class path.
+    ///
+    /// # Errors
+    /// A class does not compile.
+    pub(crate) fn with_sources(&self, sources: &Path, classes: &Path) -> Result<Self, String> {
+        compile(sources, classes, Path::new(&self.class_path))?;
+        Ok(Self { class_path: format!("{}:{}", self.class_path, path_text(classes)) })
+    }
+
+    /// The command `java` with the options that Aeron needs. Its process ends with this one.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new("java");
+        os::process::bind_to_parent(&mut command);
+        command.args(OPENS).args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m"]);
+        command.args(["-cp", &self.class_path]);
+        command
+    }
+
     /// Runs a program from the Aeron jar to its end; returns its output.
     ///
     /// # Errors
@@ -74,12 +92,9 @@ impl Java {
     /// # Errors
     /// The process could not be started.
     pub(crate) fn start(&self, role: &str, options: &[(&str, String)]) -> Result<Peer, String> {
-        let mut command = Command::new("java");
-        os::process::bind_to_parent(&mut command);
-        let mut child = command
-            .args(OPENS)
-            .args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m"])
-            .args(["-cp", &self.class_path, "Peer", role])
+        let mut child = self
+            .command()
+            .args(["Peer", role])
             .args(options.iter().map(|(name, value)| format!("{name}={value}")))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

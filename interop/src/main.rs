@@ -23,6 +23,7 @@ mod driver_pair;
 mod echo;
 mod feedback;
 mod java;
+mod java_examples;
 mod log;
 mod member;
 mod members;
@@ -94,7 +95,7 @@ fn all() -> impl Iterator<Item = &'static Test> {
     let archive = archive.chain(recorded_streams::TESTS);
     let cluster = cluster::TESTS.iter().chain(cluster_tools::TESTS).chain(mixed_clusters::TESTS);
     let cluster = cluster.chain(backups::TESTS).chain(restores::TESTS).chain(probes::TESTS);
-    let cluster = cluster.chain(cluster_options::TESTS);
+    let cluster = cluster.chain(cluster_options::TESTS).chain(java_examples::TESTS);
     transport.chain(archive).chain(cluster)
 }
 

@@ -9,6 +9,7 @@
 
 mod bugs;
 mod check;
+mod clients;
 mod dist;
 mod instructions;
 mod interop;

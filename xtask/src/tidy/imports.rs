@@ -33,7 +33,7 @@ const LAYERS_0_TO_6: [&str; 14] = [
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 26] = [
+const CRATES: [Crate; 28] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -116,6 +116,8 @@ const CRATES: [Crate; 26] = [
     Crate { name: "examples", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "compatibility", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "cli", layer: 8, imports: &["coracle", "order-book"] },
+    Crate { name: "c", layer: 8, imports: &["coracle"] },
+    Crate { name: "python", layer: 8, imports: &["coracle"] },
     Crate { name: "chaos", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "xtask", layer: 8, imports: &["coracle", "simtest"] },
 ];

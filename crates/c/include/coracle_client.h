@@ -1,0 +1,124 @@
+/*
+ * A client of a Coracle cluster. It follows the leader, replaces lost sessions, and has each
+ * message executed exactly once. docs/clients.md is its manual.
+ *
+ * Any number of threads may use a connection at the same time. A forked child process must open
+ * its own connection. No function keeps a pointer that the caller has passed.
+ */
+#ifndef CORACLE_CLIENT_H
+#define CORACLE_CLIENT_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* Results. Errors are negative, and coracle_last_error describes them. Later versions may add
+ * errors. */
+enum {
+    CORACLE_OK = 0,
+    /* coracle_receive: nothing arrived in time. */
+    CORACLE_NOTHING = 1,
+    /* The connection cannot continue, or the library has a bug. */
+    CORACLE_FAILED = -1,
+    /* A pointer is NULL, the members or an option are invalid, or coracle_request was called with
+     * numbered=false. */
+    CORACLE_INVALID_ARGUMENT = -2,
+    CORACLE_CONNECT_TIMEOUT = -3,
+    /* The secret is missing or wrong. */
+    CORACLE_REJECTED = -4,
+    /* The service does not use numbered messages: connect with numbered=false. */
+    CORACLE_SERVICE_NOT_NUMBERED = -5,
+    /* The message was not sent. */
+    CORACLE_MESSAGE_TOO_LONG = -6,
+    /* The message was not sent, so it is safe to send it again. */
+    CORACLE_SEND_TIMEOUT = -7,
+    /* The connection keeps sending the message. A new request would be executed too. */
+    CORACLE_ANSWER_TIMEOUT = -8,
+    /* The service has forgotten the client: the message may or may not have been executed. */
+    CORACLE_FORGOTTEN = -9,
+    CORACLE_CLOSED = -10
+};
+
+/* Values of coracle_received.kind, each with the fields that it sets. Skip unknown kinds. */
+enum {
+    /* number, payload: the answer to a message. */
+    CORACLE_ANSWER = 1,
+    /* timestamp, payload: any other message of the service. */
+    CORACLE_MESSAGE = 2,
+    /* leader_member_id: an election has taken place. Messages without numbers may be lost. */
+    CORACLE_NEW_LEADER = 3,
+    /* session_id: a lost session was replaced. Messages without numbers may be lost. */
+    CORACLE_NEW_SESSION = 4,
+    /* number: this message gets no answer, as with CORACLE_FORGOTTEN. */
+    CORACLE_UNANSWERED = 5,
+    /* count: so many messages and events were dropped, because 16 MiB of them were not received. */
+    CORACLE_DROPPED = 6
+};
+
+typedef struct coracle_connection coracle_connection;
+
+/* Fields that the kind does not set are zero. Pass it to coracle_received_free after use. */
+typedef struct coracle_received {
+    int32_t kind;
+    int32_t leader_member_id;
+    /* The number that coracle_send gave the message. */
+    uint64_t number;
+    /* The cluster's time, by default in milliseconds since 1970. */
+    int64_t timestamp;
+    int64_t session_id;
+    uint64_t count;
+    /* `length` bytes, and then a zero byte that `length` does not count. */
+    uint8_t *payload;
+    size_t length;
+} coracle_received;
+
+/*
+ * Connects to "host1,host2,host3", "host1:9002,..." or "0=host1:9002,...". Sets *connection, to
+ * NULL after an error.
+ *
+ * `options` is NULL, or an array of "name=value" that ends with NULL, such as
+ * {"secret_file=/etc/orders.secret", "timeout=5s", NULL}.
+ */
+int coracle_connect(const char *members, const char *const *options,
+                    coracle_connection **connection);
+
+/* Sends a message, and waits for its answer. After an error, *answer is all zeros. */
+int coracle_request(coracle_connection *connection, const void *message, size_t length,
+                    coracle_received *answer);
+
+/* Sends a message, whose answer arrives through coracle_receive. `number` may be NULL. */
+int coracle_send(coracle_connection *connection, const void *message, size_t length,
+                 uint64_t *number);
+
+/*
+ * Waits for the next answer to coracle_send, other message or event. With a negative timeout it
+ * waits without a limit. Unless the result is CORACLE_OK, *received is all zeros.
+ */
+int coracle_receive(coracle_connection *connection, int64_t timeout_ms, coracle_received *received);
+
+/* Frees the payload, and sets all fields to zero. The caller must not have changed the fields. */
+void coracle_received_free(coracle_received *received);
+
+/* The longest message that can be sent, in bytes. */
+size_t coracle_longest_message(coracle_connection *connection);
+
+/*
+ * Waits for missing answers, and closes the connection even if the result is an error. Calls of
+ * other threads then return CORACLE_CLOSED. The caller must still call coracle_free.
+ */
+int coracle_close(coracle_connection *connection);
+
+/* Closes the connection without waiting for answers, and frees it. No other thread may use it. */
+void coracle_free(coracle_connection *connection);
+
+/* Describes the last error of this thread. The text is valid until this thread's next error. */
+const char *coracle_last_error(void);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,200 @@
+//! Layer 8 of ARCHITECTURE.md: [`ClusterConnection`] as a library for C.
+//!
+//! `include/coracle_client.h` declares and describes the functions. A pointer to a single value
+//! appears here as `Option<&T>` or `Option<Box<T>>`, which have the layout of a pointer that may be
+//! null. Every function catches panics, because they must not unwind into C.
+
+// The exported functions take pointers from C. The header states what the caller must ensure.
+#![allow(unsafe_code)]
+
+mod received;
+mod result;
+
+use std::ffi::{CStr, c_char, c_int};
+use std::mem::MaybeUninit;
+use std::time::Duration;
+
+use coracle::connection::Received;
+use coracle::{ClusterConnection, ConnectOptions, ConnectionError};
+
+pub use received::CReceived;
+use result::{NOTHING, OK, guarded};
+
+/// A pointer through which a function returns a value. The memory need not be initialised.
+type Out<'a, T> = Option<&'a mut MaybeUninit<T>>;
+
+/// Opens a connection.
+///
+/// # Safety
+/// `members` is null or a C string. `options` is null or an array of C strings that ends with null.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn coracle_connect(
+    members: *const c_char,
+    options: *const *const c_char,
+    connection: Out<'_, Option<Box<ClusterConnection>>>,
+) -> c_int {
+    guarded(|| {
+        let connection = required(connection, "connection")?.write(None);
+        // SAFETY: the caller passes null or a C string.
+        let members = unsafe { read_text(members, "members") }?;
+        // SAFETY: the caller passes null or an array of C strings that ends with null.
+        let options = unsafe { read_options(options) }?;
+        *connection = Some(Box::new(ClusterConnection::connect_with(members, options)?));
+        Ok(OK)
+    })
+}
+
+/// Sends a message, and waits for its answer.
+///
+/// # Safety
+/// `message` is null or points to `length` bytes.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn coracle_request(
+    connection: Option<&ClusterConnection>,
+    message: *const u8,
+    length: usize,
+    answer: Out<'_, CReceived>,
+) -> c_int {
+    guarded(|| {
+        let answer = required(answer, "answer")?.write(CReceived::EMPTY);
+        let connection = required(connection, "connection")?;
+        // SAFETY: the caller passes null or `length` bytes.
+        let payload = connection.request(unsafe { read_message(connection, message, length) }?)?;
+        *answer = Received::Answer { number: 0, payload }.into();
+        Ok(OK)
+    })
+}
+
+/// Sends a message, whose answer arrives through [`coracle_receive`].
+///
+/// # Safety
+/// `message` is null or points to `length` bytes.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn coracle_send(
+    connection: Option<&ClusterConnection>,
+    message: *const u8,
+    length: usize,
+    number: Out<'_, u64>,
+) -> c_int {
+    guarded(|| {
+        let connection = required(connection, "connection")?;
+        // SAFETY: the caller passes null or `length` bytes.
+        let sent = connection.send(unsafe { read_message(connection, message, length) }?)?;
+        if let Some(number) = number {
+            number.write(sent);
+        }
+        Ok(OK)
+    })
+}
+
+/// Waits for the next answer, other message or event.
+#[unsafe(no_mangle)]
+pub extern "C" fn coracle_receive(
+    connection: Option<&ClusterConnection>,
+    timeout_ms: i64,
+    received: Out<'_, CReceived>,
+) -> c_int {
+    guarded(|| {
+        let received = required(received, "received")?.write(CReceived::EMPTY);
+        let timeout = u64::try_from(timeout_ms).map_or(Duration::MAX, Duration::from_millis);
+        let Some(next) = required(connection, "connection")?.receive(timeout)? else {
+            return Ok(NOTHING);
+        };
+        *received = next.into();
+        Ok(OK)
+    })
+}
+
+/// Frees the payload, and sets all fields to zero.
+///
+/// # Safety
+/// The fields are as this library has set them, and no copy of them was freed.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn coracle_received_free(received: Option<&mut CReceived>) {
+    if let Some(received) = received {
+        // SAFETY: the caller ensures the same condition.
+        unsafe { received.free() };
+    }
+}
+
+/// The longest message that can be sent, in bytes; 0 for a null pointer.
+#[unsafe(no_mangle)]
+pub extern "C" fn coracle_longest_message(connection: Option<&ClusterConnection>) -> usize {
+    let mut longest = 0;
+    guarded(|| {
+        longest = required(connection, "connection")?.longest_message();
+        Ok(OK)
+    });
+    longest
+}
+
+/// Waits for missing answers, and closes the connection.
+#[unsafe(no_mangle)]
+pub extern "C" fn coracle_close(connection: Option<&ClusterConnection>) -> c_int {
+    guarded(|| required(connection, "connection")?.close().map(|()| OK))
+}
+
+/// Closes the connection without waiting for answers, and frees it.
+#[unsafe(no_mangle)]
+pub extern "C" fn coracle_free(connection: Option<Box<ClusterConnection>>) {
+    guarded(|| {
+        drop(connection);
+        Ok(OK)
+    });
+}
+
+/// Describes the last error of this thread.
+#[unsafe(no_mangle)]
+pub extern "C" fn coracle_last_error() -> *const c_char {
+    result::last_error()
+}
+
+fn required<T>(pointer: Option<T>, name: &str) -> Result<T, ConnectionError> {
+    pointer.ok_or_else(|| ConnectionError::InvalidArgument(format!("{name} is NULL")))
+}
+
+/// # Safety
+/// `text` is null or a C string that lives for `'a`.
+unsafe fn read_text<'a>(text: *const c_char, name: &str) -> Result<&'a str, ConnectionError> {
+    let text = required(Some(text).filter(|text| !text.is_null()), name)?;
+    // SAFETY: the pointer is not null, so the caller ensures that it is a C string.
+    let text = unsafe { CStr::from_ptr(text) }.to_str();
+    text.map_err(|_| ConnectionError::InvalidArgument(format!("{name} is not UTF-8")))
+}
+
+/// # Safety
+/// `next` is null or an array of C strings that ends with null.
+unsafe fn read_options(mut next: *const *const c_char) -> Result<ConnectOptions, ConnectionError> {
+    let mut options = ConnectOptions::new();
+    // SAFETY: `next` is null or within the array, because the loop ends at the array's null.
+    while let Some(entry) = unsafe { next.as_ref() }.filter(|entry| !entry.is_null()) {
+        // SAFETY: each entry before the null is a C string.
+        let entry = unsafe { read_text(*entry, "an option") }?;
+        let invalid = || ConnectionError::InvalidArgument(format!("{entry}: expected name=value"));
+        let (name, value) = entry.split_once('=').ok_or_else(invalid)?;
+        options = options.set(name, value)?;
+        next = next.wrapping_add(1);
+    }
+    Ok(options)
+}
+
+/// Checks the length first, so that a negative number that C has converted is only an error.
+///
+/// # Safety
+/// `message` is null or points to `length` bytes that live for `'a`.
+unsafe fn read_message<'a>(
+    connection: &ClusterConnection,
+    message: *const u8,
+    length: usize,
+) -> Result<&'a [u8], ConnectionError> {
+    let max = connection.longest_message();
+    if length > max {
+        return Err(ConnectionError::MessageTooLong { length, max });
+    }
+    if length == 0 {
+        return Ok(&[]);
+    }
+    let message = required(Some(message).filter(|message| !message.is_null()), "message")?;
+    // SAFETY: the pointer is not null, so the caller ensures that it points to `length` bytes.
+    Ok(unsafe { std::slice::from_raw_parts(message, length) })
+}

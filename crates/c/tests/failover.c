@@ -1,0 +1,97 @@
+/*
+ * Keeps messages in flight to an echo service until the leader has changed, and checks that each
+ * is answered once. `cargo xtask check clients` runs it with the members as its argument, and
+ * kills the leader after the line "running". The last line is the number of messages.
+ */
+
+#include <coracle_client.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { IN_FLIGHT = 32, BEFORE_KILL = 500, AFTER_KILL = 500, MESSAGES_MAX = 1 << 24 };
+
+#define CHECK(condition)                                                                        \
+    do {                                                                                        \
+        if (!(condition)) {                                                                     \
+            fprintf(stderr, "line %d: %s; %s\n", __LINE__, #condition, coracle_last_error());   \
+            exit(1);                                                                            \
+        }                                                                                       \
+    } while (0)
+
+static void check_invalid_connects(const char *members) {
+    const char *unknown[] = {"colour=red", NULL}, *without_value[] = {"window", NULL};
+    coracle_connection *cluster;
+    CHECK(coracle_connect(NULL, NULL, &cluster) == CORACLE_INVALID_ARGUMENT && cluster == NULL);
+    CHECK(coracle_connect("\xff", NULL, &cluster) == CORACLE_INVALID_ARGUMENT);
+    CHECK(coracle_connect(members, NULL, NULL) == CORACLE_INVALID_ARGUMENT);
+    CHECK(coracle_connect(members, without_value, &cluster) == CORACLE_INVALID_ARGUMENT);
+    CHECK(coracle_connect(members, unknown, &cluster) == CORACLE_INVALID_ARGUMENT);
+    CHECK(strstr(coracle_last_error(), "colour=red: unknown option") != NULL);
+}
+
+static void check_invalid_calls(coracle_connection *cluster) {
+    coracle_received received;
+    CHECK(coracle_send(NULL, "a", 1, NULL) == CORACLE_INVALID_ARGUMENT);
+    CHECK(coracle_send(cluster, NULL, 1, NULL) == CORACLE_INVALID_ARGUMENT);
+    CHECK(coracle_send(cluster, "a", (size_t)-1, NULL) == CORACLE_MESSAGE_TOO_LONG);
+    CHECK(coracle_request(cluster, "a", 1, NULL) == CORACLE_INVALID_ARGUMENT);
+    CHECK(coracle_receive(cluster, 0, &received) == CORACLE_NOTHING && received.payload == NULL);
+    CHECK(coracle_longest_message(cluster) > 0 && coracle_longest_message(NULL) == 0);
+    coracle_received_free(&received);
+    coracle_received_free(NULL);
+    coracle_free(NULL);
+}
+
+/* Each message contains its own number. Returns how many were sent. */
+static uint64_t send_across_election(coracle_connection *cluster) {
+    static char is_answered[MESSAGES_MAX + 1];
+    uint64_t sent = 0, answered = 0, last = MESSAGES_MAX;
+    while (answered < last) {
+        while (sent < last && sent - answered < IN_FLIGHT) {
+            uint64_t number, content = ++sent;
+            CHECK(coracle_send(cluster, &content, sizeof content, &number) == CORACLE_OK);
+            CHECK(number == content);
+        }
+        coracle_received received;
+        CHECK(coracle_receive(cluster, 60000, &received) == CORACLE_OK);
+        if (received.kind == CORACLE_ANSWER) {
+            CHECK(received.length == 8 && memcmp(received.payload, &received.number, 8) == 0);
+            CHECK(received.number <= sent && !is_answered[received.number]);
+            is_answered[received.number] = 1;
+            if (++answered == BEFORE_KILL) {
+                puts("running");
+                fflush(stdout);
+            }
+        } else {
+            CHECK(received.kind == CORACLE_NEW_LEADER || received.kind == CORACLE_NEW_SESSION);
+            if (answered >= BEFORE_KILL && sent + AFTER_KILL < last) {
+                last = sent + AFTER_KILL;
+            }
+        }
+        coracle_received_free(&received);
+    }
+    CHECK(last < MESSAGES_MAX);
+    return sent;
+}
+
+int main(int argc, char **argv) {
+    coracle_connection *cluster;
+    coracle_received answer;
+    CHECK(argc == 2);
+    check_invalid_connects(argv[1]);
+    CHECK(coracle_connect(argv[1], NULL, &cluster) == CORACLE_OK);
+    check_invalid_calls(cluster);
+
+    uint64_t sent = send_across_election(cluster);
+    CHECK(coracle_request(cluster, NULL, 0, &answer) == CORACLE_OK);
+    CHECK(answer.length == 0 && answer.payload[0] == 0);
+    coracle_received_free(&answer);
+
+    CHECK(coracle_close(cluster) == CORACLE_OK);
+    CHECK(coracle_send(cluster, "a", 1, NULL) == CORACLE_CLOSED);
+    coracle_free(cluster);
+    printf("%" PRIu64 "\n", sent + 1);
+    return 0;
+}

@@ -1,0 +1,44 @@
+"""A client of a Coracle cluster.
+
+It follows the leader, replaces lost sessions, and has each message executed exactly once::
+
+    with coracle.connect("host1,host2,host3") as cluster:
+        answer = cluster.request(b"hello")
+"""
+
+from ._errors import (
+    AnswerTimeout,
+    Closed,
+    ConnectTimeout,
+    Error,
+    Forgotten,
+    InvalidArgument,
+    MessageTooLong,
+    Rejected,
+    SendTimeout,
+    ServiceNotNumbered,
+)
+from ._native import Connection, connect
+from ._received import Answer, Dropped, Message, NewLeader, NewSession, Received, Unanswered
+
+__all__ = [
+    "Answer",
+    "AnswerTimeout",
+    "Closed",
+    "ConnectTimeout",
+    "Connection",
+    "Dropped",
+    "Error",
+    "Forgotten",
+    "InvalidArgument",
+    "Message",
+    "MessageTooLong",
+    "NewLeader",
+    "NewSession",
+    "Received",
+    "Rejected",
+    "SendTimeout",
+    "ServiceNotNumbered",
+    "Unanswered",
+    "connect",
+]

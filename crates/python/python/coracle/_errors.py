@@ -1,0 +1,41 @@
+"""The exceptions of the package. The native module looks them up by name."""
+
+
+class Error(Exception):
+    """The base of all exceptions. Raised itself if the connection cannot continue."""
+
+
+class InvalidArgument(Error, ValueError):
+    """The members or an option are invalid, or `request` was called with `numbered=False`."""
+
+
+class ConnectTimeout(Error, TimeoutError):
+    """No session was opened within `connect_timeout`."""
+
+
+class Rejected(Error):
+    """The secret is missing or wrong."""
+
+
+class ServiceNotNumbered(Error):
+    """The service does not use numbered messages: connect with `numbered=False`."""
+
+
+class MessageTooLong(Error, ValueError):
+    """The message was not sent."""
+
+
+class SendTimeout(Error, TimeoutError):
+    """The message was not sent, so it is safe to send it again."""
+
+
+class AnswerTimeout(Error, TimeoutError):
+    """The connection keeps sending the message. A new request would be executed too."""
+
+
+class Forgotten(Error):
+    """The service has forgotten the client: the message may or may not have been executed."""
+
+
+class Closed(Error):
+    """The connection was closed."""

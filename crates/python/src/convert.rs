@@ -1,0 +1,80 @@
+//! Converts options from Python, and received values and errors to Python.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use coracle::connection::Received;
+use coracle::{ConnectOptions, ConnectionError};
+use pyo3::intern;
+use pyo3::prelude::*;
+use pyo3::types::{PyBytes, PyDict};
+
+/// Reads the keyword arguments of `connect`. `None` stands for the default.
+pub(crate) fn to_options(arguments: Option<&Bound<'_, PyDict>>) -> PyResult<ConnectOptions> {
+    let mut options = ConnectOptions::new();
+    for (name, value) in arguments.into_iter().flatten().filter(|(_, value)| !value.is_none()) {
+        let name: String = name.extract()?;
+        options = match name.as_str() {
+            "numbered" => options.numbered(value.extract()?),
+            "connect_timeout" => options.connect_timeout(to_duration(&name, value.extract()?)?),
+            "timeout" => options.timeout(to_duration(&name, value.extract()?)?),
+            "secret_file" => options.secret_file(value.extract::<PathBuf>()?),
+            "secret" => match value.cast::<PyBytes>() {
+                Ok(bytes) => options.secret(bytes.as_bytes()),
+                Err(_) => options.secret(value.extract::<String>()?),
+            },
+            _ => options.set(&name, &value.str()?.to_cow()?).map_err(to_exception)?,
+        };
+    }
+    Ok(options)
+}
+
+/// Infinity becomes the longest duration.
+pub(crate) fn to_duration(name: &str, seconds: f64) -> PyResult<Duration> {
+    if seconds.is_nan() || seconds < 0.0 {
+        let text = format!("{name}={seconds}: expected 0 or more seconds");
+        return Err(to_exception(ConnectionError::InvalidArgument(text)));
+    }
+    Ok(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX))
+}
+
+/// Creates an object of one of the classes in `_received.py`.
+pub(crate) fn to_object(py: Python<'_>, received: Received) -> PyResult<Bound<'_, PyAny>> {
+    let classes = py.import(intern!(py, "coracle._received"))?;
+    match received {
+        Received::Answer { number, payload } => classes.call_method1("Answer", (number, payload)),
+        Received::Message { timestamp, payload } => {
+            classes.call_method1("Message", (timestamp, payload))
+        }
+        Received::NewLeader { leader_member_id } => {
+            classes.call_method1("NewLeader", (leader_member_id,))
+        }
+        Received::NewSession { session_id } => classes.call_method1("NewSession", (session_id,)),
+        Received::Unanswered { number } => classes.call_method1("Unanswered", (number,)),
+        Received::Dropped { count } => classes.call_method1("Dropped", (count,)),
+        other => Err(to_exception(ConnectionError::Failed(format!("no class for {other:?}")))),
+    }
+}
+
+/// Creates an exception of one of the classes in `_errors.py`.
+pub(crate) fn to_exception(error: ConnectionError) -> PyErr {
+    let class = match error {
+        ConnectionError::InvalidArgument(_) | ConnectionError::RequestWithoutNumbers => {
+            "InvalidArgument"
+        }
+        ConnectionError::ConnectTimeout { .. } => "ConnectTimeout",
+        ConnectionError::Rejected { .. } => "Rejected",
+        ConnectionError::ServiceNotNumbered { .. } => "ServiceNotNumbered",
+        ConnectionError::MessageTooLong { .. } => "MessageTooLong",
+        ConnectionError::SendTimeout { .. } => "SendTimeout",
+        ConnectionError::AnswerTimeout { .. } => "AnswerTimeout",
+        ConnectionError::Forgotten => "Forgotten",
+        ConnectionError::Closed => "Closed",
+        _ => "Error",
+    };
+    Python::attach(|py| {
+        let classes = py.import("coracle._errors");
+        let exception = classes.and_then(|it| it.call_method1(class, (error.to_string(),)));
+        exception.map_or_else(|failure| failure, PyErr::from_value)
+    })
+}

@@ -1,0 +1,196 @@
+//! Layer 8 of ARCHITECTURE.md: [`ClusterConnection`] as the Python module `coracle._native`.
+//!
+//! The comments of the exported items become Python's docstrings. `python/coracle` has the rest of
+//! the package: exceptions, the classes that `receive` returns, and type stubs.
+
+#![forbid(unsafe_code)]
+
+mod convert;
+
+use std::pin::pin;
+use std::time::Duration;
+
+use coracle::connection::block_on;
+use coracle::{ClusterConnection, ConnectionError};
+use pyo3::prelude::*;
+use pyo3::pybacked::PyBackedBytes;
+use pyo3::types::PyDict;
+
+use convert::{to_duration, to_exception, to_object, to_options};
+
+/// A call that waits lets Python handle signals, such as Ctrl-C, at this interval.
+const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Connects to "host1,host2,host3", "host1:9002,..." or "0=host1:9002,...".
+///
+/// Options: numbered, secret, secret_file, connect_timeout, timeout, window, base_port,
+/// local_address, term_length, driver, name. Times are in seconds.
+#[pyfunction]
+#[pyo3(signature = (members, **options))]
+fn connect(
+    py: Python<'_>,
+    members: &str,
+    options: Option<&Bound<'_, PyDict>>,
+) -> PyResult<Connection> {
+    let connecting = ClusterConnection::connect_async(members, to_options(options)?);
+    // The connection enforces its connect timeout itself.
+    let cluster = wait(py, connecting, Duration::MAX)?;
+    let cluster = cluster.ok_or_else(|| to_exception(ConnectionError::Closed))?;
+    Ok(Connection { cluster, process_id: std::process::id() })
+}
+
+/// A connection to a cluster. Any number of threads may use it at the same time.
+#[pyclass(frozen, module = "coracle")]
+struct Connection {
+    cluster: ClusterConnection,
+    /// The process in which the connection's thread runs.
+    process_id: u32,
+}
+
+#[pymethods]
+impl Connection {
+    /// Sends a message, and returns the service's answer to it.
+    #[pyo3(signature = (message, timeout = None))]
+    fn request(
+        &self,
+        py: Python<'_>,
+        message: PyBackedBytes,
+        timeout: Option<f64>,
+    ) -> PyResult<Vec<u8>> {
+        let (cluster, waited) = (self.cluster()?, self.timeout(timeout)?);
+        let mut is_accepted = false;
+        let answering = async {
+            let pending = cluster.start_request_async(&message).await?;
+            is_accepted = true;
+            pending.await
+        };
+        wait(py, answering, waited)?.ok_or_else(|| {
+            if is_accepted { self.answer_timeout(waited) } else { self.send_timeout(waited) }
+        })
+    }
+
+    /// Sends a message, and returns its number. `receive` returns the answer with that number.
+    #[pyo3(signature = (message, timeout = None))]
+    fn send(&self, py: Python<'_>, message: PyBackedBytes, timeout: Option<f64>) -> PyResult<u64> {
+        let waited = self.timeout(timeout)?;
+        let number = wait(py, self.cluster()?.send_async(&message), waited)?;
+        number.ok_or_else(|| self.send_timeout(waited))
+    }
+
+    /// Returns the next answer to `send`, other message of the service, or event. Returns None if
+    /// nothing arrives within `timeout` seconds. Without a timeout it waits without a limit.
+    #[pyo3(signature = (timeout = None))]
+    fn receive<'py>(
+        &self,
+        py: Python<'py>,
+        timeout: Option<f64>,
+    ) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let timeout = timeout.map_or(Ok(Duration::MAX), |it| to_duration("timeout", it))?;
+        let received = wait(py, self.cluster()?.receive_async(), timeout)?;
+        received.map(|received| to_object(py, received)).transpose()
+    }
+
+    /// Waits for missing answers, and closes the connection even if it raises an exception.
+    #[pyo3(signature = (timeout = None))]
+    fn close(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<()> {
+        let waited = self.timeout(timeout)?;
+        let flushed = wait(py, self.cluster()?.flush_async(), waited)
+            .and_then(|flushed| flushed.ok_or_else(|| self.answer_timeout(waited)));
+        self.close_at_once(py);
+        flushed
+    }
+
+    /// The longest message that can be sent, in bytes.
+    #[getter]
+    fn longest_message(&self) -> PyResult<usize> {
+        Ok(self.cluster()?.longest_message())
+    }
+
+    /// Describes the session and the leader, or why no leader is connected.
+    #[getter]
+    fn status(&self) -> PyResult<String> {
+        Ok(self.cluster()?.status().to_string())
+    }
+
+    const fn __enter__(this: Py<Self>) -> Py<Self> {
+        this
+    }
+
+    /// Closes the connection. After an exception it does not wait for answers.
+    fn __exit__(
+        &self,
+        kind: &Bound<'_, PyAny>,
+        _error: &Bound<'_, PyAny>,
+        _traceback: &Bound<'_, PyAny>,
+    ) -> PyResult<()> {
+        if self.is_in_forked_child() {
+            return Ok(());
+        }
+        if kind.is_none() {
+            return self.close(kind.py(), None);
+        }
+        self.close_at_once(kind.py());
+        Ok(())
+    }
+}
+
+impl Connection {
+    fn cluster(&self) -> PyResult<&ClusterConnection> {
+        if self.is_in_forked_child() {
+            let text = "the connection belongs to the parent process: connect again after a fork";
+            return Err(to_exception(ConnectionError::Failed(text.to_string())));
+        }
+        Ok(&self.cluster)
+    }
+
+    fn is_in_forked_child(&self) -> bool {
+        std::process::id() != self.process_id
+    }
+
+    /// The timeout of a call, or else that of the connection.
+    fn timeout(&self, seconds: Option<f64>) -> PyResult<Duration> {
+        seconds.map_or(Ok(self.cluster.timeout()), |seconds| to_duration("timeout", seconds))
+    }
+
+    fn close_at_once(&self, py: Python<'_>) {
+        // The error would only say that answers are missing.
+        let _ = py.detach(|| self.cluster.with_timeout(Duration::ZERO).close());
+    }
+
+    fn send_timeout(&self, waited: Duration) -> PyErr {
+        to_exception(ConnectionError::SendTimeout { waited, status: self.cluster.status() })
+    }
+
+    fn answer_timeout(&self, waited: Duration) -> PyErr {
+        to_exception(ConnectionError::AnswerTimeout { waited, status: self.cluster.status() })
+    }
+}
+
+/// Waits for `future` without holding the GIL; returns `None` after `timeout`. If a signal handler
+/// raises an exception, the future is dropped, which all futures of a connection allow.
+fn wait<T: Send>(
+    py: Python<'_>,
+    future: impl Future<Output = Result<T, ConnectionError>> + Send,
+    timeout: Duration,
+) -> PyResult<Option<T>> {
+    let mut future = pin!(future);
+    let started = coracle::os::clock::now_mono();
+    // A result that is ready saves the release of the GIL. Getting it back can take milliseconds.
+    let mut result = block_on(future.as_mut(), Duration::ZERO);
+    while result.is_none() {
+        py.check_signals()?;
+        let elapsed = (coracle::os::clock::now_mono() - started).0.unsigned_abs();
+        let remaining = timeout.saturating_sub(Duration::from_nanos(elapsed));
+        if remaining.is_zero() {
+            break;
+        }
+        result = py.detach(|| block_on(future.as_mut(), remaining.min(SIGNAL_CHECK_INTERVAL)));
+    }
+    result.transpose().map_err(to_exception)
+}
+
+#[pymodule]
+fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add_class::<Connection>()?;
+    module.add_function(wrap_pyfunction!(connect, module)?)
+}
