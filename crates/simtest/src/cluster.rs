@@ -48,6 +48,7 @@ mod service;
 mod service_faults;
 mod simulation;
 mod totals;
+mod transfers;
 mod user_events;
 mod votes;
 
@@ -87,6 +88,8 @@ pub enum InjectedBug {
     VoteNotSaved,
     /// Leaders commit messages that their own archive has not recorded.
     CommitBeyondRecorded,
+    /// Leaders hand over their leadership before their whole log is committed.
+    HandOverUndrained,
 }
 
 impl InjectedBug {
@@ -95,6 +98,7 @@ impl InjectedBug {
             Self::None => {}
             Self::VoteNotSaved => rules.vote_saved = false,
             Self::CommitBeyondRecorded => rules.commit_within_recorded = false,
+            Self::HandOverUndrained => rules.drain_before_hand_over = false,
         }
         rules
     }

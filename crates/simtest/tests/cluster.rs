@@ -65,3 +65,10 @@ fn a_commit_beyond_the_recording_is_found() {
     let violation = first_violation(InjectedBug::CommitBeyondRecorded, 2);
     assert!(violation.starts_with("I-5") || violation.starts_with("I-6"), "{violation}");
 }
+
+/// A leader that hands over before its whole log is committed violates I-35.
+#[test]
+fn a_hand_over_before_the_log_is_committed_is_found() {
+    let violation = first_violation(InjectedBug::HandOverUndrained, 2);
+    assert!(violation.starts_with("I-35"), "{violation}");
+}

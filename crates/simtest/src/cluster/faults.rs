@@ -74,6 +74,8 @@ impl SimulationRun {
             FaultKind::FailSnapshot => self.fail_snapshot(event.number, member, rng),
             FaultKind::FullMemory => self.fill_memory(member, rng),
             FaultKind::RemoveMemory => self.remove_memory(member),
+            FaultKind::TransferLeadership => self.request_transfer(rng),
+            FaultKind::Sigterm => self.begin_closing(member, rng),
         }
         Ok(())
     }

@@ -79,6 +79,8 @@ impl CoreView {
 struct ObservedModule {
     module: ConsensusModule,
     view: Arc<Mutex<CoreView>>,
+    member: usize,
+    oracle: Arc<Mutex<Oracle>>,
 }
 
 impl Agent for ObservedModule {
@@ -93,6 +95,9 @@ impl Agent for ObservedModule {
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         let work = self.module.do_work(now);
         if let Some(core) = self.module.core() {
+            if core.transfer_count() > 0 {
+                lock(&self.oracle).observe_transfers(self.member, core);
+            }
             *lock(&self.view) = CoreView {
                 is_leading: core.is_leading(),
                 is_recovered: core.module_state() != ModuleState::Init,
@@ -143,10 +148,11 @@ pub(super) fn launch(
     let module =
         cluster::launch(config, client_config(), archive_client, Box::new(AcceptAll), ports, now);
     let module = module.map_err(|error| format!("module: {error}"))?;
+    lock(&oracle).transfers.on_started(member, module.close_handle());
     let mut agents: Vec<Box<dyn Agent>> = vec![
         Box::new(driver.together()),
         Box::new(archive),
-        Box::new(ObservedModule { module, view }),
+        Box::new(ObservedModule { module, view, member, oracle: Arc::clone(&oracle) }),
     ];
     for id in 0..plan.services {
         let service: Box<dyn ClusteredService> = match id {

@@ -17,6 +17,7 @@ use super::clients::{Clients, MessageId};
 use super::contents::{Contents, Purpose};
 use super::service_faults::ServiceFaults;
 use super::totals::Totals;
+use super::transfers::Transfers;
 
 /// Number of lines that the history of a run keeps.
 const HISTORY_LENGTH_MAX: usize = 3_000;
@@ -110,6 +111,7 @@ pub(super) struct Oracle {
     pub(super) now: Nanos,
     /// Failures of services that scenarios inject.
     pub(super) service_faults: ServiceFaults,
+    pub(super) transfers: Transfers,
     /// State hash of the second service by log position.
     second_service_hashes: BTreeMap<i64, u64>,
     /// Hash of all applied events and all answers.
@@ -137,6 +139,7 @@ impl Oracle {
             history: VecDeque::new(),
             now: Nanos(0),
             service_faults: ServiceFaults::default(),
+            transfers: Transfers::default(),
             second_service_hashes: BTreeMap::new(),
             hash: 0,
         }

@@ -146,6 +146,10 @@ named! {
         /// The files of a running member in shared memory are removed. systemd does this when the
         /// user of the process logs out.
         RemoveMemory: "remove-memory",
+        /// An operator asks the leader to transfer its leadership, three times.
+        TransferLeadership: "transfer-leadership",
+        /// Three times, a member ends as after SIGTERM: a leader hands over first.
+        Sigterm: "sigterm",
     }
 }
 
@@ -163,6 +167,8 @@ impl FaultKind {
         Self::ChangeMembers,
         Self::FullMemory,
         Self::RemoveMemory,
+        Self::TransferLeadership,
+        Self::Sigterm,
     ];
 
     /// Number of steps of an event of this kind. Each step is a `FaultEvent` of its own. The last
@@ -170,7 +176,7 @@ impl FaultKind {
     pub(super) const fn steps(self) -> u64 {
         match self {
             Self::ReplaceDisk => 2,
-            Self::FailSnapshot => 3,
+            Self::FailSnapshot | Self::TransferLeadership | Self::Sigterm => 3,
             _ => 1,
         }
     }

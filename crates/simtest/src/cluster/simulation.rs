@@ -158,6 +158,7 @@ impl SimulationRun {
             self.note_member_baseline();
             self.update_lost_disks();
             self.kill_voters();
+            self.stop_closing_members(false);
             let is_due = |at: u64| Nanos::from_millis(at.cast_signed()) <= self.world.elapsed();
             if let Some(event) = events.next_if(|event| is_due(event.at)) {
                 self.inject(event)?;
@@ -196,6 +197,7 @@ impl SimulationRun {
         self.observe_votes();
         self.align_clocks();
         self.list_all_members();
+        self.stop_closing_members(true);
         for member in 0..self.members.len() {
             self.repair(member);
             self.members[member].start_at = Nanos(0);

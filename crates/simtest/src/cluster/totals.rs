@@ -23,6 +23,10 @@ totals! {
     committed: "bytes committed",
     /// Leadership terms that had a leader in service.
     leaders: "leaders",
+    /// Hand-overs of leaders on an operator's request.
+    requested_transfers: "transfers of leadership on request",
+    /// Hand-overs of leaders before their orderly end.
+    closing_transfers: "transfers of leadership before an orderly end",
     /// Elections that members entered.
     elections: "elections entered",
     /// Votes of members, including those of candidates for themselves.

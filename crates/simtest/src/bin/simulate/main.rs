@@ -121,6 +121,8 @@ enum ClusterBug {
     VoteNotSaved,
     /// Leaders commit messages that their own archive has not recorded.
     CommitBeyondRecorded,
+    /// Leaders hand over their leadership before their whole log is committed.
+    HandOverUndrained,
 }
 
 /// The command-line option that injects this bug; empty without a bug.
@@ -156,6 +158,7 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
     let injected = test.inject.map_or(cluster::InjectedBug::None, |bug| match bug {
         ClusterBug::VoteNotSaved => cluster::InjectedBug::VoteNotSaved,
         ClusterBug::CommitBeyondRecorded => cluster::InjectedBug::CommitBeyondRecorded,
+        ClusterBug::HandOverUndrained => cluster::InjectedBug::HandOverUndrained,
     });
     if let Some(seed) = test.show {
         print!("{}", cluster::Scenario::draw_with(seed, &test.with));

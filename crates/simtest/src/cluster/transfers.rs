@@ -1,0 +1,112 @@
+//! Transfers of leadership: on an operator's request, and when a member ends in order.
+//!
+//! A leader may hand over only when its whole log is committed (I-35 in docs/simulation.md).
+//! Otherwise the next leader may lack messages that clients sent before they were paused.
+
+use std::collections::BTreeMap;
+
+use cluster::transfer::{CONTROL_TYPE, CloseHandle, encode_request};
+use consensus::{Consensus, ElectionState, MemberId};
+use runtime::random::Rng;
+use sim::World;
+
+use super::node::DRIVER_DIRECTORY;
+use super::oracle::Oracle;
+use super::plan::{FaultKind, draw_index};
+use super::simulation::SimulationRun;
+use crate::{counters, lock};
+
+/// Longest time in milliseconds until a member starts again after its orderly end.
+const DOWN_TIME_MAX_MS: u64 = 1_000;
+
+/// What the test knows about the transfers of each member since its last start.
+#[derive(Default)]
+pub(super) struct Transfers(BTreeMap<usize, MemberTransfers>);
+
+#[derive(Default)]
+struct MemberTransfers {
+    close_handle: CloseHandle,
+    /// Whether the member was asked to prepare its end.
+    is_closing: bool,
+    count: u64,
+    /// The commit position at the last hand-over, until the member has closed its log.
+    handed_over_at: Option<i64>,
+}
+
+impl Transfers {
+    pub(super) fn on_started(&mut self, member: usize, close_handle: CloseHandle) {
+        self.0.insert(member, MemberTransfers { close_handle, ..MemberTransfers::default() });
+    }
+}
+
+impl Oracle {
+    /// Counts and checks the hand-overs of a member. Call this after each pass of its module.
+    pub(super) fn observe_transfers(&mut self, member: usize, core: &Consensus) {
+        let Some(known) = self.transfers.0.get_mut(&member) else { return };
+        if known.count < core.transfer_count() {
+            known.count = core.transfer_count();
+            known.handed_over_at = Some(core.commit_position().0);
+            self.totals.requested_transfers += u64::from(!known.is_closing);
+            self.totals.closing_transfers += u64::from(known.is_closing);
+        }
+        // The final end of the recording is known only when the member has closed its log.
+        let has_left_log = core.election_state() != ElectionState::Init;
+        let end = core.append_position().0;
+        if let Some(commit) = known.handed_over_at.take_if(|_| has_left_log)
+            && end > commit
+        {
+            self.fail(format!(
+                "I-35: member {member} handed over at the commit position {commit}, but its log \
+                 ends at {end}"
+            ));
+        }
+    }
+}
+
+impl SimulationRun {
+    /// Asks the leader to hand over, as an operator does: to any follower, or to a random member,
+    /// which may be down or the leader itself.
+    pub(super) fn request_transfer(&mut self, rng: &mut Rng) {
+        let Some(leader) = self.checker.leader() else { return };
+        let named = i32::try_from(draw_index(rng, self.members.len())).ok().map(MemberId);
+        let request = encode_request(named.filter(|_| rng.chance(0.5))).unwrap_or_default();
+        let ports = self.world.ports(self.members[leader].observer);
+        let Ok(counters) = counters::open(&ports, DRIVER_DIRECTORY) else { return };
+        let control = counters.records().find(|record| record.type_id == CONTROL_TYPE);
+        if let Some(mut control) = control.and_then(|it| counters.writer_unchecked(it.id).ok())
+            && control.get() <= 0
+        {
+            control.set_release(request);
+            self.world.wake(self.members[leader].host);
+            self.count_fault(FaultKind::TransferLeadership);
+        }
+    }
+
+    /// Asks a member, usually the leader, to prepare its end, as SIGTERM does.
+    pub(super) fn begin_closing(&mut self, member: usize, rng: &mut Rng) {
+        let member = self.checker.leader().filter(|_| rng.chance(0.5)).unwrap_or(member);
+        if self.members[member].id.is_none() {
+            return;
+        }
+        if let Some(known) = lock(&self.oracle).transfers.0.get_mut(&member) {
+            known.is_closing = true;
+            known.close_handle.prepare();
+        }
+        self.world.wake(self.members[member].host);
+        self.count_fault(FaultKind::Sigterm);
+    }
+
+    /// Stops the members that have prepared their end. With `is_final`, also stops those that are
+    /// still preparing, because faults end.
+    pub(super) fn stop_closing_members(&mut self, is_final: bool) {
+        for member in 0..self.members.len() {
+            let is_due =
+                |it: &MemberTransfers| it.close_handle.is_prepared() || it.is_closing && is_final;
+            let is_due = lock(&self.oracle).transfers.0.get(&member).is_some_and(is_due);
+            if is_due && self.members[member].id.is_some() {
+                let mut rng = self.world.rng(&format!("closed at {}", self.world.elapsed().0));
+                self.end_member(member, DOWN_TIME_MAX_MS, &mut rng, World::stop);
+            }
+        }
+    }
+}
