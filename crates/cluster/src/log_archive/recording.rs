@@ -14,6 +14,9 @@ use super::environment::{Deadline, Environment, LOOK_INTERVAL, take_response};
 
 /// Type of the archive's counter for the position of a recording.
 const RECORDING_POSITION: CounterTypeId = CounterTypeId(100);
+/// The first pause between two requests for the description of a recording that is stopping. It is
+/// short, because each election waits for the answer.
+const FIRST_PAUSE: Nanos = Nanos::from_micros(250);
 
 /// The archive's counter for the position of a recording.
 pub(crate) struct RecordedPosition {
@@ -250,6 +253,8 @@ impl LogRecording {
 pub(super) struct Description {
     recording_id: RecordingId,
     state: DescriptionState,
+    /// The pause before the next request. It doubles each time, up to [`LOOK_INTERVAL`].
+    pause: Nanos,
     deadline: Deadline,
 }
 
@@ -262,7 +267,8 @@ enum DescriptionState {
 impl Description {
     pub(super) fn new(environment: &mut Environment, recording_id: RecordingId, now: Now) -> Self {
         let state = DescriptionState::Requested(environment.archive.list_recording(recording_id.0));
-        Self { recording_id, state, deadline: Deadline::new(now, "recording did not stop") }
+        let deadline = Deadline::new(now, "recording did not stop");
+        Self { recording_id, state, pause: FIRST_PAUSE, deadline }
     }
 
     /// Returns the recording and its stop position, once it has stopped.
@@ -285,7 +291,8 @@ impl Description {
                         return Ok(Some((recording, position)));
                     }
                     self.deadline.check(now)?;
-                    self.state = DescriptionState::RetryAt(now.mono + LOOK_INTERVAL);
+                    self.state = DescriptionState::RetryAt(now.mono + self.pause);
+                    self.pause = (self.pause + self.pause).min(LOOK_INTERVAL);
                 }
             },
         }
