@@ -1,9 +1,9 @@
 //! Compares the messages for a transfer of leadership with stored bytes.
 
-use wire::cluster::egress::Egress;
-use wire::cluster::ingress::Ingress;
-use wire::cluster::peer::Peer;
-use wire::cluster::transfer::{ClientTransfer, MemberTransfer};
+use coracle_wire::cluster::egress::Egress;
+use coracle_wire::cluster::ingress::Ingress;
+use coracle_wire::cluster::peer::Peer;
+use coracle_wire::cluster::transfer::{ClientTransfer, MemberTransfer};
 
 /// The bytes of each message, and its text.
 fn stored() -> Vec<(Vec<u8>, &'static str)> {
