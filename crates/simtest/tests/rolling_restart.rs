@@ -212,6 +212,7 @@ impl TestCluster {
         traffic.longest_gap
     }
 
+    #[allow(clippy::print_stdout)] // docs/upgrade.md quotes the gaps.
     fn finish_without_pause(&mut self) {
         let gap = self.finish();
         println!("seed {}: longest gap {} us", self.world.seed(), gap.0 / 1_000);
