@@ -10,6 +10,7 @@
 //! | [`peer`] | member to member | 108 |
 //! | [`introduction`] | member to member, appended to messages of [`peer`]; only Coracle | 108 |
 //! | [`transfer`] | member to member, and between leader and client; only Coracle | 108, 101, 102 |
+//! | [`query`] | client, members and services, for reads without the log; only Coracle | 101, 108 and others |
 //! | [`backup`] | backup or standby to member | 108; the request names the stream of the answer |
 //! | [`retention`] | member to member, and consensus module to its services; only Coracle | 108 and 104 |
 //! | [`snapshot`] | service to archive, and consensus module to archive | 106 and 107 |
@@ -31,6 +32,7 @@ pub mod mark;
 pub mod node_state;
 pub mod peer;
 pub mod proof;
+pub mod query;
 pub mod recording_log;
 pub mod retention;
 pub mod service;

@@ -1,0 +1,153 @@
+//! Messages for queries: reads that do not go through the log (docs/queries.md). Only Coracle sends
+//! them. Members of Aeron, and of earlier versions of Coracle, ignore their template ids.
+
+use alloc::vec::Vec;
+
+use crate::message::{Message, messages};
+use crate::open_enum::open_enum;
+use crate::position::StreamId;
+
+/// Term length in bytes of all streams that carry queries or answers.
+pub const TERM_LENGTH: i32 = 1 << 20;
+/// Maximum length of a query or an answer in bytes. A message may have an eighth of the term
+/// length, and the rest of that is for the header and the client's principal.
+pub const PAYLOAD_LENGTH_MAX: usize = 120 << 10;
+
+/// The IPC stream on which a module sends queries to one service. It depends on the stream of the
+/// module's commands, so that clusters that share a driver have different streams.
+#[must_use]
+pub const fn query_stream(service_stream_id: i32, service_id: i32) -> StreamId {
+    let offset = service_stream_id.wrapping_mul(100).wrapping_add(service_id);
+    StreamId(offset.wrapping_add(1_300_000_000))
+}
+
+/// The IPC stream on which all services send their answers to the module.
+#[must_use]
+pub const fn answer_stream(service_stream_id: i32) -> StreamId {
+    query_stream(service_stream_id, 99)
+}
+
+open_enum! {
+    /// A member's response to a [`QueryConnect`].
+    pub enum SessionStatus {
+        /// The member accepts queries of this session.
+        Open = 0,
+        /// The client has to answer the challenge in `detail`.
+        Challenge = 1,
+        /// The authenticator refused the client.
+        Rejected = 2,
+        /// The member has too many query sessions.
+        Full = 3,
+    }
+}
+
+open_enum! {
+    /// The result of a query. Except with `Answered`, the payload is a reason in UTF-8.
+    pub enum AnswerStatus {
+        /// The payload is the service's answer.
+        Answered = 0,
+        /// The service refused the query, and would do so on every member.
+        Refused = 1,
+        /// The service on this member answers no queries.
+        Unsupported = 2,
+        /// This member cannot answer now. Another member, or a later attempt, may succeed.
+        Unavailable = 3,
+    }
+}
+
+messages! {
+    /// Messages between members, on the consensus stream. `member_id` is the sender, and
+    /// `incarnation` identifies the sender's directory.
+    pub enum MemberRead: schema 111 version 17 {
+        /// A follower of this term asks the leader for a read position. `run_id` is a random number
+        /// that changes with each start of the follower.
+        ReadPositionRequest = 1300 {
+            run_id: i64,
+            request_id: i64,
+            leadership_term_id: i64,
+            incarnation: i64,
+            member_id: i32,
+        }
+        /// The position includes everything that was committed before the request was sent.
+        ReadPositionResponse = 1301 {
+            run_id: i64,
+            request_id: i64,
+            log_position: i64,
+            member_id: i32,
+        }
+        /// The leader asks whether the receiver still follows it.
+        LeadershipProbe = 1302 { leadership_term_id: i64, round: i64, member_id: i32 }
+        /// The sender followed the leader of this term when the probe of this round arrived.
+        LeadershipConfirmation = 1303 {
+            leadership_term_id: i64,
+            round: i64,
+            incarnation: i64,
+            member_id: i32,
+        }
+    }
+}
+
+messages! {
+    /// Messages of a client to any member, on the ingress stream.
+    pub enum FromQueryClient<'a>: schema 111 version 17 {
+        /// Opens a query session, or checks that it is still open. The client chooses the id at
+        /// random. Query sessions are not in the log, and only one member knows each of them.
+        QueryConnect = 1304 {
+            session_id: i64,
+            response_stream_id: i32,
+        } [response_channel, encoded_credentials]
+        /// Answers [`SessionStatus::Challenge`].
+        QueryChallengeResponse = 1305 { session_id: i64 } [encoded_credentials]
+        /// A query for one of the services.
+        QueryRequest = 1306 { session_id: i64, query_id: i64, service_id: i32 } [payload]
+    }
+}
+
+messages! {
+    /// Messages of a member to a client, on the response channel of the query session.
+    pub enum ToQueryClient<'a>: schema 111 version 17 {
+        /// Answers [`QueryConnect`] and [`QueryChallengeResponse`].
+        QuerySessionEvent = 1307 {
+            session_id: i64,
+            status: SessionStatus,
+            is_leader: bool,
+        } [detail]
+        /// Answers [`QueryRequest`]. The service had executed the log up to the position.
+        QueryResponse = 1308 {
+            session_id: i64,
+            query_id: i64,
+            log_position: i64,
+            status: AnswerStatus,
+            is_leader: bool,
+        } [payload]
+    }
+}
+
+messages! {
+    /// Messages between the module and its services, on [`query_stream`] and [`answer_stream`].
+    pub enum ServiceRead<'a>: schema 111 version 17 {
+        /// The service answers once it has executed the log up to the read position.
+        ServiceQuery = 1309 {
+            session_id: i64,
+            query_id: i64,
+            read_position: i64,
+        } [encoded_principal, payload]
+        /// The module passes this on as a [`QueryResponse`].
+        ServiceAnswer = 1310 {
+            session_id: i64,
+            query_id: i64,
+            log_position: i64,
+            status: AnswerStatus,
+        } [payload]
+    }
+}
+
+/// Encodes a message into `buffer`, which gets exactly its length.
+///
+/// # Panics
+/// A variable field has 4 GiB or more.
+pub fn encode_into<'a>(message: &impl Message<'a>, buffer: &mut Vec<u8>) {
+    buffer.resize(message.encoded_length(), 0);
+    let result = message.encode(buffer);
+    assert!(result.is_ok(), "cannot encode a message of known length: {result:?}");
+}
