@@ -133,6 +133,12 @@ impl Route {
         true
     }
 
+    /// Closes the publication, and requests a new one.
+    pub(crate) fn replace_publication(&mut self, ingress: &Ingress, handle: &Handle) {
+        let pending = handle.add_exclusive_publication(&self.channel, ingress.stream_id);
+        self.state = PublicationState::Pending(pending);
+    }
+
     /// The publication, if the member or the leader at the end of the route is connected to it.
     pub(crate) fn connected_publication(&mut self) -> Option<&mut ExclusivePublication> {
         match &mut self.state {

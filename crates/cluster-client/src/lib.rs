@@ -9,7 +9,8 @@
 //! new session if one is lost. A service that uses `Deduplication`, of the crate `cluster-service`,
 //! then executes each message once.
 //!
-//! Neither type blocks: the caller calls `do_work` and `poll` in a loop.
+//! Neither type blocks: the caller calls `do_work` and `poll` in a loop. [`QueryClient`] reads the
+//! state of a service from any member, without a message in the log.
 //!
 //! ```text
 //! offer --> ingress publication --> consensus module of the leader
@@ -30,6 +31,7 @@ mod ingress;
 mod ingress_claim;
 mod kept_session;
 pub mod numbered;
+mod query;
 mod session;
 mod transport;
 
@@ -43,5 +45,6 @@ pub use exactly_once::{ExactlyOnce, ExactlyOnceError, ExactlyOnceEvent, ExactlyO
 pub use ingress_claim::IngressClaim;
 pub use kept_session::{KeptSession, SnapshotAnswer};
 pub use numbered::SubmitError;
+pub use query::{QueryAnswer, QueryClient, QueryFailure, QueryOptions};
 pub use transport::Transport;
 pub use wire::cluster::egress::AdminResponseCode;

@@ -15,6 +15,7 @@ mod mailbox;
 mod media_driver;
 mod members;
 mod options;
+mod query;
 mod worker;
 
 use std::fmt;
@@ -27,6 +28,7 @@ pub use blocking::block_on;
 pub use error::{ConnectionError, ConnectionStatus};
 pub use inbox::Received;
 pub use options::{ConnectOptions, DriverChoice};
+pub use query::PendingQuery;
 
 use mailbox::{Call, Mailbox};
 use worker::WorkerThread;

@@ -44,6 +44,15 @@ pub enum ConnectionError {
     /// The connection continues as a new client.
     #[error("the service has forgotten this client: the message may or may not have been executed")]
     Forgotten,
+    /// The service on all members that the client reaches has no method `query`.
+    #[error("the service answers no queries: it has to implement ClusteredService::query")]
+    QueriesUnsupported,
+    /// The service returned an error for the query, or its answer was too long.
+    #[error("the query was refused: {reason}")]
+    QueryRefused { reason: String },
+    /// `cause` has the state of each member.
+    #[error("no member answered the query within {waited:?}: {cause}")]
+    QueryTimeout { waited: Duration, cause: String },
     /// The connection was closed, or the answer was already returned.
     #[error("the connection is closed")]
     Closed,

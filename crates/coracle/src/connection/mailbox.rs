@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use super::inbox::Inbox;
+use super::query::QueryTable;
 use super::{ConnectionError, ConnectionStatus, Received};
 
 /// What the worker thread reports to the callers.
@@ -31,6 +32,7 @@ pub(super) enum Report {
 
 pub(super) struct Mailbox {
     state: Mutex<State>,
+    pub(super) queries: QueryTable,
     wake_worker: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -86,7 +88,7 @@ impl Mailbox {
             waiting_for_flush: BTreeSet::new(),
             due_wakers: Vec::new(),
         };
-        Self { state: Mutex::new(state), wake_worker }
+        Self { state: Mutex::new(state), queries: QueryTable::default(), wake_worker }
     }
 
     pub(super) fn status(&self) -> ConnectionStatus {
@@ -114,6 +116,7 @@ impl Mailbox {
 
     /// Makes all present and later calls fail with `error`, unless the connection has ended before.
     pub(super) fn end(&self, error: ConnectionError) {
+        self.queries.end(error.clone());
         self.with_state(|state| {
             state.ended.get_or_insert(error);
             state.status = ConnectionStatus::Closed;

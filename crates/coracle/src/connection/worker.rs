@@ -23,6 +23,7 @@ use super::exchange::Exchange;
 use super::mailbox::{Mailbox, Report};
 use super::media_driver::MediaDriver;
 use super::members::{LocalEndpoint, Member};
+use super::query::QueryWorker;
 use super::{ConnectOptions, ConnectionError, ConnectionStatus, Received};
 
 /// Time between a failure and the next attempt to open a session.
@@ -132,6 +133,7 @@ struct Worker {
     phase: Phase,
     driver: MediaDriver,
     exchange: Exchange,
+    queries: QueryWorker,
     /// When the first attempt to connect gives up; `None` once the connection is open.
     connect_deadline: Option<Nanos>,
     /// The leadership term of the connected leader; `None` while none is connected.
@@ -161,8 +163,10 @@ impl Worker {
         } else {
             Exchange::without_numbers()
         };
+        let ingress_endpoints = members.iter().map(Member::to_string).collect::<Vec<_>>().join(",");
         Ok(Self {
-            ingress_endpoints: members.iter().map(Member::to_string).collect::<Vec<_>>().join(","),
+            queries: QueryWorker::new(options.clone(), ingress_endpoints.clone(), &ports),
+            ingress_endpoints,
             local_endpoint: LocalEndpoint::new(members, options.local_address.as_deref())?,
             driver: MediaDriver::new(options.driver.clone()),
             options,
@@ -183,7 +187,7 @@ impl Worker {
         let mut result = Ok(());
         while result.is_ok() && !mailbox.has_ended() {
             let now = os::clock::now();
-            let work = self.do_work(now);
+            let work = self.do_work(now).map(|work| work.and(self.serve_queries(mailbox, now)));
             let taken = mailbox.synchronize(&mut self.exchange.reports, &mut self.exchange.unsent);
             result = work.map(|work| {
                 let is_embedded = self.driver.is_embedded();
@@ -213,6 +217,14 @@ impl Worker {
             Some(deadline) if now.mono >= deadline => Err(self.connect_timeout_error()),
             deadline => Ok(work.and(driver_work).due(deadline.unwrap_or(Nanos::MAX))),
         }
+    }
+
+    fn serve_queries(&mut self, mailbox: &Mailbox, now: Now) -> Work {
+        if !mailbox.queries.is_used() {
+            return Work::NONE;
+        }
+        let Self { queries, driver, local_endpoint, ports, .. } = self;
+        queries.do_work(&mailbox.queries, driver, local_endpoint, ports, now)
     }
 
     fn step(&mut self, now: Now) -> Result<Work, Failure> {
@@ -324,6 +336,7 @@ impl Worker {
     fn close(&mut self) {
         let had_session = self.has_session;
         self.close_session(Nanos::MAX);
+        self.queries.close(Nanos::MAX);
         let mut now = os::clock::now();
         let (deadline, mut last_work) = (now.mono + LINGER_MAX, now.mono);
         let must_linger = had_session && self.driver.is_embedded();

@@ -1,0 +1,442 @@
+//! [`QueryClient`]: reads the state of a service without going through the log (docs/queries.md).
+//!
+//! The client has a query session with each member, and sends queries to the followers in turn. A
+//! query changes nothing, so the client repeats it at another member if the answer is late. Every
+//! answer is linearizable, so the first one counts.
+
+mod member;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use client::{FragmentAssembler, ImageEvent, Pending, Subscription};
+use runtime::{Nanos, Now, Work};
+use wire::cluster::query::{
+    AnswerStatus, PAYLOAD_LENGTH_MAX, QueryRequest, QueryResponse, TERM_LENGTH, ToQueryClient,
+    encode_into,
+};
+use wire::position::{Position, StreamId};
+use wire::uri::{ChannelUri, key};
+
+use crate::config::Config;
+use crate::credentials::Credentials;
+use crate::error::SessionError;
+use crate::ingress::Ingress;
+use crate::transport::Transport;
+use member::{ConnectContext, Member};
+
+/// Maximum number of fragments that one pass reads.
+const FRAGMENT_LIMIT: usize = 256;
+/// Interval at which late answers are looked for, and at which failed attempts are repeated.
+const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
+/// Added to the egress stream id, so that a session with the cluster can use the same endpoint.
+const RESPONSE_STREAM_OFFSET: i32 = 1_000;
+/// The attempt timeout of a query doubles with each attempt, this many times.
+const DOUBLINGS_MAX: u32 = 3;
+
+/// Options of a [`QueryClient`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueryOptions {
+    /// Must be random, and new for each client. Members identify the client by it.
+    pub client_id: i64,
+    /// The service that answers; 0 by default.
+    pub service_id: i32,
+    /// Maximum number of queries without a result; 4096 by default.
+    pub window: usize,
+    /// How long to wait for a member before another one is asked; 250 ms by default.
+    pub attempt_timeout: Nanos,
+    /// A query fails if it has no answer after this time; 10 s by default.
+    pub timeout: Nanos,
+}
+
+impl QueryOptions {
+    /// The defaults, with a random [`client_id`](Self::client_id).
+    #[must_use]
+    pub const fn new(client_id: i64) -> Self {
+        let (attempt_timeout, timeout) = (Nanos::from_millis(250), Nanos::from_secs(10));
+        Self { client_id, service_id: 0, window: 4_096, attempt_timeout, timeout }
+    }
+}
+
+/// The service's answer to a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueryAnswer<'a> {
+    /// The bytes that the service wrote.
+    pub payload: &'a [u8],
+    /// The log position up to which the service had executed.
+    pub position: Position,
+    /// The member that answered, by its id in the ingress endpoints; -1 without endpoints.
+    pub member_id: i32,
+}
+
+/// Why a query has no answer. Queries change nothing, so it is always safe to repeat one.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs)] // The message of each variant explains its fields.
+pub enum QueryFailure {
+    /// Both lengths are in bytes.
+    #[error("query of {length} bytes exceeds the limit of {max}")]
+    TooLong { length: usize, max: usize },
+    #[error("{window} queries already wait for answers")]
+    WindowFull { window: usize },
+    /// All members that accept the client have said so.
+    #[error("the service answers no queries: it has to implement ClusteredService::query")]
+    Unsupported,
+    #[error("the query was refused: {reason}")]
+    Refused { reason: String },
+    #[error("the cluster refused the credentials")]
+    AuthenticationRejected,
+    /// `members` is the text of [`QueryClient::describe_members`].
+    #[error("no member answered the query within {} ms: {members}", waited.0 / 1_000_000)]
+    Timeout { waited: Nanos, members: String },
+}
+
+/// Sends linearizable queries to any member of a cluster. Never blocks: the caller calls
+/// [`QueryClient::poll`] in a loop.
+pub struct QueryClient {
+    options: QueryOptions,
+    transport: Transport,
+    credentials: Box<dyn Credentials>,
+    ingress: Ingress,
+    responses: Responses,
+    assembler: FragmentAssembler,
+    router: Router,
+}
+
+enum Responses {
+    Requested(Pending<Subscription>),
+    /// `channel` has the port that the system chose.
+    Open {
+        subscription: Box<Subscription>,
+        channel: Option<String>,
+    },
+}
+
+/// The queries without a result, and the members to which they are sent.
+struct Router {
+    members: Vec<Member>,
+    /// Index of the member that got the last query.
+    last_member: usize,
+    queries: BTreeMap<i64, OpenQuery>,
+    /// Ids of the queries to send, in order.
+    unsent: VecDeque<i64>,
+    last_query_id: i64,
+    next_check: Nanos,
+    buffer: Vec<u8>,
+}
+
+struct OpenQuery {
+    payload: Vec<u8>,
+    submitted_at: Nanos,
+    attempts: u32,
+    state: Attempt,
+    /// Indexes of the members whose service answers no queries.
+    unsupported_by: Vec<usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    Unsent,
+    Sent {
+        member: usize,
+        deadline: Nanos,
+    },
+    /// The member could not answer. The next check queues the query again.
+    Failed,
+}
+
+impl QueryClient {
+    /// Begins to connect to all members in `config.ingress_endpoints`. To read from certain members
+    /// only, list only those. Queries can be submitted at once.
+    ///
+    /// # Errors
+    /// A channel or the list of endpoints is invalid.
+    pub fn connect(
+        config: &Config,
+        options: QueryOptions,
+        credentials: Box<dyn Credentials>,
+        transport: impl Into<Transport>,
+        now: Now,
+    ) -> Result<Self, SessionError> {
+        let transport = transport.into();
+        let (handle, channel) = (transport.handle(), &config.ingress_channel);
+        let invalid = |cause| SessionError::Channel { channel: channel.clone(), cause };
+        let uri = ChannelUri::parse(channel).map_err(|error| invalid(error.to_string()))?;
+        let ingress_channel = uri.with(key::TERM_LENGTH, TERM_LENGTH).to_string();
+        let ingress = Ingress::new(&Config { ingress_channel, ..config.clone() })?;
+        let routes = ingress.routes(handle, &config.ingress_endpoints)?;
+        let members = (0..).zip(routes).map(|(index, route)| {
+            Member::new(options.client_id.wrapping_add(index), route, now.mono)
+        });
+        let stream_id = StreamId(config.egress_stream_id.wrapping_add(RESPONSE_STREAM_OFFSET));
+        let responses =
+            Responses::Requested(handle.add_subscription(&config.egress_channel, stream_id));
+        let router = Router {
+            members: members.collect(),
+            last_member: 0,
+            queries: BTreeMap::new(),
+            unsent: VecDeque::new(),
+            last_query_id: 0,
+            next_check: now.mono,
+            buffer: Vec::new(),
+        };
+        let assembler = FragmentAssembler::new();
+        Ok(Self { options, transport, credentials, ingress, responses, assembler, router })
+    }
+
+    /// Queues a query, and returns the id with which [`QueryClient::poll`] reports its result. The
+    /// answer reflects every message that any client had an answer to before this call.
+    ///
+    /// # Errors
+    /// The query is too long, or the window is full.
+    pub fn submit(&mut self, query: &[u8], now: Now) -> Result<i64, QueryFailure> {
+        let router = &mut self.router;
+        if query.len() > PAYLOAD_LENGTH_MAX {
+            return Err(QueryFailure::TooLong { length: query.len(), max: PAYLOAD_LENGTH_MAX });
+        }
+        if router.queries.len() >= self.options.window {
+            return Err(QueryFailure::WindowFull { window: self.options.window });
+        }
+        router.last_query_id += 1;
+        let query = OpenQuery {
+            payload: query.to_vec(),
+            submitted_at: now.mono,
+            attempts: 0,
+            state: Attempt::Unsent,
+            unsupported_by: Vec::new(),
+        };
+        router.queries.insert(router.last_query_id, query);
+        router.unsent.push_back(router.last_query_id);
+        Ok(router.last_query_id)
+    }
+
+    /// Forgets a query, so that it gets no result.
+    pub fn cancel(&mut self, id: i64) {
+        self.router.queries.remove(&id);
+    }
+
+    /// The number of queries without a result.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.router.queries.len()
+    }
+
+    /// The endpoint and the state of each member, for error messages.
+    #[must_use]
+    pub fn describe_members(&self) -> String {
+        describe(&self.router.members)
+    }
+
+    /// Closes the client of the driver, unless it is shared. Queries get no results afterwards.
+    pub fn close(&mut self) {
+        if let Transport::Owned(client) = &mut self.transport {
+            client.close();
+        }
+    }
+
+    /// Sends queries, and passes the id and the result of each finished one to `on_result`.
+    ///
+    /// # Errors
+    /// The client of the driver has ended, or the egress channel cannot be opened. Create a new
+    /// `QueryClient` then.
+    pub fn poll(
+        &mut self,
+        now: Now,
+        mut on_result: impl FnMut(i64, Result<QueryAnswer<'_>, QueryFailure>),
+    ) -> Result<Work, SessionError> {
+        let Self { options, transport, credentials, ingress, responses, assembler, router } = self;
+        let mut work = transport.do_work(now).map_err(SessionError::Client)?;
+        if let Responses::Requested(pending) = responses
+            && let Some(subscription) = pending.poll().map_err(SessionError::Egress)?
+        {
+            *responses = Responses::Open { subscription: Box::new(subscription), channel: None };
+        }
+        if let Responses::Open { subscription, channel } = responses {
+            if channel.is_none() {
+                *channel = subscription.resolved_channel();
+            }
+            subscription.poll_image_events(|event| {
+                if let ImageEvent::Unavailable(image) = event {
+                    assembler.remove(image.session_id());
+                }
+            });
+            work = work.and(Work::done(subscription.poll(FRAGMENT_LIMIT, |fragment| {
+                assembler.on_fragment(fragment, |message| {
+                    router.on_message(message.payload(), &mut **credentials, now, &mut on_result);
+                });
+            })));
+            if let Some(response_channel) = channel {
+                let (handle, response_stream_id) = (transport.handle(), subscription.stream_id());
+                let context =
+                    ConnectContext { ingress, handle, response_channel, response_stream_id };
+                for member in &mut router.members {
+                    work = work.and(member.connect(&context, &mut **credentials, now));
+                }
+            }
+        }
+        if now.mono >= router.next_check {
+            router.check(options, now.mono, &mut on_result);
+        }
+        work = work.and(Work::done(router.send(options, now.mono)));
+        Ok(if router.queries.is_empty() { work } else { work.due(router.next_check) })
+    }
+}
+
+impl Router {
+    /// Skips invalid messages, and those for an earlier client that had the same endpoint.
+    fn on_message(
+        &mut self,
+        message: &[u8],
+        credentials: &mut dyn Credentials,
+        now: Now,
+        on_result: &mut impl FnMut(i64, Result<QueryAnswer<'_>, QueryFailure>),
+    ) {
+        let find = |id| self.members.iter().position(|member| member.session_id() == id);
+        match ToQueryClient::decode(message) {
+            Ok(Some(ToQueryClient::QuerySessionEvent(event))) => {
+                let Some(index) = find(event.session_id) else { return };
+                self.members[index].on_event(&event, credentials, now.mono);
+                self.set_role(index, event.is_leader);
+            }
+            Ok(Some(ToQueryClient::QueryResponse(response))) => {
+                let Some(index) = find(response.session_id) else { return };
+                self.set_role(index, response.is_leader);
+                if let Some(result) = self.on_response(index, &response, now.mono) {
+                    self.queries.remove(&response.query_id);
+                    on_result(response.query_id, result);
+                }
+            }
+            Ok(None) | Err(_) => {}
+        }
+    }
+
+    /// The last leader gets no queries, so only the next leader can show that it is a follower.
+    fn set_role(&mut self, index: usize, is_leader: bool) {
+        if is_leader {
+            self.members.iter_mut().for_each(|member| member.is_leader = false);
+        }
+        self.members[index].is_leader = is_leader;
+    }
+
+    /// Returns the result of the query, or `None` if it is finished already or will be repeated.
+    fn on_response<'a>(
+        &mut self,
+        index: usize,
+        response: &QueryResponse<'a>,
+        now: Nanos,
+    ) -> Option<Result<QueryAnswer<'a>, QueryFailure>> {
+        let (member, payload) = (&mut self.members[index], response.payload);
+        let reason = || String::from_utf8_lossy(payload).into_owned();
+        match response.status {
+            AnswerStatus::Answered | AnswerStatus::Refused => member.on_success(),
+            _ => member.on_failure(reason(), now),
+        }
+        let query = self.queries.get_mut(&response.query_id)?;
+        match response.status {
+            AnswerStatus::Answered => {
+                let (position, member_id) = (Position(response.log_position), member.id());
+                return Some(Ok(QueryAnswer { payload, position, member_id }));
+            }
+            AnswerStatus::Refused => return Some(Err(QueryFailure::Refused { reason: reason() })),
+            AnswerStatus::Unsupported if !query.unsupported_by.contains(&index) => {
+                query.unsupported_by.push(index);
+            }
+            _ => {}
+        }
+        if matches!(query.state, Attempt::Sent { member, .. } if member == index) {
+            query.state = Attempt::Failed;
+        }
+        None
+    }
+
+    /// Ends the queries that cannot succeed, and queues those again whose attempt has failed.
+    fn check(
+        &mut self,
+        options: &QueryOptions,
+        now: Nanos,
+        on_result: &mut impl FnMut(i64, Result<QueryAnswer<'_>, QueryFailure>),
+    ) {
+        let Self { members, queries, unsent, .. } = self;
+        self.next_check = now + CHECK_INTERVAL;
+        unsent.clear();
+        queries.retain(|&id, query| {
+            if let Attempt::Sent { member, deadline } = query.state
+                && deadline <= now
+            {
+                members[member].on_silence(now);
+            }
+            if !matches!(query.state, Attempt::Sent { member, .. } if members[member].is_open()) {
+                query.state = Attempt::Unsent;
+            }
+            if let Some(failure) = query.failure(members, options, now) {
+                on_result(id, Err(failure));
+                return false;
+            }
+            unsent.extend((query.state == Attempt::Unsent).then_some(id));
+            true
+        });
+    }
+
+    /// Returns the number of queries sent.
+    fn send(&mut self, options: &QueryOptions, now: Nanos) -> usize {
+        let Self { members, last_member, queries, unsent, buffer, .. } = self;
+        let mut count = 0;
+        while let Some(&query_id) = unsent.front() {
+            if let Some(query) = queries.get_mut(&query_id) {
+                let in_turn = (1..=members.len()).map(|step| (*last_member + step) % members.len());
+                let chosen = in_turn
+                    .filter(|&it| members[it].is_open() && !query.unsupported_by.contains(&it))
+                    .min_by_key(|&it| {
+                        (members[it].has_failed_recently(now), members[it].is_leader)
+                    });
+                let Some(index) = chosen else { break };
+                *last_member = index;
+                let (session_id, payload) = (members[index].session_id(), &query.payload[..]);
+                let service_id = options.service_id;
+                encode_into(&QueryRequest { session_id, query_id, service_id, payload }, buffer);
+                if !members[index].offer(buffer) {
+                    break;
+                }
+                let factor = 1 << query.attempts.min(DOUBLINGS_MAX);
+                let deadline = now + Nanos(options.attempt_timeout.0.saturating_mul(factor));
+                query.state = Attempt::Sent { member: index, deadline };
+                query.attempts = query.attempts.saturating_add(1);
+                count += 1;
+            }
+            unsent.pop_front();
+        }
+        count
+    }
+}
+
+impl OpenQuery {
+    /// Why the query cannot succeed; `None` if it still may.
+    fn failure(
+        &self,
+        members: &[Member],
+        options: &QueryOptions,
+        now: Nanos,
+    ) -> Option<QueryFailure> {
+        let waited = now - self.submitted_at;
+        let can_help = |(index, member): (usize, &Member)| {
+            let may_open_soon = waited < options.attempt_timeout && !member.is_rejected();
+            (member.is_open() || may_open_soon) && !self.unsupported_by.contains(&index)
+        };
+        if !members.iter().enumerate().any(can_help) {
+            if !self.unsupported_by.is_empty() {
+                return Some(QueryFailure::Unsupported);
+            }
+            if members.iter().any(Member::is_rejected) {
+                return Some(QueryFailure::AuthenticationRejected);
+            }
+        }
+        let timeout =
+            || QueryFailure::Timeout { waited: options.timeout, members: describe(members) };
+        (waited >= options.timeout).then(timeout)
+    }
+}
+
+fn describe(members: &[Member]) -> String {
+    members.iter().map(Member::describe).collect::<Vec<_>>().join("; ")
+}

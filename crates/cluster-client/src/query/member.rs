@@ -1,0 +1,183 @@
+//! The query session of a client with one member.
+//!
+//! ```text
+//! Connecting --the member accepts the client--> Open
+//!     ^_______an answer is late, or the member has disconnected_______|
+//! ```
+
+use client::{Handle, OfferError};
+use runtime::{Nanos, Now, Work};
+use wire::cluster::query::{
+    QueryChallengeResponse, QueryConnect, QuerySessionEvent, SessionStatus,
+};
+use wire::position::StreamId;
+
+use crate::connect::encode;
+use crate::credentials::Credentials;
+use crate::ingress::{Ingress, Route};
+
+/// Interval at which a session is requested until the member responds.
+const CONNECT_INTERVAL: Nanos = Nanos::from_millis(100);
+/// Interval of checks whether the publication to a member is connected.
+const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
+/// After a refusal the client waits this long before it requests a session again. After a failed
+/// query it prefers other members for as long.
+const FAILURE_PAUSE: Nanos = Nanos::from_secs(1);
+/// The publication is replaced if no session opens within this time, because a member does not
+/// join a publication again once it has lost the image.
+const PUBLICATION_TIMEOUT: Nanos = Nanos::from_secs(3);
+
+/// What a request for a session needs.
+pub(super) struct ConnectContext<'a> {
+    pub(super) ingress: &'a Ingress,
+    pub(super) handle: &'a Handle,
+    pub(super) response_channel: &'a str,
+    pub(super) response_stream_id: StreamId,
+}
+
+pub(super) struct Member {
+    session_id: i64,
+    route: Route,
+    state: State,
+    /// As the member last reported it.
+    pub(super) is_leader: bool,
+    /// The member's last response to a request for a session; `None` before the first one.
+    last_status: Option<SessionStatus>,
+    /// When and why a query last failed at this member; `None` after an answer.
+    last_failure: Option<(Nanos, String)>,
+}
+
+enum State {
+    Connecting { next_request_at: Nanos, replace_publication_at: Nanos },
+    Open,
+}
+
+impl State {
+    fn connecting(from: Nanos) -> Self {
+        Self::Connecting {
+            next_request_at: from,
+            replace_publication_at: from + PUBLICATION_TIMEOUT,
+        }
+    }
+}
+
+impl Member {
+    pub(super) fn new(session_id: i64, route: Route, now: Nanos) -> Self {
+        let state = State::connecting(now);
+        Self { session_id, route, state, is_leader: false, last_status: None, last_failure: None }
+    }
+
+    pub(super) const fn id(&self) -> i32 {
+        self.route.member_id
+    }
+
+    pub(super) const fn session_id(&self) -> i64 {
+        self.session_id
+    }
+
+    pub(super) const fn is_open(&self) -> bool {
+        matches!(self.state, State::Open)
+    }
+
+    pub(super) fn is_rejected(&self) -> bool {
+        self.last_status == Some(SessionStatus::Rejected)
+    }
+
+    pub(super) fn has_failed_recently(&self, now: Nanos) -> bool {
+        self.last_failure.as_ref().is_some_and(|(at, _)| now < *at + FAILURE_PAUSE)
+    }
+
+    /// Requests a session unless one is open.
+    pub(super) fn connect(
+        &mut self,
+        context: &ConnectContext<'_>,
+        credentials: &mut dyn Credentials,
+        now: Now,
+    ) -> Work {
+        if self.is_open() && self.route.connected_publication().is_none() {
+            self.state = State::connecting(now.mono);
+        }
+        let State::Connecting { next_request_at, replace_publication_at } = &mut self.state else {
+            return Work::NONE;
+        };
+        if now.mono >= *replace_publication_at {
+            *replace_publication_at = now.mono + PUBLICATION_TIMEOUT;
+            self.route.replace_publication(context.ingress, context.handle);
+        }
+        let mut done = usize::from(self.route.poll(context.ingress, context.handle, now));
+        if now.mono >= *next_request_at
+            && let Some(publication) = self.route.connected_publication()
+        {
+            let request = QueryConnect {
+                session_id: self.session_id,
+                response_stream_id: context.response_stream_id.0,
+                response_channel: context.response_channel.as_bytes(),
+                encoded_credentials: &credentials.encoded(),
+            };
+            if publication.offer(&encode(&request)).is_ok() {
+                *next_request_at = now.mono + CONNECT_INTERVAL;
+                done += 1;
+            }
+        }
+        Work::done(done).due(now.mono + POLL_INTERVAL)
+    }
+
+    pub(super) fn on_event(
+        &mut self,
+        event: &QuerySessionEvent<'_>,
+        credentials: &mut dyn Credentials,
+        now: Nanos,
+    ) {
+        match event.status {
+            SessionStatus::Challenge => {
+                let encoded_credentials = &credentials.on_challenge(event.detail);
+                let session_id = self.session_id;
+                // If the response is lost, the member ends the session, and a new one is requested.
+                self.offer(&encode(&QueryChallengeResponse { session_id, encoded_credentials }));
+                return;
+            }
+            SessionStatus::Open => self.state = State::Open,
+            _ => self.state = State::connecting(now + FAILURE_PAUSE),
+        }
+        self.last_status = Some(event.status);
+    }
+
+    pub(super) fn on_success(&mut self) {
+        self.last_failure = None;
+    }
+
+    pub(super) fn on_failure(&mut self, reason: String, now: Nanos) {
+        self.last_failure = Some((now, reason));
+    }
+
+    /// An answer is late. The member gets no more queries until it has confirmed the session, which
+    /// it may have lost in a restart.
+    pub(super) fn on_silence(&mut self, now: Nanos) {
+        if self.is_open() {
+            self.state = State::connecting(now);
+            let earlier = self.last_failure.take().map(|(_, reason)| reason);
+            self.on_failure(earlier.unwrap_or_else(|| "no answer in time".to_string()), now);
+        }
+    }
+
+    /// Returns whether the message was sent.
+    pub(super) fn offer(&mut self, message: &[u8]) -> bool {
+        self.route.connected_publication().is_some_and(|publication| {
+            match publication.offer(message) {
+                Err(OfferError::AdminAction) => publication.offer(message).is_ok(),
+                offered => offered.is_ok(),
+            }
+        })
+    }
+
+    pub(super) fn describe(&self) -> String {
+        let state = match (self.last_status, &self.last_failure) {
+            (None, _) => "has not responded (Aeron and earlier versions of Coracle never do)",
+            (Some(SessionStatus::Open), None) => "has accepted the client",
+            (Some(SessionStatus::Open), Some((_, reason))) => reason,
+            (Some(SessionStatus::Full), _) => "too many clients, see aeron.cluster.max.sessions",
+            (Some(_), _) => "refused the credentials",
+        };
+        format!("{}: {state}", self.route.describe())
+    }
+}

@@ -1,0 +1,92 @@
+//! The methods of a connection for queries: reads that do not go through the log.
+
+mod table;
+mod worker;
+
+use std::fmt;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+pub(super) use table::QueryTable;
+pub(super) use worker::QueryWorker;
+
+use super::mailbox::Mailbox;
+use super::{ClusterConnection, ConnectionError, block_on};
+
+impl ClusterConnection {
+    /// Reads the state of the service with its method `ClusteredService::query`, without a message
+    /// in the log. The answer reflects every message that any client had an answer to before this
+    /// call. A follower answers if possible; if a member fails, the query goes to another one.
+    ///
+    /// # Errors
+    /// The service refused the query or answers none, the query exceeds 120 KiB, no member answered
+    /// in time, or the connection has ended. It is always safe to repeat a query.
+    pub fn query(&self, query: &[u8]) -> Result<Vec<u8>, ConnectionError> {
+        let answer = block_on(pin!(self.query_async(query)), self.timeout);
+        answer.unwrap_or_else(|| Err(self.mailbox.queries.timeout_error(self.timeout)))
+    }
+
+    /// Like [`ClusterConnection::query`]. Dropping the future cancels the query.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::query`], except for the timeout.
+    pub async fn query_async(&self, query: &[u8]) -> Result<Vec<u8>, ConnectionError> {
+        self.start_query(query)?.await
+    }
+
+    /// Sends a query, and returns without waiting. Up to 4096 queries are sent at a time; further
+    /// ones wait in memory until they are sent or dropped.
+    ///
+    /// # Errors
+    /// The query exceeds 120 KiB, or the connection has ended.
+    pub fn start_query(&self, query: &[u8]) -> Result<PendingQuery, ConnectionError> {
+        let (id, is_first_unsent) = self.mailbox.queries.insert(query)?;
+        // One system call is enough for all queries that the worker takes together.
+        if is_first_unsent {
+            self.mailbox.wake_worker();
+        }
+        Ok(PendingQuery { mailbox: Arc::clone(&self.mailbox), id, timeout: self.timeout })
+    }
+}
+
+/// The answer to a query that is on its way: await it, or call [`PendingQuery::wait`].
+#[must_use = "dropping it cancels the query"]
+pub struct PendingQuery {
+    mailbox: Arc<Mailbox>,
+    id: u64,
+    timeout: Duration,
+}
+
+impl PendingQuery {
+    /// Blocks until the answer has arrived. After a timeout, call it again to wait longer.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::query`].
+    pub fn wait(&mut self) -> Result<Vec<u8>, ConnectionError> {
+        let timeout = self.timeout;
+        let answer = block_on(Pin::new(&mut *self), timeout);
+        answer.unwrap_or_else(|| Err(self.mailbox.queries.timeout_error(timeout)))
+    }
+}
+
+impl Future for PendingQuery {
+    type Output = Result<Vec<u8>, ConnectionError>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.mailbox.queries.poll(self.id, context.waker())
+    }
+}
+
+impl Drop for PendingQuery {
+    fn drop(&mut self) {
+        self.mailbox.queries.remove(self.id);
+    }
+}
+
+impl fmt::Debug for PendingQuery {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("PendingQuery").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,145 @@
+//! [`QueryTable`]: the queries that the callers of a connection share with its worker thread.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use wire::cluster::query::PAYLOAD_LENGTH_MAX;
+
+use crate::connection::ConnectionError;
+
+pub(super) type QueryResult = Result<Vec<u8>, ConnectionError>;
+
+/// Wakers are woken and dropped only after the lock is released, because they may run any code.
+#[derive(Default)]
+pub(in crate::connection) struct QueryTable {
+    /// Set by the first query. Until then the worker does not take the lock.
+    is_used: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    last_id: u64,
+    /// Has an entry for each `PendingQuery` whose result was not returned yet.
+    entries: BTreeMap<u64, Entry>,
+    /// Entries that the worker has not taken yet.
+    unsent: BTreeSet<u64>,
+    /// Queries that the worker has taken, and whose callers have dropped them.
+    cancelled: Vec<u64>,
+    /// The state of the members, for the error after a timeout.
+    members: String,
+    ended: Option<ConnectionError>,
+}
+
+struct Entry {
+    query: Vec<u8>,
+    waker: Option<Waker>,
+    result: Option<QueryResult>,
+}
+
+impl QueryTable {
+    /// Returns the id of the new query, and whether the worker has taken all earlier ones.
+    pub(super) fn insert(&self, query: &[u8]) -> Result<(u64, bool), ConnectionError> {
+        if query.len() > PAYLOAD_LENGTH_MAX {
+            let (length, max) = (query.len(), PAYLOAD_LENGTH_MAX);
+            return Err(ConnectionError::MessageTooLong { length, max });
+        }
+        // Relaxed: the lock protects the data, and the caller wakes the worker afterwards.
+        self.is_used.store(true, Ordering::Relaxed);
+        let mut state = self.lock();
+        if let Some(error) = &state.ended {
+            return Err(error.clone());
+        }
+        state.last_id += 1;
+        let id = state.last_id;
+        state.entries.insert(id, Entry { query: query.to_vec(), waker: None, result: None });
+        state.unsent.insert(id);
+        Ok((id, state.unsent.len() == 1))
+    }
+
+    pub(super) fn poll(&self, id: u64, waker: &Waker) -> Poll<QueryResult> {
+        let mut waker = Some(waker.clone());
+        let mut state = self.lock();
+        let State { entries, ended, .. } = &mut *state;
+        let Some(entry) = entries.get_mut(&id) else {
+            return Poll::Ready(Err(ConnectionError::Closed));
+        };
+        std::mem::swap(&mut entry.waker, &mut waker);
+        let Some(result) = entry.result.take().or_else(|| ended.clone().map(Err)) else {
+            return Poll::Pending;
+        };
+        let finished = entries.remove(&id);
+        drop(state);
+        drop(finished);
+        Poll::Ready(result)
+    }
+
+    pub(super) fn remove(&self, id: u64) {
+        let mut state = self.lock();
+        let entry = state.entries.remove(&id);
+        if !state.unsent.remove(&id) && entry.as_ref().is_some_and(|it| it.result.is_none()) {
+            state.cancelled.push(id);
+        }
+        drop(state);
+    }
+
+    pub(super) fn timeout_error(&self, waited: Duration) -> ConnectionError {
+        ConnectionError::QueryTimeout { waited, cause: self.lock().members.clone() }
+    }
+
+    /// Makes all present and later queries fail with `error`, unless they fail already.
+    pub(in crate::connection) fn end(&self, error: ConnectionError) {
+        let mut state = self.lock();
+        state.ended.get_or_insert(error);
+        let wakers: Vec<_> = state.entries.values_mut().filter_map(|it| it.waker.take()).collect();
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    pub(in crate::connection) fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::Relaxed)
+    }
+
+    /// For the worker: passes unsent queries to `submit` until it returns false. Returns the ids of
+    /// the queries that were cancelled since the last call.
+    pub(super) fn take_unsent(&self, mut submit: impl FnMut(u64, &[u8]) -> bool) -> Vec<u64> {
+        let mut state = self.lock();
+        while let Some(&id) = state.unsent.first()
+            && state.entries.get(&id).is_none_or(|entry| submit(id, &entry.query))
+        {
+            state.unsent.pop_first();
+        }
+        std::mem::take(&mut state.cancelled)
+    }
+
+    /// For the worker: delivers results to their callers.
+    pub(super) fn finish(&self, results: impl Iterator<Item = (u64, QueryResult)>) {
+        let (mut state, mut wakers) = (self.lock(), Vec::new());
+        for (id, result) in results {
+            if let Some(entry) = state.entries.get_mut(&id) {
+                entry.result = Some(result);
+                wakers.extend(entry.waker.take());
+            }
+        }
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// For the worker: marks all queries without a result as unsent.
+    pub(super) fn resend_all(&self) {
+        let State { entries, unsent, cancelled, .. } = &mut *self.lock();
+        unsent.extend(entries.iter().filter(|(_, it)| it.result.is_none()).map(|(id, _)| id));
+        cancelled.clear();
+    }
+
+    pub(super) fn set_member_states(&self, text: String) {
+        self.lock().members = text;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
