@@ -1,6 +1,8 @@
 //! `coracle describe`: prints the state of a member, an archive or a driver, from its files and
 //! counters.
 
+mod snapshot_join;
+
 use std::fmt::{self, Write as _};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -109,6 +111,7 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
         Ok(control) if !control.is_alive(now) => text += ": not running\n",
         Ok(control) => {
             text += &counters(&control);
+            text.extend(snapshot_join::describe(|type_id| control.value_of_type(type_id)));
             text.extend(Observer::new(member.place()).status(now).consensus().map(leadership));
         }
     }

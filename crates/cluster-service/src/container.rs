@@ -10,7 +10,8 @@
 //! ```
 //!
 //! The first two are variants of `Phase`. The other four are variants of `Stage`, and follow each
-//! other within `Phase::Running`.
+//! other within `Phase::Running`. If the member has fetched a snapshot from another member, the
+//! container begins again at `Connecting`, with a new instance of the service.
 
 use client::{Client, Connecting, Handle, Pending, Publication, Subscription};
 use runtime::duty_cycle::{FullPassTimer, StallTracker};
@@ -20,7 +21,8 @@ use wire::position::{Position, StreamId};
 use crate::active::{Active, CycleContext, StopReason};
 use crate::config::Config;
 use crate::counters::{
-    CommitPosition, ContainerCounters, GaugeCounters, PendingCounters, RecoveryState, next_search,
+    CommitPosition, ContainerCounters, GaugeCounters, PendingCounters, RecoveryState,
+    is_restart_requested, next_search,
 };
 use crate::event_log::{Activity, ServiceEvents};
 use crate::host::Host;
@@ -29,6 +31,11 @@ use crate::mark::{MarkFileError, ServiceMark};
 use crate::service::ClusteredService;
 use crate::service_client::ServiceClient;
 use crate::snapshot_archive::SnapshotLoad;
+
+/// The cause with which a container ends if its service has to start again from a snapshot of
+/// another member, and has no [`ClusteredService::new_instance`].
+pub const RESTART_NEEDED: &str = "this member has fetched a snapshot from another member: start \
+                                  the service again, or implement ClusteredService::new_instance";
 
 /// Time limit for sending the last acknowledgements.
 const ENDING_TIMEOUT: Nanos = Nanos::from_secs(1);
@@ -45,6 +52,9 @@ const SPACE_INTERVAL: Nanos = Nanos::from_millis(500);
 /// has ended, and with [`Halt::Failed`] when an error prevents the container from continuing.
 pub struct Container {
     config: Config,
+    /// Options of the client of the driver.
+    aeron: client::Config,
+    ports: Ports,
     name: String,
     mark: ServiceMark,
     events: ServiceEvents,
@@ -148,16 +158,17 @@ impl Container {
     ) -> Result<Self, MarkFileError> {
         let mark = ServiceMark::create(&config, &client.directory, ports, now)?;
         let name = config.display_name();
-        let client = if client.name.is_empty() {
+        let aeron = if client.name.is_empty() {
             client::Config { name: name.clone(), ..client }
         } else {
             client
         };
         let events = ServiceEvents::new(ports.event_log(), config.service_id);
         let host = Host::new(service, &config);
-        let phase = Phase::Connecting(Box::new(Client::connect(client, ports, now)));
+        let phase = Phase::Connecting(Box::new(Client::connect(aeron.clone(), ports, now)));
         let (client, pending_errors) = (ServiceClient::default(), Vec::new());
-        Ok(Self { config, name, mark, events, host, client, phase, pending_errors })
+        let ports = ports.clone();
+        Ok(Self { config, aeron, ports, name, mark, events, host, client, phase, pending_errors })
     }
 
     /// The container's client of the driver, for the thread that steps it while a call of the
@@ -182,13 +193,41 @@ impl Container {
             },
             Phase::Preparing(preparing) => self.step_preparing(preparing, now),
             Phase::Running(mut running) => {
-                let work = self.run(&mut running, now);
+                let mut work = self.run(&mut running, now);
+                if matches!(work, Err(Halt::Terminated))
+                    && is_restart_requested(&running.handle, self.config.cluster_id)
+                {
+                    match self.host.new_service() {
+                        Some(service) => return Ok(self.restart(service, now)),
+                        None => work = Err(failed(RESTART_NEEDED)),
+                    }
+                }
                 // The phase is kept even if the container halts: in the phase `Ended`, `on_close`
                 // would not close the client.
                 self.phase = Phase::Running(running);
                 work
             }
             Phase::Ended => Err(Halt::Terminated),
+        }
+    }
+
+    /// Replaces the service by one that has not started, and connects to the driver again. The
+    /// consensus module waits until the old client is closed.
+    fn restart(&mut self, service: Box<dyn ClusteredService>, now: Now) -> Work {
+        self.mark.end_snapshot();
+        self.terminate_service(now);
+        self.host = Host::new(service, &self.config);
+        self.client.reset();
+        let connecting = Client::connect(self.aeron.clone(), &self.ports, now);
+        self.phase = Phase::Connecting(Box::new(connecting));
+        Work::done(1)
+    }
+
+    /// Call this while the client is still open, so that the service can use its streams.
+    fn terminate_service(&mut self, now: Now) {
+        self.host.on_terminate();
+        if let Some(cause) = self.host.take_failure() {
+            self.mark.record_error(now, &format!("service: {cause}"));
         }
     }
 
@@ -471,11 +510,7 @@ impl Agent for Container {
                 if !matches!(&running.stage, Stage::Ending { halt: Halt::Failed(_), .. }) {
                     self.mark.end_snapshot();
                 }
-                // The client is still open, so that the service can use its streams.
-                self.host.on_terminate();
-                if let Some(cause) = self.host.take_failure() {
-                    self.mark.record_error(now, &format!("service: {cause}"));
-                }
+                self.terminate_service(now);
                 self.client.close();
             }
             Phase::Connecting(_) | Phase::Ended => {}

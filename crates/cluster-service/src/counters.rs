@@ -9,6 +9,7 @@ use client::{AddError, Counter, CounterReader, CounterTypeId, Handle, Pending};
 use runtime::config::Setting;
 use runtime::{Nanos, Now};
 use wire::bytes::{Field, Reader};
+use wire::cluster::snapshot_join::{JoinPhase, PHASE_TYPE};
 
 use crate::config::Config;
 
@@ -50,6 +51,17 @@ impl CommitPosition {
         counters.type_id(self.reader.id()) == Some(COMMIT_POSITION)
             && counters.is_registered(self.reader.id(), self.registration_id)
     }
+}
+
+/// Whether the consensus module waits until its services have ended, so that they can start again
+/// from a snapshot of another member.
+pub(crate) fn is_restart_requested(handle: &Handle, cluster_id: i32) -> bool {
+    let counters = handle.counters();
+    counters.records().any(|record| {
+        record.type_id == PHASE_TYPE
+            && key_field::<i32>(&record.key, 0) == Some(cluster_id)
+            && counters.reader(record.id).is_ok_and(|it| it.get() == JoinPhase::Restarting as i64)
+    })
 }
 
 /// The state from which a service starts. The module publishes it in the key of its recovery

@@ -120,6 +120,12 @@ impl Deduplication {
         Self { limits, is_marked_only: true, ..Self::default() }
     }
 
+    /// The limits with which this deduplication was created.
+    #[must_use]
+    pub const fn limits(&self) -> DeduplicationLimits {
+        self.limits
+    }
+
     /// Decides what to do with a message that the log delivered.
     pub fn admit<'s, 'm>(&'s mut self, message: &'m [u8]) -> Admission<'s, 'm> {
         self.forgotten = None;

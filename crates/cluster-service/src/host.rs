@@ -172,6 +172,13 @@ impl Host {
         });
     }
 
+    /// A service that can replace this one: see [`ClusteredService::new_instance`].
+    pub(crate) fn new_service(&mut self) -> Option<Box<dyn ClusteredService>> {
+        let mut instance = None;
+        self.call("new_instance", |service, _| instance = service.new_instance());
+        instance
+    }
+
     /// Lets the service do work that does not belong to an event of the log.
     pub(crate) fn do_background_work(&mut self, now: Now) -> Work {
         let mut work = Work::NONE;

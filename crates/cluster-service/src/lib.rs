@@ -38,7 +38,7 @@ pub mod trace;
 
 pub use cluster::{Cluster, SendError};
 pub use config::Config;
-pub use container::Container;
+pub use container::{Container, RESTART_NEEDED};
 pub use deduplication::{Admission, Deduplication, DeduplicationLimits};
 pub use mark::MarkFileError;
 pub use message_claim::MessageClaim;

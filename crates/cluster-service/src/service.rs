@@ -154,9 +154,25 @@ pub trait ClusteredService: Send {
         let _ = (cluster, role);
     }
 
+    /// Returns a service of the same kind in its initial state, like this one before its start.
+    ///
+    /// A running member whose log ends before the leader's begins fetches a snapshot from another
+    /// member (docs/membership.md). Its services must then start again from that snapshot: the
+    /// container terminates this service, and continues with the returned one.
+    ///
+    /// With the default, `None`, the container ends with the error [`RESTART_NEEDED`]. A program
+    /// whose `main` is `run_service` or `run_service_container` then executes itself again. Other
+    /// programs have to launch the node or the container again.
+    ///
+    /// [`RESTART_NEEDED`]: crate::RESTART_NEEDED
+    fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
+        None
+    }
+
     /// Called once before the container ends: when the cluster is shut down or aborted, when this
-    /// node is stopped, or when another part of the node has ended. Not called if this service has
-    /// not started or has failed, or if the process is killed.
+    /// node is stopped, or when another part of the node has ended. Also called before a
+    /// [new instance](ClusteredService::new_instance) replaces this service. Not called if this
+    /// service has not started or has failed, or if the process is killed.
     fn on_terminate(&mut self, cluster: &mut Cluster<'_>) {
         let _ = cluster;
     }

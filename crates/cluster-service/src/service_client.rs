@@ -49,6 +49,13 @@ impl ServiceClient {
         }
     }
 
+    /// Closes the client, and returns to the state before the container has connected.
+    pub(crate) fn reset(&self) {
+        if let Some(mut client) = self.lock().client.take() {
+            client.close();
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

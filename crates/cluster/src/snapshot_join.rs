@@ -122,6 +122,3 @@ impl JoinError {
         format!("cannot join from a snapshot: {self}")
     }
 }
-
-/// Joins stay off until service containers can start again.
-pub(crate) const IS_READY: bool = false;

@@ -92,6 +92,13 @@ impl ClusterControl {
         self.record(gauge).map(|record| record.value)
     }
 
+    /// The value of another counter whose key is the cluster id, such as those of
+    /// [`wire::cluster::snapshot_join`]; `None` if the member has no such counter.
+    #[must_use]
+    pub fn value_of_type(&self, type_id: CounterTypeId) -> Option<i64> {
+        self.record_of_type(type_id).map(|record| record.value)
+    }
+
     /// The member's role; `None` while no consensus module runs.
     #[must_use]
     pub fn role(&self) -> Option<Role> {

@@ -65,6 +65,10 @@ impl ClusteredService for EchoService {
         }
     }
 
+    fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
+        Some(Box::new(Self::default()))
+    }
+
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
         let gauge = cluster.add_gauge(GAUGE_TYPE, GAUGE);
         cluster.set_gauge(gauge, self.messages);

@@ -175,6 +175,10 @@ impl OrderBookService {
 }
 
 impl ClusteredService for OrderBookService {
+    fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
+        Some(Box::new(Self::new(self.deduplication.limits())))
+    }
+
     fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, message: &[u8]) {
         if let Err(cause) = self.restore(message) {
             cluster.fail(format!("the snapshot of the order book is damaged: {cause}"));

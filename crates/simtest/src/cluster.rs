@@ -32,6 +32,7 @@ mod faults;
 pub mod fixture;
 mod fixture_faults;
 mod frames;
+mod joins;
 mod leaks;
 mod memory_faults;
 mod minimise;
@@ -90,12 +91,15 @@ pub enum InjectedBug {
     CommitBeyondRecorded,
     /// Leaders hand over their leadership before their whole log is committed.
     HandOverUndrained,
+    /// A member that joins from a snapshot does not record the terms before that of the snapshot.
+    JoinWithoutOlderTerms,
 }
 
 impl InjectedBug {
     const fn apply_to(self, mut rules: Rules) -> Rules {
         match self {
-            Self::None => {}
+            // The second bug is not one of the core: see `Plan::joins_without_older_terms`.
+            Self::None | Self::JoinWithoutOlderTerms => {}
             Self::VoteNotSaved => rules.vote_saved = false,
             Self::CommitBeyondRecorded => rules.commit_within_recorded = false,
             Self::HandOverUndrained => rules.drain_before_hand_over = false,

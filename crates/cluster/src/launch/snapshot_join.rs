@@ -53,6 +53,13 @@ enum Next {
 }
 
 impl ConsensusModule {
+    /// Whether the module runs, and has installed a snapshot of another member during its start.
+    #[must_use]
+    pub fn has_joined_from_snapshot(&self) -> bool {
+        let Stage::Running(module) = &self.stage else { return false };
+        module.snapshot_join.progress.phase == JoinPhase::Installed
+    }
+
     /// Called when the recording of the log is known and has stopped.
     pub(super) fn begin_snapshot_join(
         &mut self,
@@ -86,8 +93,7 @@ impl ConsensusModule {
     /// without this one.
     pub(super) fn may_fetch(&self, joined: &Joined) -> bool {
         let StartupContext { settings, fetches, .. } = &joined.startup;
-        crate::snapshot_join::IS_READY
-            && self.config.member.joins_from_snapshot
+        self.config.member.joins_from_snapshot
             && settings.members.len() > settings.consensus.quorum()
             && *fetches < FETCHES_MAX
     }

@@ -45,7 +45,7 @@ impl RunningJoin {
         archive: archive_client::Config,
     ) -> Self {
         Self {
-            is_enabled: crate::snapshot_join::IS_READY && config.member.joins_from_snapshot,
+            is_enabled: config.member.joins_from_snapshot,
             progress,
             archive,
             leader: None,

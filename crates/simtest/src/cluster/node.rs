@@ -16,6 +16,7 @@ use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 
 use wire::cluster::mark::{ERROR_LOG_OFFSET, MARK_FILE_NAME};
 
+use super::joins::JoinCounter;
 use super::oracle::Oracle;
 use super::plan::Plan;
 use super::second_service::SecondService;
@@ -81,6 +82,7 @@ struct ObservedModule {
     view: Arc<Mutex<CoreView>>,
     member: usize,
     oracle: Arc<Mutex<Oracle>>,
+    joins: JoinCounter,
 }
 
 impl Agent for ObservedModule {
@@ -94,6 +96,7 @@ impl Agent for ObservedModule {
 
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         let work = self.module.do_work(now);
+        self.joins.observe(&self.module, self.member, &self.oracle);
         if let Some(core) = self.module.core() {
             if core.transfer_count() > 0 {
                 lock(&self.oracle).observe_transfers(self.member, core);
@@ -152,7 +155,13 @@ pub(super) fn launch(
     let mut agents: Vec<Box<dyn Agent>> = vec![
         Box::new(driver.together()),
         Box::new(archive),
-        Box::new(ObservedModule { module, view, member, oracle: Arc::clone(&oracle) }),
+        Box::new(ObservedModule {
+            module,
+            view,
+            member,
+            oracle: Arc::clone(&oracle),
+            joins: JoinCounter::default(),
+        }),
     ];
     for id in 0..plan.services {
         let service: Box<dyn ClusteredService> = match id {
@@ -285,6 +294,8 @@ fn module_config(plan: &Plan, member: usize) -> cluster::config::Config {
     config.member.members = plan.members_text();
     config.member.directory = PathBuf::from(CLUSTER_DIRECTORY);
     config.member.guards = plan.has_wal();
+    config.member.joins_from_snapshot = plan.joins;
+    config.joins_without_older_terms = plan.joins_without_older_terms;
     config.channels.ingress_channel = "aeron:udp".to_string();
     config.channels.log_channel = plan.log_channel(member).to_string();
     config.member.service_count = i32::try_from(plan.services).unwrap_or(1);

@@ -216,6 +216,10 @@ pub struct Plan {
     pub(super) snapshot_pause: u64,
     /// The enabled failpoints, each with its chance of firing in thousandths.
     pub(super) failpoints: Vec<(Point, u64)>,
+    /// Whether a member joins from a snapshot if the leader has purged the log that it needs.
+    pub(super) joins: bool,
+    /// The injected bug [`JoinWithoutOlderTerms`](super::InjectedBug::JoinWithoutOlderTerms).
+    pub(super) joins_without_older_terms: bool,
     /// Number of services of a member: 1 or 2.
     pub(super) services: usize,
     /// The members that do not use the usual log channel, each with its channel.
@@ -254,6 +258,8 @@ impl Plan {
             kills_voters: rng.chance(0.6),
             snapshot_pause: 2_000 + rng.below(12_000),
             failpoints,
+            joins: false,
+            joins_without_older_terms: false,
             services: 1,
             log_channel_overrides: Vec::new(),
             receiver_window: RECEIVER_WINDOWS[0],

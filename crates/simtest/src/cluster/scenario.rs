@@ -153,6 +153,7 @@ impl Scenario {
                     _ => return None,
                 };
             }
+            "joins" => plan.joins = parse_yes_no(value)?,
             "checksums" => plan.checksums = parse_yes_no(value)?,
             "tears" => plan.tears_blocks = parse_yes_no(value)?,
             "voters" => plan.kills_voters = parse_yes_no(value)?,
@@ -201,7 +202,7 @@ impl fmt::Display for Scenario {
         let word = |it: bool| if it { "yes" } else { "no" };
         writeln!(f, "checksums {}\ntears {}", word(plan.checksums), word(plan.tears_blocks))?;
         writeln!(f, "voters {}\nhostile {}", word(plan.kills_voters), word(plan.is_hostile))?;
-        writeln!(f, "services {}", plan.services)?;
+        writeln!(f, "services {}\njoins {}", plan.services, word(plan.joins))?;
         for (member, channel) in &plan.log_channel_overrides {
             writeln!(f, "log-channel-of {member} {channel}")?;
         }

@@ -44,6 +44,10 @@ impl ClusteredService for SecondService {
         }
     }
 
+    fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
+        Some(Box::new(Self::new(self.member, Arc::clone(&self.oracle))))
+    }
+
     fn on_session_open(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
         self.apply(cluster, session.0, &[1]);
     }

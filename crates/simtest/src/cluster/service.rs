@@ -302,6 +302,11 @@ impl ClusteredService for HashChain {
         }
     }
 
+    fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
+        lock(&self.oracle).reset(self.member);
+        Some(Box::new(Self::new(self.member, Arc::clone(&self.oracle))))
+    }
+
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
         self.gauge = Some(cluster.add_gauge(1_000, "events applied"));
         lock(&self.oracle).on_started(self.member, self.state.count, self.state.hash);

@@ -84,7 +84,9 @@ impl Drop for SimulationRun {
 
 impl SimulationRun {
     pub(super) fn new(scenario: &Scenario, bug: InjectedBug) -> Result<Self, Failure> {
-        let (seed, plan) = (scenario.seed, scenario.plan.clone());
+        let joins_without_older_terms = bug == InjectedBug::JoinWithoutOlderTerms;
+        let (seed, plan) =
+            (scenario.seed, Plan { joins_without_older_terms, ..scenario.plan.clone() });
         let mut world = World::new(seed);
         let mut rng = world.rng("begin");
         let hosts: Vec<_> = (0..plan.members + plan.client_hosts)

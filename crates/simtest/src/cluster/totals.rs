@@ -45,6 +45,10 @@ totals! {
     snapshots: "snapshots",
     /// Starts of members from a snapshot.
     snapshot_restarts: "restarts from a snapshot",
+    /// Snapshots of other members that members have installed.
+    joins: "joins from a snapshot",
+    /// Those of them after which services that had already started began again.
+    running_joins: "joins of running members",
     /// Starts of members that had a log on their disk.
     restarts: "restarts with a log",
     /// Members killed just after they voted.

@@ -123,6 +123,8 @@ enum ClusterBug {
     CommitBeyondRecorded,
     /// Leaders hand over their leadership before their whole log is committed.
     HandOverUndrained,
+    /// Members that join from a snapshot do not record the terms before that of the snapshot.
+    JoinWithoutOlderTerms,
 }
 
 /// The command-line option that injects this bug; empty without a bug.
@@ -159,6 +161,7 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
         ClusterBug::VoteNotSaved => cluster::InjectedBug::VoteNotSaved,
         ClusterBug::CommitBeyondRecorded => cluster::InjectedBug::CommitBeyondRecorded,
         ClusterBug::HandOverUndrained => cluster::InjectedBug::HandOverUndrained,
+        ClusterBug::JoinWithoutOlderTerms => cluster::InjectedBug::JoinWithoutOlderTerms,
     });
     if let Some(seed) = test.show {
         print!("{}", cluster::Scenario::draw_with(seed, &test.with));

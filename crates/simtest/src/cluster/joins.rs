@@ -1,0 +1,72 @@
+//! Observes members that join from a snapshot of another member (docs/membership.md).
+
+use std::path::Path;
+use std::sync::Mutex;
+
+use cluster::ConsensusModule;
+use runtime::Nanos;
+use sim::journal::Journal;
+use wire::cluster::snapshot_join::{JoinPhase, PHASE_TYPE, SOURCE_TYPE};
+use wire::counters::CounterTypeId;
+
+use super::fixture::Fixture;
+use super::node::DRIVER_DIRECTORY;
+use super::oracle::Oracle;
+use crate::{counters, lock};
+
+/// Counts the joins of one process. Its module may start several times.
+#[derive(Default)]
+pub(super) struct JoinCounter {
+    is_running: bool,
+    has_run: bool,
+}
+
+impl JoinCounter {
+    /// Called after each pass of the member's module.
+    pub(super) fn observe(
+        &mut self,
+        module: &ConsensusModule,
+        member: usize,
+        oracle: &Mutex<Oracle>,
+    ) {
+        let was_running = std::mem::replace(&mut self.is_running, module.core().is_some());
+        if self.is_running && !was_running && module.has_joined_from_snapshot() {
+            let mut oracle = lock(oracle);
+            oracle.totals.joins += 1;
+            oracle.totals.running_joins += u64::from(self.has_run);
+            oracle.log(format_args!("member {member} has joined from a snapshot"));
+        }
+        self.has_run |= self.is_running;
+    }
+}
+
+impl Fixture {
+    /// The phase of a member's join; `None` if its module has not begun one.
+    #[must_use]
+    pub fn join_phase(&self, member: usize) -> Option<JoinPhase> {
+        self.counter(member, PHASE_TYPE).and_then(JoinPhase::from_value)
+    }
+
+    /// The member from which `member` copies a snapshot, or has copied one.
+    #[must_use]
+    pub fn join_source(&self, member: usize) -> Option<usize> {
+        self.counter(member, SOURCE_TYPE)?.try_into().ok()
+    }
+
+    /// Makes the snapshots of the main service longer, so that their copy takes several steps.
+    pub fn lengthen_snapshots(&mut self) {
+        lock(&self.simulation.oracle).contents.long_snapshots_until = Nanos::MAX;
+    }
+
+    /// Records all changes to the files that a member creates from now on.
+    pub fn watch_files(&mut self, member: usize) -> Journal {
+        let host = self.host(member);
+        self.simulation.world.watch(host, Path::new("/"))
+    }
+
+    fn counter(&self, member: usize, type_id: CounterTypeId) -> Option<i64> {
+        let ports = self.simulation.world.ports(self.simulation.members[member].observer);
+        let counters = counters::open(&ports, DRIVER_DIRECTORY).ok()?;
+        counters.records().find(|record| record.type_id == type_id).map(|record| record.value)
+    }
+}
