@@ -35,6 +35,7 @@ mod probes;
 mod recorded_streams;
 mod replication;
 mod restores;
+mod snapshot_joins;
 mod streams;
 mod table;
 mod transport;
@@ -96,6 +97,7 @@ fn all() -> impl Iterator<Item = &'static Test> {
     let cluster = cluster::TESTS.iter().chain(cluster_tools::TESTS).chain(mixed_clusters::TESTS);
     let cluster = cluster.chain(backups::TESTS).chain(restores::TESTS).chain(probes::TESTS);
     let cluster = cluster.chain(cluster_options::TESTS).chain(java_examples::TESTS);
+    let cluster = cluster.chain(snapshot_joins::TESTS);
     transport.chain(archive).chain(cluster)
 }
 

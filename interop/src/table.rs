@@ -73,6 +73,8 @@ pub(crate) enum Interface {
     Backups,
     /// Clusters that are restored from a backup.
     Restores,
+    /// Members that join from a snapshot of another member.
+    SnapshotJoins,
 }
 
 /// Which side uses the other: calls it, reads its files or sends to it.
@@ -106,7 +108,7 @@ const fn row(
     Row { interface, name, coracle_with_aeron, aeron_with_coracle }
 }
 
-const ROWS: [Row; 33] = [
+const ROWS: [Row; 34] = [
     row(Interface::Ipc, "IPC", "Coracle client, Aeron driver", "Aeron client, Coracle driver"),
     row(
         Interface::Udp,
@@ -274,6 +276,12 @@ const ROWS: [Row; 33] = [
         "mixed clusters, restored from a backup",
         "Coracle starts from that of Aeron",
         "Aeron starts from that of Coracle",
+    ),
+    row(
+        Interface::SnapshotJoins,
+        "joining from a snapshot",
+        "Coracle joins a leader of Aeron",
+        "Aeron continues with the files of that member",
     ),
 ];
 
