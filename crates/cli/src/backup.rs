@@ -10,7 +10,7 @@ use coracle::{BackupConfiguration, BackupFlags};
 use crate::properties::{self, Properties};
 use crate::{Failure, output};
 
-/// A node can start from the directory of a backup: see docs/repair.md. Give --members,
+/// A node can start from the directory of a backup: see docs/backup.md. Give --members,
 /// --directory and --host, or property files as for Aeron's `ClusterBackup`: see docs/options.md.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -29,6 +29,9 @@ pub(crate) struct Arguments {
     /// How often to look for a new snapshot [default: 60s]. The log is copied continuously.
     #[arg(long, value_parser = Nanos::parse)]
     interval: Option<Nanos>,
+    /// How many snapshots to keep. Older ones, and the log before them, are deleted [default: all].
+    #[arg(long, value_name = "COUNT")]
+    keep_snapshots: Option<u32>,
     /// Directory of the backup's media driver [default: in shared memory, if that has room].
     #[arg(long, value_name = "DIRECTORY")]
     aeron_directory: Option<PathBuf>,
@@ -43,7 +46,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.properties.options {
         return properties::list(&BackupConfiguration::options());
     }
-    let mut read = BackupConfiguration::read(&flags(arguments), &arguments.properties.sources())?;
+    let mut sources = arguments.properties.sources();
+    let keep = arguments.keep_snapshots;
+    sources.properties.extend(keep.map(|count| format!("coracle.cluster.keep.snapshots={count}")));
+    let mut read = BackupConfiguration::read(&flags(arguments), &sources)?;
     arguments.properties.report(&read.text(), read.given())?;
     if arguments.properties.print_configuration {
         return Ok(());

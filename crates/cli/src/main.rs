@@ -59,6 +59,8 @@ enum Command {
     Node(Box<node::Arguments>),
     /// Keep a copy of the log and the snapshots of a cluster, until SIGINT or SIGTERM.
     Backup(backup::Arguments),
+    /// Keep such a copy, and run the service of the cluster behind it, until SIGINT or SIGTERM.
+    Standby(Box<node::StandbyArguments>),
     /// Print the state of a member, an archive or a driver: role, leader, positions and errors.
     Describe(describe::Arguments),
     /// Ask the leader to take a snapshot. Run this on the leader's host.
@@ -132,6 +134,7 @@ fn main() -> ExitCode {
         Command::ArchivingDriver(arguments) => archiving_driver::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),
         Command::Backup(arguments) => backup::run(&arguments),
+        Command::Standby(arguments) => node::run_standby(*arguments),
         Command::Describe(arguments) => describe::run(&arguments),
         Command::Snapshot(arguments) => control::run(&arguments, Toggle::Snapshot),
         Command::Suspend(arguments) => control::run(&arguments, Toggle::Suspend),

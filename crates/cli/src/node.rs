@@ -66,12 +66,43 @@ pub(crate) struct Arguments {
     /// File with the secret that clients of cluster and archive must send. All members need it.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
+    /// Replace the machine of this member, which has ended. The other members learn this machine's
+    /// endpoints from it: see docs/membership.md.
+    #[arg(long)]
+    replace: bool,
+    /// Make the standby or backup in this directory the only member of a new cluster, after the old
+    /// one was lost: see docs/backup.md.
+    #[arg(long, conflicts_with = "replace")]
+    promote: bool,
+    /// With --promote: do not check whether the old cluster still answers.
+    #[arg(long, requires = "promote")]
+    force: bool,
     /// Serve metrics, health checks and a status page at HOST:PORT, or at a port on the loopback
     /// interface; the same as -D coracle.monitor.address=ADDRESS.
     #[arg(long, value_name = "ADDRESS")]
     monitor: Option<String>,
+    #[arg(skip)]
+    standby_of: Option<String>,
     #[command(flatten)]
     properties: Properties,
+}
+
+/// A standby is configured like a node that is the only member of its cluster: see docs/backup.md.
+#[derive(clap::Args)]
+#[group(id = "standby")]
+pub(crate) struct StandbyArguments {
+    /// Consensus endpoints of the cluster's members, separated by commas: host:port,...
+    #[arg(long, value_name = "ENDPOINTS", conflicts_with_all = ["replace", "promote"])]
+    of: String,
+    #[command(flatten)]
+    node: Arguments,
+}
+
+pub(crate) fn run_standby(
+    StandbyArguments { of, mut node }: StandbyArguments,
+) -> Result<(), Failure> {
+    node.standby_of = Some(of);
+    run(&node)
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -86,12 +117,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Ok(());
     }
     let config = &configuration.config;
-    let (member, member_id) = (config.cluster.member.clone(), config.cluster.member.member_id);
+    let member = config.cluster.member.clone();
+    let title = match configuration.standby_of() {
+        Some(_) => "standby".to_string(),
+        None => format!("member {}", member.member_id),
+    };
     let stop = coracle::os::signal::termination()?;
     let _event_log = coracle::os::event_log::start(&config.events)?;
     let node = configuration.launch(services)?;
     output::report(format_args!(
-        "member {member_id} of cluster {} runs {} in {}, driver in {}",
+        "{title} of cluster {} runs {} in {}, driver in {}",
         member.cluster_id,
         describe(&names),
         member.directory.display(),
@@ -113,7 +148,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     // Blocks until the node ends by itself, or a termination signal sets `stop`.
     node.wait_unless(&stop)?;
-    output::report(format_args!("member {member_id} closed"));
+    output::report(format_args!("{title} closed"));
     Ok(())
 }
 
@@ -121,6 +156,14 @@ fn configure(arguments: &Arguments) -> Result<NodeConfiguration, Failure> {
     let mut sources = arguments.properties.sources();
     let monitor = arguments.monitor.as_ref();
     sources.properties.extend(monitor.map(|address| format!("coracle.monitor.address={address}")));
+    sources.properties.extend(arguments.replace.then(|| "coracle.cluster.replace=true".into()));
+    let promotion = if arguments.force { "force" } else { "true" };
+    sources
+        .properties
+        .extend(arguments.promote.then(|| format!("coracle.standby.promote={promotion}")));
+    sources
+        .properties
+        .extend(arguments.standby_of.iter().map(|it| format!("coracle.standby.of={it}")));
     let is_toml =
         |path: &PathBuf| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"));
     let (mut in_toml, property_files): (Vec<_>, _) = sources.files.drain(..).partition(is_toml);

@@ -38,6 +38,9 @@ runtime::config! {
         /// Whether the cluster is new, so that a majority may elect the first leader without the
         /// other members. Must be false once any member has a log.
         is_new: bool = false, "coracle.cluster.is.new";
+        /// Whether this machine replaces that of the member, which has ended and may have had other
+        /// endpoints. Has no effect once this machine has done so.
+        replace: bool = false, "coracle.cluster.replace";
         /// Whether this member fetches a snapshot from another member if its log ends before the
         /// leader's log begins. The snapshot replaces this member's log and snapshots.
         joins_from_snapshot: bool = true, "coracle.cluster.join.from.snapshot";

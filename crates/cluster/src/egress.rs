@@ -46,6 +46,11 @@ impl Egress {
         Self { handle, announcement, links: BTreeMap::new(), buffer: Vec::new() }
     }
 
+    /// Sets the endpoints that later messages name: `id=host:port,...`.
+    pub(crate) fn set_ingress_endpoints(&mut self, endpoints: &str) {
+        endpoints.clone_into(&mut self.announcement.ingress_endpoints);
+    }
+
     /// Performs [`ClientAction::Connect`]: requests the publication of a session.
     pub fn connect(&mut self, session: ClusterSessionId, channel: &str, stream_id: i32) {
         let pending = self.handle.add_publication(channel, StreamId(stream_id));

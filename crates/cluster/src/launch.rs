@@ -4,6 +4,7 @@
 //! ```text
 //! Connecting    connects to the driver
 //! Joining       adds the streams and counters of the module
+//! Replacing     asks the members for the place of another machine, if the operator wants that
 //! Archive       connects to the archive
 //! LookUp        finds the recording of the log in the archive, and truncates it if it is corrupt
 //! SnapshotJoin  installs a snapshot of another member, if the leader lacks the log that is needed
@@ -17,6 +18,7 @@ mod error;
 mod joining;
 mod loading;
 mod look_up;
+mod replacing;
 mod restarting;
 mod running;
 mod snapshot_join;
@@ -29,6 +31,7 @@ pub use error::LaunchError;
 use joining::{Joined, Joining};
 use loading::Loading;
 use look_up::LookUp;
+use replacing::Replacing;
 use restarting::Restarting;
 use snapshot_join::SnapshotJoin;
 
@@ -36,6 +39,7 @@ use crate::authentication::Authenticator;
 use crate::config::{Config, Settings};
 use crate::directory::Directory;
 use crate::module::Module;
+use crate::replacement::MachineExchange;
 use crate::snapshot_join::Progress;
 use crate::transfer::CloseHandle;
 
@@ -55,6 +59,7 @@ struct StartupContext {
     directory: Directory,
     authenticator: Box<dyn Authenticator>,
     settings: Settings,
+    machines: MachineExchange,
     /// Options of the module's session with its archive.
     archive: archive_client::Config,
     /// Progress of a join from a snapshot.
@@ -66,6 +71,7 @@ struct StartupContext {
 enum Stage {
     Connecting(Box<(Connecting, StartupContext)>),
     Joining(Box<Joining>),
+    Replacing(Box<Replacing>),
     Archive(Box<(Joined, archive_client::Connecting)>),
     LookUp(Box<LookUp>),
     SnapshotJoin(Box<SnapshotJoin>),
@@ -115,12 +121,13 @@ pub fn launch(
     ports: &Ports,
     now: Now,
 ) -> Result<ConsensusModule, LaunchError> {
-    let settings = config.check()?;
+    let mut settings = config.check()?;
     let name = format!("consensus-module-{}", config.member.cluster_id);
     let stream = archive.control_stream_id;
     let authenticator_name = authenticator.name().to_string();
     let directory =
         Directory::open(ports, &config, &aeron.directory, stream, &authenticator_name, now)?;
+    let machines = MachineExchange::open(&config, &mut settings, ports, now)?;
     let archive = archive_client::Config {
         response_stream_id: response_stream(&config, &archive),
         client_name: if archive.client_name.is_empty() {
@@ -137,7 +144,8 @@ pub fn launch(
     let connections = (aeron.clone(), archive.clone());
     let connecting = Client::connect(aeron, ports, now);
     let (progress, fetches) = (Progress::new(settings.cluster_id), 0);
-    let startup = StartupContext { directory, authenticator, settings, archive, progress, fetches };
+    let startup =
+        StartupContext { directory, authenticator, settings, machines, archive, progress, fetches };
     let stage = Stage::Connecting(Box::new((connecting, startup)));
     Ok(ConsensusModule {
         name,
@@ -186,6 +194,7 @@ impl ConsensusModule {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Connecting(it) => Ok(self.connect(it, now)?),
             Stage::Joining(it) => Ok(self.join(it, now)?),
+            Stage::Replacing(it) => Ok(self.replace(it, now)?),
             Stage::Archive(it) => Ok(self.connect_archive(it, now)?),
             Stage::LookUp(it) => Ok(self.look_up(it, now)?),
             Stage::SnapshotJoin(it) => Ok(self.join_from_snapshot(it, now)?),
@@ -224,6 +233,7 @@ impl Agent for ConsensusModule {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Connecting(_) | Stage::Ended => {}
             Stage::Joining(mut joining) => joining.client.close(),
+            Stage::Replacing(mut replacing) => replacing.joined.client.close(),
             Stage::Archive(mut connecting) => connecting.0.client.close(),
             Stage::LookUp(mut look_up) => look_up.joined.client.close(),
             Stage::Loading(mut loading) => loading.joined.client.close(),

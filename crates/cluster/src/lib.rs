@@ -34,6 +34,7 @@ pub mod node_state;
 pub mod peers;
 pub mod persist;
 pub mod recording_log;
+mod replacement;
 pub mod services;
 pub mod session_counters;
 pub mod snapshot;

@@ -96,7 +96,7 @@ pub fn to_text(members: &[ClusterMember]) -> String {
 }
 
 impl ClusterMember {
-    fn parse(text: &str) -> Result<Self, MembersError> {
+    pub(crate) fn parse(text: &str) -> Result<Self, MembersError> {
         let fields: Vec<&str> =
             text.trim().trim_end_matches(',').split(',').map(str::trim).collect();
         if !(6..=8).contains(&fields.len()) {

@@ -15,6 +15,7 @@ mod event_log;
 mod events;
 mod heartbeats;
 mod monitoring;
+mod replacement;
 mod snapshot_join;
 mod transfer;
 mod validation;
@@ -41,6 +42,7 @@ use crate::log_archive::{LogArchive, LogFault};
 use crate::mark_file::MarkFile;
 use crate::peers::Peers;
 use crate::persist::Persister;
+use crate::replacement::MachineExchange;
 use crate::services::Services;
 use crate::session_counters::SessionCounters;
 use crate::statistics::Statistics;
@@ -73,6 +75,7 @@ pub(crate) struct Module {
     pub(crate) log: LogArchive,
     pub(crate) services: Services,
     pub(crate) peers: Peers,
+    pub(crate) machines: MachineExchange,
     pub(crate) egress: Egress,
     pub(crate) sessions: SessionCounters,
     pub(crate) ingress: Ingress,
@@ -202,6 +205,7 @@ impl Module {
             self.receive_transfer_events(is_full_pass, now)?;
             if is_full_pass {
                 self.receive_refusals(now);
+                self.advance_replacements(now)?;
                 self.advance_snapshot_join(now);
                 work = work.and(self.answer_backups(now));
             }

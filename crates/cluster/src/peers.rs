@@ -10,7 +10,9 @@
 
 pub mod codec;
 mod introduction;
+mod machines;
 mod proofs;
+mod senders;
 mod transfer;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -32,6 +34,8 @@ use crate::backups::request::{self, FromBackup};
 use crate::channels;
 use crate::config::{ChannelsConfig, Settings};
 use crate::log_follower::is_compatible;
+pub(crate) use machines::MachineEvent;
+use machines::MachineState;
 use proofs::Proofs;
 
 /// Maximum number of fragments that one pass reads.
@@ -100,6 +104,7 @@ pub struct Peers {
     /// log. Empty if they were accepted.
     differences: BTreeMap<MemberId, String>,
     proofs: Proofs,
+    machines: MachineState,
     /// Messages of backups and standbys that the caller has not taken yet.
     from_backups: VecDeque<FromBackup>,
     /// Messages for a transfer of leadership that the caller has not taken yet.
@@ -148,6 +153,7 @@ impl Peers {
             options: introduction::Options::new(settings.cluster_id, &settings.members),
             differences: BTreeMap::new(),
             proofs: Proofs::new(settings.cluster_id, settings.own.id, other_ids),
+            machines: MachineState::default(),
             from_backups: VecDeque::new(),
             transfer_messages: VecDeque::new(),
             // Long enough for every message. Grows if an introduction needs more.
@@ -164,6 +170,7 @@ impl Peers {
 
     /// Takes publications that the driver has created, and requests refused ones again.
     pub fn advance(&mut self, now: Now, mut on_error: impl FnMut(PeerError)) {
+        self.machines.advance(now.mono);
         for (&member, (channel, link)) in &mut self.links {
             match link {
                 Link::Requested(pending) => match pending.poll() {
@@ -198,7 +205,7 @@ impl Peers {
     ///
     /// Both methods drop a message if its introduction shows that the sender belongs to another
     /// cluster, or lists the same hosts with different member ids. They also drop messages that
-    /// lack a required proof of the secret.
+    /// lack a required proof of the secret, and those of a second machine with the same member id.
     pub fn receive_introduced(
         &mut self,
         mut on_message: impl FnMut(Option<(MemberId, Introduction)>, PeerMessage),
@@ -206,6 +213,7 @@ impl Peers {
     ) -> usize {
         let Self { assembler, subscription, app_version, options, differences, .. } = self;
         let (from_backups, proofs) = (&mut self.from_backups, &mut self.proofs);
+        let machines = &mut self.machines;
         let transfer_messages = &mut self.transfer_messages;
         subscription.poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment(fragment, |message| {
@@ -217,11 +225,16 @@ impl Peers {
                         bytes,
                         session_id,
                         report,
-                    ) && transfer_messages.len() < transfer::RECEIVED_MAX
+                    ) && machines.accepts(session_id)
+                        && transfer_messages.len() < transfer::RECEIVED_MAX
                     {
                         transfer_messages.push_back(message);
                     }
                     return;
+                }
+                if machines::is_notice(bytes) {
+                    let report = |text| on_error(PeerError::Options(text));
+                    return machines.receive_notice((bytes, session_id), proofs, report);
                 }
                 let message = match decode(bytes, *app_version) {
                     Ok(Some(message)) => message,
@@ -233,7 +246,10 @@ impl Peers {
                     return;
                 }
                 let Some(from) = introduction::introducer(&message) else {
-                    return on_message(None, message);
+                    if machines.accepts(session_id) {
+                        on_message(None, message);
+                    }
+                    return;
                 };
                 match introduction::decode(bytes, from, options) {
                     Ok((introduction, difference)) => {
@@ -244,7 +260,8 @@ impl Peers {
                         if !text.is_empty() && text != before {
                             on_error(PeerError::Options(text));
                         }
-                        if !is_other_cluster {
+                        let report = |text| on_error(PeerError::Options(text));
+                        if !is_other_cluster && machines.admit((from, session_id), bytes, report) {
                             on_message(Some((from, introduction)), message);
                         }
                     }

@@ -212,6 +212,11 @@ impl Consensus {
         self.ctx.log.recording_id = id;
     }
 
+    /// Replaces [`Config::ingress_endpoints`], after the machine of a member was replaced.
+    pub fn set_ingress_endpoints(&mut self, endpoints: &str) {
+        self.ctx.config.ingress_endpoints = endpoints.into();
+    }
+
     /// The introduction to send with canvass positions, votes, vote requests and new terms.
     #[must_use]
     pub fn introduction(&self) -> Introduction {

@@ -3,6 +3,7 @@
 
 mod keys;
 pub(crate) mod merged;
+mod promotion;
 pub(crate) mod run_options;
 
 use std::fmt::Write as _;
@@ -14,11 +15,12 @@ use runtime::config::OptionRow;
 
 use crate::monitor::{Monitor, MonitorOptions, Observer, Place};
 use crate::node_options::NodeOptions;
-use crate::node_threads::{Node, NodeStartError};
+use crate::node_threads::{Node, NodeStartError, standby};
 use crate::own_name::own_name_warning;
 use crate::port_warning::port_warning;
 use crate::properties::{GivenOptions, OptionsError, Sources, aeron, options_of_all};
 use merged::MergedOptions;
+use promotion::Promotion;
 use run_options::RunOptions;
 
 /// All options of a node, from all sources. docs/options.md says which source overrides which.
@@ -121,14 +123,26 @@ impl NodeConfiguration {
         text + &self.merged.given.configuration_with(&self.merged.derived_values(&self.config))
     }
 
+    /// The consensus endpoints of the cluster's members, if the node is a standby. A promotion and
+    /// a replacement override the option, so that the standby's file can stay as it is.
+    #[must_use]
+    pub fn standby_of(&self) -> Option<&str> {
+        let is_promoted =
+            self.run.promotion != Promotion::Off || self.config.cluster.member.replace;
+        self.run.standby_of.as_deref().filter(|_| !is_promoted)
+    }
+
     /// Starts the node with these services, one for each of [`NodeOptions::service_names`]. Also
-    /// starts its [`Monitor`].
+    /// starts its [`Monitor`]. The node may be a standby, or the promotion of one: see
+    /// docs/backup.md.
     ///
     /// # Errors
     /// See [`NodeStartError`].
     pub fn launch(self, services: Vec<Box<dyn ClusteredService>>) -> Result<Node, NodeStartError> {
+        let standby_of = self.standby_of().map(str::to_string);
         let Self { mut config, run, .. } = self;
         config.read_secrets(&os::read_only::read)?;
+        promotion::prepare(&config, run.promotion, standby::report)?;
         let authenticator = run.authorise(config.cluster_access.authenticator());
         let observer = Observer::new(Place::of_node(&config));
         let options = MonitorOptions {
@@ -137,7 +151,12 @@ impl NodeConfiguration {
             event_file: config.events.file.clone(),
             notifies_systemd: true,
         };
-        let mut node = Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)?;
+        let mut node = match &standby_of {
+            Some(members) => {
+                Node::launch_standby(config, (members, run.standby_interval), services)?
+            }
+            None => Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)?,
+        };
         node.monitor = Some(Monitor::start(&observer, &options)?);
         Ok(node)
     }

@@ -1,5 +1,7 @@
 //! [`Node`]: a whole node of a cluster, on threads of its own.
 
+pub(crate) mod standby;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -37,7 +39,7 @@ const CLOSE_TIMEOUT: Nanos = Nanos(Consensus::CLOSING_TIMEOUT.0 + Nanos::from_se
 #[derive(Debug, thiserror::Error)]
 pub enum NodeStartError {
     /// The system provides no random numbers, no sockets or no thread, or a secret file cannot be
-    /// read.
+    /// read. Also if a standby cannot start, or its promotion is refused.
     #[error("node cannot start: {0}")]
     System(#[from] io::Error),
     /// See [`LaunchError`].
@@ -67,7 +69,8 @@ pub struct Node {
     threads: Vec<(NodePart, AgentThread)>,
     /// Steps the other parts while a service keeps the node's thread busy.
     _relief: ReliefThread,
-    close_handle: CloseHandle,
+    /// `None` for a standby, which can end at any time.
+    close_handle: Option<CloseHandle>,
     pub(crate) monitor: Option<Monitor>,
 }
 
@@ -123,7 +126,7 @@ impl Node {
         let (ports, now) = (&with_reachable_names(ports, &config), os::clock::now());
         let clock = Arc::new(ActiveClock::new(step_max, now));
         let agents = node::launch(config, services, authenticator, ports, now)?;
-        let close_handle = agents.module.close_handle();
+        let close_handle = Some(agents.module.close_handle());
         let (relief, agents) = threads_of(agents, (threads, idle, run), &layout);
         // The argument of `Idle::strategy` is whether the thread has sockets.
         let (strategy, network) = (idle.strategy(true), &ports.network);
@@ -193,11 +196,12 @@ impl Node {
 
     /// Blocks until the cluster can continue without this node, or waiting would not help.
     fn prepare_to_close(&self) {
-        self.close_handle.prepare();
+        let Some(close_handle) = &self.close_handle else { return };
+        close_handle.prepare();
         let deadline = os::clock::now().mono + CLOSE_TIMEOUT;
         while !self.threads.is_empty()
             && self.is_running()
-            && !self.close_handle.is_prepared()
+            && !close_handle.is_prepared()
             && os::clock::now().mono < deadline
         {
             os::thread::sleep(CLOSE_INTERVAL);

@@ -9,7 +9,8 @@ use crate::properties::{GivenOptions, Sources};
 
 /// The syntax of the command line, for error messages.
 pub(crate) const USAGE: &str = "expected arguments: [FILE.toml] [FILE.properties ...] \
-                                [NAME=VALUE ...] [--strict] [--print-configuration]";
+                                [NAME=VALUE ...] [--strict] [--print-configuration] \
+                                [--replace | --standby ENDPOINTS | --promote [--force]]";
 
 /// The files, properties and flags on a command line.
 #[derive(Debug)]
@@ -41,10 +42,18 @@ impl ProgramArguments {
     ) -> Result<Self, String> {
         let mut parsed = Self { file: None, sources, only_prints: false };
         let mut arguments = arguments.into_iter();
+        let (mut promotes, mut is_forced) = (false, false);
         while let Some(argument) = arguments.next() {
             let sources = &mut parsed.sources;
             match argument.as_str() {
                 "--strict" => sources.is_strict = true,
+                "--replace" => sources.properties.push("coracle.cluster.replace=true".into()),
+                "--standby" => {
+                    let members = arguments.next().ok_or("--standby needs host:port,...")?;
+                    sources.properties.push(format!("coracle.standby.of={members}"));
+                }
+                "--promote" => promotes = true,
+                "--force" => is_forced = true,
                 "--print-configuration" => parsed.only_prints = true,
                 "-D" => sources.properties.push(arguments.next().ok_or("-D needs NAME=VALUE")?),
                 flag if flag.starts_with("-D") => sources.properties.push(flag[2..].to_string()),
@@ -54,6 +63,12 @@ impl ProgramArguments {
                 }
                 _ => parsed.add_file(argument.into())?,
             }
+        }
+        if promotes {
+            let value = if is_forced { "force" } else { "true" };
+            parsed.sources.properties.push(format!("coracle.standby.promote={value}"));
+        } else if is_forced {
+            return Err("--force needs --promote".to_string());
         }
         Ok(parsed)
     }
@@ -121,6 +136,15 @@ mod tests {
         assert_eq!(files("A.PROPERTIES").0, None);
         let two = parse("a.toml b.toml").unwrap_err();
         assert_eq!(two, "a.toml and b.toml: expected only one configuration file");
+    }
+
+    #[test]
+    fn flags_for_replacements_and_standbys_set_properties() {
+        let properties = |line| parse(line).map(|it| it.sources.properties.join(" "));
+        assert_eq!(properties("--replace").unwrap(), "coracle.cluster.replace=true");
+        assert_eq!(properties("--standby a:1,b:1").unwrap(), "coracle.standby.of=a:1,b:1");
+        assert_eq!(properties("--force --promote").unwrap(), "coracle.standby.promote=force");
+        assert!(properties("--force").is_err() && properties("--standby").is_err());
     }
 
     #[test]

@@ -20,7 +20,8 @@ pub enum LaunchError {
     /// See [`DirectoryError`].
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// Not in use: errors of files are reported as [`LaunchError::Directory`].
+    /// `machines.dat` cannot be read, or the endpoints do not allow `coracle.cluster.replace`.
+    /// Errors of other files are reported as [`LaunchError::Directory`].
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -36,6 +37,8 @@ pub(super) enum StartError {
     Add(#[from] AddError),
     #[error("another module of cluster {0} is running on this driver")]
     Duplicate(i32),
+    #[error("{0}")]
+    NotReplaced(String),
     #[error("cannot connect to the archive: {0}")]
     Archive(#[from] archive_client::ConnectError),
     #[error("archive: {0}")]

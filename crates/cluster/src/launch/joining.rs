@@ -6,6 +6,7 @@ use client::{AddError, Client, ClientError, Connecting, Handle, Pending, Subscri
 use runtime::{Nanos, Now, Work};
 
 use super::error::StartError;
+use super::replacing::Replacing;
 use super::{ConsensusModule, LOOK_INTERVAL, Stage, StartupContext};
 use crate::config::{ChannelsConfig, Settings};
 use crate::counters::{self, Gauge, Gauges, Labels};
@@ -100,11 +101,21 @@ impl ConsensusModule {
         };
         let (channels, version) = (&self.config.channels, self.config.app_version);
         let handle = client.handle();
-        let peers = Peers::new(&handle, peers, &startup.settings, channels, version)
+        let mut peers = Peers::new(&handle, peers, &startup.settings, channels, version)
             .with_access(&startup.authenticator.member_access());
-        let config = startup.archive.clone();
-        let archive = ArchiveClient::connect(config, Box::new(NoCredentials), &handle, now)?;
+        startup.machines.update_peers(&mut peers, &startup.settings, channels);
         let joined = Joined { client, startup, services, peers, gauges };
+        if !joined.startup.machines.is_requesting() {
+            return self.begin_archive(joined, now);
+        }
+        self.stage = Stage::Replacing(Box::new(Replacing::new(joined)));
+        Ok(Work::done(1))
+    }
+
+    /// Begins to connect to the archive.
+    pub(super) fn begin_archive(&mut self, joined: Joined, now: Now) -> Result<Work, StartError> {
+        let (config, handle) = (joined.startup.archive.clone(), joined.client.handle());
+        let archive = ArchiveClient::connect(config, Box::new(NoCredentials), &handle, now)?;
         self.stage = Stage::Archive(Box::new((joined, archive)));
         Ok(Work::done(1))
     }

@@ -35,6 +35,7 @@ impl ConsensusModule {
             settings,
             archive: archive_config,
             progress,
+            machines,
             ..
         } = startup;
         let findings = std::mem::take(&mut directory.findings);
@@ -56,6 +57,7 @@ impl ConsensusModule {
                 .with_archive_stream(archive_stream),
             services,
             peers,
+            machines,
             egress: Egress::new(handle.clone(), announcement),
             sessions: SessionCounters::new(handle.clone(), self.config.member.cluster_id),
             ingress: Ingress::new(&handle, &settings, &self.config.channels),

@@ -6,10 +6,11 @@ use client::{ExclusivePublication, Pending};
 use runtime::{Nanos, Now};
 use wire::position::{Position, SessionId, TermId};
 
-use super::LogFault;
 use super::environment::Environment;
+use super::{LogArchive, LogFault};
 use crate::channels::{self, LogEnd, Tags};
 use crate::log_publisher::LogPublisher;
+use crate::members::ClusterMember;
 
 /// A destination that could not be added is requested again after this time. The cause may be
 /// temporary, such as a host name that does not resolve.
@@ -90,7 +91,8 @@ impl LogPublication {
             State::Adding(pending) => {
                 let Some(publication) = pending.poll()? else { return Ok(None) };
                 let session_id = publication.session_id();
-                self.destinations = destinations(environment, &publication);
+                let add = |channel| Destination::add(&publication, channel);
+                self.destinations = channels_of(environment).into_iter().map(add).collect();
                 self.state = State::Ready(Box::new(LogPublisher::new(publication)));
                 Ok(Some(session_id))
             }
@@ -113,7 +115,31 @@ impl LogPublication {
     }
 }
 
+impl LogArchive {
+    /// Uses these endpoints from now on. A leader sends its log to them at once.
+    pub(crate) fn set_members(&mut self, members: &[ClusterMember]) {
+        self.environment.settings.members = members.to_vec();
+        let Some(LogPublication { state: State::Ready(publisher), destinations, .. }) =
+            &mut self.publication
+        else {
+            return;
+        };
+        let publication = publisher.publication();
+        for (destination, channel) in destinations.iter_mut().zip(channels_of(&self.environment)) {
+            if destination.channel != channel {
+                // If the removal fails, the old destination stays until the next election.
+                drop(publication.remove_destination(&destination.channel));
+                *destination = Destination::add(publication, channel);
+            }
+        }
+    }
+}
+
 impl Destination {
+    fn add(publication: &ExclusivePublication, channel: String) -> Self {
+        Self { state: DestinationState::Adding(publication.add_destination(&channel)), channel }
+    }
+
     fn poll(&mut self, publication: &ExclusivePublication, now: Now) {
         match &mut self.state {
             DestinationState::Added => {}
@@ -162,16 +188,12 @@ fn log_end(
     Some(LogEnd { initial_term_id: TermId(0), term_length, mtu_length, position })
 }
 
-fn destinations(environment: &Environment, publication: &ExclusivePublication) -> Vec<Destination> {
+/// The channel of the destination for each other member, in the order of their ids.
+fn channels_of(environment: &Environment) -> Vec<String> {
     let settings = &environment.settings;
     if !channels::is_log_multi_destination(&settings.log) {
         return Vec::new();
     }
     let others = settings.members.iter().filter(|member| member.id != settings.own.id);
-    let add = |member: &crate::members::ClusterMember| {
-        let channel = channels::destination(&settings.log, &member.log).to_string();
-        let state = DestinationState::Adding(publication.add_destination(&channel));
-        Destination { channel, state }
-    };
-    others.map(add).collect()
+    others.map(|member| channels::destination(&settings.log, &member.log).to_string()).collect()
 }

@@ -90,6 +90,17 @@ pub(super) fn decode(
     Ok((introduction, options.difference(from, received.cluster_id, &theirs)))
 }
 
+/// The consensus endpoint that the introduction after a message names for its sender `from`. `None`
+/// if there is no introduction.
+pub(super) fn own_endpoint(message: &[u8], from: MemberId) -> Option<&str> {
+    let members = wire_introduction::Introduction::behind(message).ok()??.members;
+    let mut entries = std::str::from_utf8(members).ok()?.split(',');
+    entries.find_map(|entry| {
+        let (id, endpoint) = entry.split_once('=')?;
+        (id.parse() == Ok(from.0)).then_some(endpoint)
+    })
+}
+
 impl Options {
     pub(super) fn new(cluster_id: i32, members: &[ClusterMember]) -> Self {
         let endpoints: BTreeMap<i32, String> =

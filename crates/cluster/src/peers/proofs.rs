@@ -122,6 +122,31 @@ impl Proofs {
         !is_refused
     }
 
+    /// Like [`Proofs::accept`], for a notice about replaced machines. A member with a secret
+    /// demands a proof even from exempt members: these run Aeron, which sends no such notices.
+    pub(super) fn accept_notice(
+        &mut self,
+        from: MemberId,
+        bytes: &[u8],
+        session_id: SessionId,
+        report: impl FnOnce(String),
+    ) -> bool {
+        let split = Proof::split(bytes);
+        if self.keyed.is_none() || split.is_some_and(|(bytes, proof)| self.is_valid(bytes, &proof))
+        {
+            return true;
+        }
+        let from = Some(from).filter(|id| self.others.contains(id));
+        if self.reported.insert(from, session_id) != Some(session_id) {
+            report(describe(from, true, split.is_some()));
+        }
+        false
+    }
+
+    pub(super) const fn cluster_id(&self) -> i32 {
+        self.cluster_id
+    }
+
     /// Whether this member refuses messages of `member` that lack a valid proof. `member` is `None`
     /// for a message that does not name its sender. Such a message needs a proof only if no member
     /// is exempt, because an exempt member may have sent it.

@@ -3,17 +3,19 @@
 
 use cluster::authentication::{Authenticator, MemberAccess, Verdict};
 use consensus::ClusterSessionId;
-use runtime::Now;
 use runtime::config::Setting;
 use runtime::idle::IdleStrategy;
+use runtime::{Nanos, Now};
 
+use super::promotion::Promotion;
 use crate::monitor::{EventFormat, ListenAddress};
 
 /// Property name of [`RunOptions::authorisation`].
 pub(crate) const AUTHORISATION: &str = "aeron.cluster.authorisation.service.supplier";
 
 runtime::config! {
-    /// Idle strategies of a node's threads, the authorisation of its cluster, and its monitor.
+    /// Idle strategies of a node's threads, the authorisation of its cluster, its monitor, and
+    /// whether it is a standby.
     pub(crate) struct RunOptions {
         /// Idle strategy of the thread that runs consensus module and services. If unset, the key
         /// `idle` decides.
@@ -29,6 +31,14 @@ runtime::config! {
         monitor_address: Option<ListenAddress> = None, "coracle.monitor.address";
         /// How the node logs elections, snapshots and errors: text, json or none.
         event_format: EventFormat = EventFormat::Text, "coracle.monitor.event.format";
+        /// Consensus endpoints of a cluster's members: host:port,... If set, this node is a standby
+        /// of that cluster.
+        standby_of: Option<String> = None, "coracle.standby.of";
+        /// How often a standby looks for a new snapshot.
+        standby_interval: Nanos = Nanos::from_secs(10), "coracle.standby.interval";
+        /// true makes a standby the only member of a new cluster, unless the old cluster answers.
+        /// force does so in any case.
+        promotion: Promotion = Promotion::Off, "coracle.standby.promote";
     }
 }
 

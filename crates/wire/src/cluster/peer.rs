@@ -1,6 +1,8 @@
 //! Messages that a member receives on its consensus stream (108): those of other members, and the
 //! requests of backups and standbys. docs/election.md describes their use.
 
+pub mod replacement;
+
 use crate::bytes::SemanticVersion;
 use crate::cluster::backup::{BackupQuery, HeartbeatRequest, StandbySnapshot};
 use crate::cluster::ingress::ChallengeResponse;

@@ -1,0 +1,57 @@
+//! The stage `Replacing`: a new machine asks the members for the place of another one
+//! ([`crate::replacement`]). It sends no message of consensus before they have consented, so a
+//! request with a wrong member id does not disturb the cluster.
+
+use runtime::{Nanos, Now, Work};
+
+use super::error::StartError;
+use super::joining::Joined;
+use super::{ConsensusModule, LOOK_INTERVAL, Stage, StartupContext};
+use crate::counters::Gauge;
+
+/// After the consent, the members have this time to connect to the new machine. The next stages
+/// wait only briefly for the answer of a leader.
+const ANNOUNCEMENT_TIME: Nanos = Nanos::from_secs(1);
+
+pub(super) struct Replacing {
+    pub(super) joined: Joined,
+    /// `None` until the members have consented.
+    ends_at: Option<Nanos>,
+}
+
+impl Replacing {
+    pub(super) const fn new(joined: Joined) -> Self {
+        Self { joined, ends_at: None }
+    }
+}
+
+impl ConsensusModule {
+    pub(super) fn replace(
+        &mut self,
+        mut stage: Box<Replacing>,
+        now: Now,
+    ) -> Result<Work, StartError> {
+        let work = stage.joined.step(now)?;
+        let Joined { peers, gauges, startup, .. } = &mut stage.joined;
+        let StartupContext { machines, settings, directory, .. } = startup;
+        let mut findings = Vec::new();
+        peers.advance(now, |error| findings.push(error.to_string()));
+        let fragments = peers.receive(drop, |error| findings.push(error.to_string()));
+        let result = machines.advance(peers, (settings, &self.config.channels), &mut findings, now);
+        // The stage may last long, so the operator gets its messages at once.
+        for text in findings.iter().chain(result.as_ref().err()) {
+            directory.mark_file.record_error(now, text);
+            if let Some(errors) = gauges.get_mut(Gauge::Errors) {
+                errors.add(1);
+            }
+        }
+        result.map_err(StartError::NotReplaced)?;
+        if !machines.is_requesting()
+            && now.mono >= *stage.ends_at.get_or_insert(now.mono + ANNOUNCEMENT_TIME)
+        {
+            return self.begin_archive(stage.joined, now);
+        }
+        self.stage = Stage::Replacing(stage);
+        Ok(work.and(Work::done(fragments)).due(now.mono + LOOK_INTERVAL))
+    }
+}

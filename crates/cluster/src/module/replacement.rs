@@ -1,0 +1,27 @@
+//! Gives the endpoints of replaced machines to every part of the running module that uses them.
+
+use runtime::{Halt, Now};
+
+use super::{Module, add};
+use crate::counters::Gauge;
+
+impl Module {
+    /// Called in each full pass, after the messages of other members were received.
+    pub(super) fn advance_replacements(&mut self, now: Now) -> Result<(), Halt> {
+        let Self { machines, peers, settings, config, state, .. } = self;
+        match machines.advance(peers, (settings, &config.channels), &mut state.findings, now) {
+            Ok(false) => {}
+            Ok(true) => {
+                self.log.set_members(&settings.members);
+                self.core.set_ingress_endpoints(&settings.consensus.ingress_endpoints);
+                self.egress.set_ingress_endpoints(&settings.consensus.ingress_endpoints);
+            }
+            Err(text) => {
+                self.mark.record_error(now, &text);
+                add(&mut self.gauges, Gauge::Errors, 1);
+                return Err(Halt::Failed(text));
+            }
+        }
+        Ok(())
+    }
+}

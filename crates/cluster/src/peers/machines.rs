@@ -1,0 +1,203 @@
+//! The part of [`Peers`] that [`crate::replacement`] needs: exchanges notices about replaced
+//! machines, and changes the endpoints of members.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use consensus::MemberId;
+use runtime::Nanos;
+use wire::cluster::peer::replacement::MachineNotice;
+use wire::message::{Message, MessageHeader};
+use wire::position::SessionId;
+
+use super::proofs::Proofs;
+use super::senders::{Admission, Senders};
+use super::{Link, PeerError, Peers, introduction};
+use crate::channels;
+use crate::config::{ChannelsConfig, Settings};
+use crate::members::ClusterMember;
+use crate::replacement::{Machines, Notice, is_endpoint};
+
+/// Maximum number of events that wait for the caller. Senders repeat what is dropped.
+const EVENTS_MAX: usize = 64;
+/// Maximum number of machines outside of the list of members that are answered at a time.
+const OUTSIDERS_MAX: usize = 4;
+/// The publication to such a machine is closed after this time without an answer.
+const OUTSIDER_TIMEOUT: Nanos = Nanos::from_secs(5);
+
+/// What [`Peers::receive`] has found out about machines.
+pub(crate) enum MachineEvent {
+    Notice(Notice),
+    /// A machine with this consensus endpoint sends as a member that is elsewhere.
+    Refused(MemberId, String),
+}
+
+/// State of [`Peers`] about machines.
+#[derive(Default)]
+pub(super) struct MachineState {
+    senders: Senders,
+    /// The time of the last call of [`Peers::advance`].
+    now: Nanos,
+    events: VecDeque<MachineEvent>,
+    /// Publications to machines that are not in the list of members, by channel, each with the time
+    /// at which it is closed.
+    outsiders: BTreeMap<String, (Link, Nanos)>,
+}
+
+impl MachineState {
+    pub(super) fn advance(&mut self, now: Nanos) {
+        self.now = now;
+        self.outsiders.retain(|_, (link, until)| {
+            if let Link::Requested(pending) = link {
+                match pending.poll() {
+                    Ok(None) => {}
+                    Ok(Some(publication)) => *link = Link::Open(Box::new(publication)),
+                    Err(_) => *link = Link::Refused { again_at: *until },
+                }
+            }
+            now < *until
+        });
+    }
+
+    /// Queues a message if it is a notice with the required proof of the secret.
+    pub(super) fn receive_notice(
+        &mut self,
+        (bytes, session): (&[u8], SessionId),
+        proofs: &mut Proofs,
+        mut report: impl FnMut(String),
+    ) {
+        match Notice::decode(bytes, proofs.cluster_id()) {
+            Ok(Some(notice))
+                if proofs.accept_notice(notice.sender.id, bytes, session, &mut report) =>
+            {
+                self.push(MachineEvent::Notice(notice));
+            }
+            Ok(_) => {}
+            Err(text) => report(text),
+        }
+    }
+
+    /// Whether to accept a message of a type that has no introduction.
+    pub(super) fn accepts(&mut self, session: SessionId) -> bool {
+        self.senders.accepts(session, self.now)
+    }
+
+    /// Whether to accept a message that may have an introduction.
+    pub(super) fn admit(
+        &mut self,
+        (member, session): (MemberId, SessionId),
+        bytes: &[u8],
+        report: impl FnOnce(String),
+    ) -> bool {
+        let named = introduction::own_endpoint(bytes, member);
+        let admission = self.senders.on_introduction((member, session), named, self.now);
+        let Admission::Refuse { is_first } = admission else { return true };
+        let named = named.filter(|endpoint| is_endpoint(endpoint));
+        if is_first {
+            report(format!(
+                "refused the machine at {}, which sends as member {}: another machine is that \
+                 member (docs/membership.md, \"Replace a machine\")",
+                named.unwrap_or("an unknown address"),
+                member.0
+            ));
+        }
+        if let Some(endpoint) = named {
+            self.push(MachineEvent::Refused(member, endpoint.to_string()));
+        }
+        false
+    }
+
+    fn push(&mut self, event: MachineEvent) {
+        if self.events.len() < EVENTS_MAX {
+            self.events.push_back(event);
+        }
+    }
+}
+
+impl Peers {
+    pub(crate) fn next_machine_event(&mut self) -> Option<MachineEvent> {
+        self.machines.events.pop_front()
+    }
+
+    /// Whether a process receives the messages to this member.
+    pub(crate) fn is_connected(&self, member: MemberId) -> bool {
+        matches!(self.links.get(&member), Some((_, Link::Open(it))) if it.is_connected())
+    }
+
+    /// Sends to the endpoints in `settings` from now on. Of a member that is in `machines`, accepts
+    /// only the messages of that machine.
+    pub(crate) fn set_members(
+        &mut self,
+        settings: &Settings,
+        config: &ChannelsConfig,
+        machines: &Machines,
+    ) {
+        self.options = introduction::Options::new(settings.cluster_id, &settings.members);
+        for member in &settings.members {
+            let Some((channel, link)) = self.links.get_mut(&member.id) else { continue };
+            let is_announced = machines.get(member.id).is_some();
+            self.machines.senders.set(member.id, &member.consensus, is_announced);
+            let present = channel_to(member, settings, config);
+            if *channel != present {
+                *link = Link::Requested(
+                    self.handle.add_exclusive_publication(&present, self.stream_id),
+                );
+                *channel = present;
+            }
+        }
+    }
+
+    /// Sends a notice to all other members, as far as that is possible now.
+    pub(crate) fn broadcast(&mut self, notice: &Notice) -> Result<(), PeerError> {
+        let bytes = notice.encode(self.proofs.cluster_id())?;
+        for (&member, (_, link)) in &mut self.links {
+            offer(link, &bytes, member, &self.proofs);
+        }
+        Ok(())
+    }
+
+    /// Sends a notice to the machine that sends as `member` from `endpoint`. The first notices are
+    /// dropped, until the publication to that machine is connected.
+    pub(crate) fn answer(
+        &mut self,
+        (member, endpoint): (MemberId, String),
+        notice: &Notice,
+        settings: &Settings,
+        config: &ChannelsConfig,
+    ) -> Result<(), PeerError> {
+        let outsider = ClusterMember { consensus: endpoint, ..settings.own.clone() };
+        let channel = channel_to(&outsider, settings, config);
+        let MachineState { outsiders, now, .. } = &mut self.machines;
+        if outsiders.len() >= OUTSIDERS_MAX && !outsiders.contains_key(&channel) {
+            return Ok(());
+        }
+        let (link, until) = outsiders.entry(channel).or_insert_with_key(|channel| {
+            let pending = self.handle.add_exclusive_publication(channel, self.stream_id);
+            (Link::Requested(pending), *now + OUTSIDER_TIMEOUT)
+        });
+        // A publication that the driver has refused expires, so that it is requested again.
+        if matches!(link, Link::Open(_)) {
+            *until = *now + OUTSIDER_TIMEOUT;
+        }
+        offer(link, &notice.encode(self.proofs.cluster_id())?, member, &self.proofs);
+        Ok(())
+    }
+}
+
+/// Whether a message is a notice about replaced machines.
+pub(super) fn is_notice(bytes: &[u8]) -> bool {
+    MessageHeader::decode(bytes).is_ok_and(|it| it.template_id == MachineNotice::TEMPLATE_ID)
+}
+
+fn channel_to(member: &ClusterMember, settings: &Settings, config: &ChannelsConfig) -> String {
+    let binds_source = config.consensus_control_enabled;
+    channels::consensus_publication(&settings.peers, &settings.own, member, binds_source)
+        .to_string()
+}
+
+/// Drops the notice if it cannot be sent now: notices are repeated.
+fn offer(link: &mut Link, bytes: &[u8], to: MemberId, proofs: &Proofs) {
+    let Link::Open(publication) = link else { return };
+    let mut message = bytes.to_vec();
+    message.extend(proofs.create(to, bytes).iter().flat_map(|proof| proof.to_bytes()));
+    let _ = publication.offer(&message);
+}

@@ -1,0 +1,137 @@
+//! Accepts the messages of only one machine for each member id.
+//!
+//! A second machine sends under the same id if a replaced machine comes back, or if an operator has
+//! started a node with a wrong id. Each introduction names the consensus endpoint of its sender.
+//! Messages without one are recognised by the session id of their publication.
+
+use std::collections::BTreeMap;
+
+use consensus::MemberId;
+use runtime::Nanos;
+use wire::position::SessionId;
+
+/// The machine at a member's listed endpoint excludes other senders for this time after its last
+/// message.
+const EXCLUSION_TIME: Nanos = Nanos::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Senders(BTreeMap<MemberId, Sender>);
+
+#[derive(Default)]
+struct Sender {
+    /// The member's consensus endpoint in this member's list.
+    endpoint: String,
+    /// Whether the member's machine has announced `endpoint` itself. If not, the machine may know
+    /// its host by another name.
+    is_announced: bool,
+    /// The last publication whose introduction was accepted, and the endpoint that it named.
+    accepted: Option<(SessionId, Option<String>)>,
+    /// When a publication that has named `endpoint` last sent a message.
+    heard_at: Option<Nanos>,
+    /// The last publication that was refused, and whether that was reported.
+    refused: Option<(SessionId, bool)>,
+}
+
+/// What to do with a message that has an introduction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    Accept,
+    /// `is_first` is true once for each publication, so that it is reported only once.
+    Refuse {
+        is_first: bool,
+    },
+}
+
+impl Senders {
+    /// Sets the listed endpoint of a member. Refuses its old machine, if this is a replacement.
+    pub(super) fn set(&mut self, member: MemberId, endpoint: &str, is_announced: bool) {
+        let sender = self.0.entry(member).or_default();
+        if sender.endpoint != endpoint {
+            let old = sender.accepted.take_if(|(_, named)| named.as_deref() != Some(endpoint));
+            sender.refused = old.map(|(session, _)| (session, false));
+            (sender.endpoint, sender.heard_at) = (endpoint.to_string(), None);
+        }
+        sender.is_announced = is_announced;
+    }
+
+    /// `named` is the endpoint that the introduction names for its sender. Members of Aeron send no
+    /// introduction, and so name none.
+    pub(super) fn on_introduction(
+        &mut self,
+        (member, session): (MemberId, SessionId),
+        named: Option<&str>,
+        now: Nanos,
+    ) -> Admission {
+        let Some(sender) = self.0.get_mut(&member) else { return Admission::Accept };
+        let is_heard = sender.heard_at.is_some_and(|at| now < at + EXCLUSION_TIME);
+        let is_refused = match named {
+            Some(named) => named != sender.endpoint && (sender.is_announced || is_heard),
+            None => sender.is_announced && is_heard,
+        };
+        if is_refused {
+            let is_first = sender.refused.replace((session, true)) != Some((session, true));
+            return Admission::Refuse { is_first };
+        }
+        sender.refused.take_if(|(refused, _)| *refused == session);
+        sender.accepted = Some((session, named.map(str::to_string)));
+        sender.on_message(session, now);
+        Admission::Accept
+    }
+
+    /// Whether to accept a message of a type that has no introduction.
+    pub(super) fn accepts(&mut self, session: SessionId, now: Nanos) -> bool {
+        self.0.values_mut().all(|sender| {
+            sender.on_message(session, now);
+            sender.refused.is_none_or(|(refused, _)| refused != session)
+        })
+    }
+}
+
+impl Sender {
+    fn on_message(&mut self, session: SessionId, now: Nanos) {
+        if let Some((accepted, Some(named))) = &self.accepted
+            && *accepted == session
+            && *named == self.endpoint
+        {
+            self.heard_at = Some(now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OLD: (MemberId, SessionId) = (MemberId(2), SessionId(1));
+    const NEW: (MemberId, SessionId) = (MemberId(2), SessionId(2));
+
+    fn with_old_machine() -> Senders {
+        let mut senders = Senders::default();
+        senders.set(OLD.0, "c:2", false);
+        assert_eq!(senders.on_introduction(OLD, Some("c:2"), Nanos(0)), Admission::Accept);
+        senders
+    }
+
+    #[test]
+    fn all_messages_of_a_replaced_machine_are_refused() {
+        let (mut senders, now) = (with_old_machine(), Nanos::from_secs(9));
+        senders.set(NEW.0, "x:2", true);
+        assert!(!senders.accepts(OLD.1, now));
+        for is_first in [true, false] {
+            let admission = senders.on_introduction(OLD, Some("c:2"), now);
+            assert_eq!(admission, Admission::Refuse { is_first });
+        }
+        assert_eq!(senders.on_introduction(NEW, Some("x:2"), now), Admission::Accept);
+        assert!(senders.accepts(NEW.1, now) && !senders.accepts(OLD.1, now));
+        assert_ne!(senders.on_introduction(OLD, None, now), Admission::Accept, "Aeron");
+    }
+
+    #[test]
+    fn another_name_is_accepted_only_while_the_listed_machine_is_silent() {
+        let (mut senders, second) = (with_old_machine(), Nanos::from_secs);
+        assert!(senders.accepts(OLD.1, second(5)));
+        assert_ne!(senders.on_introduction(NEW, Some("x:2"), second(5)), Admission::Accept);
+        assert_eq!(senders.on_introduction(NEW, Some("x:2"), second(7)), Admission::Accept);
+        assert!(senders.accepts(NEW.1, second(7)));
+    }
+}

@@ -1,0 +1,117 @@
+//! Performs the I/O for [`Replacements`]: passes on the notices of other machines, sends the
+//! answers, and stores the machines.
+
+use std::io;
+
+use runtime::{Now, Ports};
+
+use super::file::{FILE_NAME, MachinesFile};
+use super::notice::unreachable_endpoint;
+use super::{Action, Replacements};
+use crate::config::{ChannelsConfig, Config, Settings};
+use crate::members;
+use crate::peers::{MachineEvent, Peers};
+
+/// The replacements that a member knows, and the file that stores them.
+pub(crate) struct MachineExchange {
+    decisions: Replacements,
+    file: MachinesFile,
+}
+
+impl MachineExchange {
+    /// Reads the file, and changes `settings` to the endpoints that are in force. Blocks.
+    pub(crate) fn open(
+        config: &Config,
+        settings: &mut Settings,
+        ports: &Ports,
+        now: Now,
+    ) -> io::Result<Self> {
+        if let Some(endpoint) = unreachable_endpoint(&settings.own)
+            && config.member.replace
+        {
+            let text = format!(
+                "cannot replace a member with the endpoint {endpoint}: the other members take over \
+                 this member's endpoints, so these must be host:port as the others reach them"
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        }
+        let opened = MachinesFile::open(ports, &config.member.directory);
+        let (file, machines) = opened
+            .map_err(|error| io::Error::new(error.kind(), format!("{FILE_NAME}: {error}")))?;
+        let random = || ports.rng("replacement").next_u64().cast_signed() ^ now.epoch.0;
+        let request_id = config.member.replace.then(random);
+        let decisions = Replacements::new(&settings.own, &settings.members, machines, request_id);
+        let exchange = Self { decisions, file };
+        exchange.update_settings(settings);
+        Ok(exchange)
+    }
+
+    /// Whether this machine still waits for the consent of the members.
+    pub(crate) const fn is_requesting(&self) -> bool {
+        self.decisions.is_requesting()
+    }
+
+    /// Makes `peers` use the endpoints in `settings`, and refuse replaced machines.
+    pub(crate) fn update_peers(
+        &self,
+        peers: &mut Peers,
+        settings: &Settings,
+        channels: &ChannelsConfig,
+    ) {
+        peers.set_members(settings, channels, self.decisions.machines());
+    }
+
+    /// Call this after `peers` has received messages. Returns whether the endpoints in `settings`
+    /// may have changed. Adds messages for the error log to `findings`.
+    ///
+    /// # Errors
+    /// Why the member must end: it was replaced, or its request was refused.
+    pub(crate) fn advance(
+        &mut self,
+        peers: &mut Peers,
+        (settings, channels): (&mut Settings, &ChannelsConfig),
+        findings: &mut Vec<String>,
+        now: Now,
+    ) -> Result<bool, String> {
+        let decisions = &mut self.decisions;
+        decisions.on_tick(now.mono, |member| peers.is_connected(member));
+        while let Some(event) = peers.next_machine_event() {
+            match event {
+                MachineEvent::Notice(notice) => decisions.on_notice(&notice, now.mono),
+                MachineEvent::Refused(member, endpoint) => decisions.on_refused(member, endpoint),
+            }
+        }
+        let mut has_changed = false;
+        for action in decisions.take_actions() {
+            let mut sent = Ok(());
+            match action {
+                Action::Broadcast(kind) => sent = peers.broadcast(&self.decisions.notice(kind)),
+                Action::Answer { member, endpoint, kind } => {
+                    let notice = self.decisions.notice(kind);
+                    sent = peers.answer((member, endpoint), &notice, settings, channels);
+                }
+                Action::Apply => {
+                    self.file.store(self.decisions.machines());
+                    self.update_settings(settings);
+                    self.update_peers(peers, settings, channels);
+                    has_changed = true;
+                }
+                Action::Report(text) => findings.push(text),
+                Action::Fail(text) => return Err(text),
+            }
+            findings.extend(sent.err().map(|error| error.to_string()));
+        }
+        if let Err(error) = self.file.poll() {
+            findings.push(format!(
+                "cannot write {FILE_NAME}: {error}; after a restart this member learns the \
+                 endpoints from the others again"
+            ));
+        }
+        Ok(has_changed)
+    }
+
+    fn update_settings(&self, settings: &mut Settings) {
+        settings.members = self.decisions.members().to_vec();
+        settings.consensus.ingress_endpoints = members::ingress_endpoints(&settings.members);
+    }
+}

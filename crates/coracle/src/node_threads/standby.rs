@@ -1,0 +1,51 @@
+//! Runs a standby on a thread of its own, as a [`Node`].
+
+use std::io::{self, Write as _};
+use std::sync::Arc;
+
+use cluster_service::ClusteredService;
+use node::Config;
+use os::thread::AgentThread;
+use runtime::Nanos;
+use runtime::active_clock::{ActiveClock, ActiveClockAgent};
+
+use super::{Node, NodePart, NodeStartError};
+use crate::relief_thread::ReliefThread;
+
+/// The most by which the clock of the agents advances during a pause of the whole process.
+const CLOCK_STEP_MAX: Nanos = Nanos::from_secs(1);
+
+impl Node {
+    /// `source` has the consensus endpoints of the members, and the interval of queries for new
+    /// snapshots. The secrets in `config` must have been read.
+    pub(crate) fn launch_standby(
+        config: Config,
+        source: (&str, Nanos),
+        services: Vec<Box<dyn ClusteredService>>,
+    ) -> Result<Self, NodeStartError> {
+        let directory = config.driver.directory.path.clone();
+        let follows_umask = config.driver.directory.follows_umask.unwrap_or(false);
+        os::permissions::follow_umask(&directory, follows_umask);
+        // `true`: the thread has sockets, on which it may wait.
+        let strategy = config.idle.strategy(true);
+        let (ports, now) = (os::ports(None)?, os::clock::now());
+        let standby =
+            node::standby::launch(config, source, services, Box::new(report), &ports, now);
+        let standby = standby.map_err(io::Error::other)?;
+        let (clock, network) = (Arc::new(ActiveClock::new(CLOCK_STEP_MAX, now)), ports.network);
+        let relief = ReliefThread::spawn(
+            standby.relief(),
+            Arc::clone(&clock),
+            strategy,
+            Arc::clone(&network),
+        )?;
+        let agent = Box::new(ActiveClockAgent::new(Box::new(standby), clock));
+        let threads = vec![(NodePart::Cluster, AgentThread::spawn(agent, strategy, network)?)];
+        Ok(Self { directory, threads, _relief: relief, close_handle: None, monitor: None })
+    }
+}
+
+/// Writes a line for the operator to standard error. If that was closed, the line is dropped.
+pub(crate) fn report(text: &str) {
+    let _ = writeln!(io::stderr(), "{text}");
+}

@@ -1,0 +1,43 @@
+//! The message with which members of Coracle replace the machine of a member (docs/membership.md).
+//!
+//! It is sent on the consensus stream. Aeron has no message with this template id, and ignores it.
+
+use crate::message::{message, messages};
+
+/// Value of [`MachineNotice::kind`]: the sender only passes on the replacements that it knows.
+pub const ANNOUNCEMENT: u8 = 0;
+/// Value of [`MachineNotice::kind`]: the sender asks to replace the machine of its member id.
+pub const REQUEST: u8 = 1;
+/// Value of [`MachineNotice::kind`]: the machine that a request wants to replace does not answer.
+pub const CONSENT: u8 = 2;
+/// Value of [`MachineNotice::kind`]: the machine that a request wants to replace may still run.
+pub const OBJECTION: u8 = 3;
+
+message! {
+    /// The machine that has last replaced another one as a member.
+    Machine {
+        /// Counts the replacements of the member. Of two entries, the higher one is in force.
+        generation: i32,
+    } [
+        /// Id and endpoints, as in `aeron.cluster.members`.
+        member
+    ]
+}
+
+messages! {
+    /// Messages about the machines of members.
+    pub enum Replacement<'a>: schema 111 version 17 {
+        /// A request to replace a machine, the answer to one, or an announcement. Each of them also
+        /// lists the replacements that the sender knows.
+        MachineNotice = 9020 {
+            /// A random number of the requesting process, which answers repeat; 0 in announcements.
+            request_id: i64,
+            cluster_id: i32,
+            /// [`ANNOUNCEMENT`], [`REQUEST`], [`CONSENT`] or [`OBJECTION`].
+            kind: u8,
+        } (machines: Machine<'a>) [
+            /// Id and endpoints of the sender, as in `aeron.cluster.members`.
+            sender
+        ]
+    }
+}
