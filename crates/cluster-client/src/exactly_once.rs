@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use runtime::{Nanos, Now, Work};
-use wire::numbered::MARKED_HEADER_LENGTH;
+use wire::numbered::{MARKED_HEADER_LENGTH, NOT_NUMBERED};
 
 use crate::client::ClusterClient;
 use crate::egress::EgressEvent;
@@ -125,6 +125,7 @@ pub struct ExactlyOnce {
     last_given_up: Option<i64>,
     last_error: Option<SessionError>,
     sessions_lost: u64,
+    refused_as_unnumbered: u64,
     /// Why no more messages are sent; `None` while messages can still be sent.
     ended: Option<ExactlyOnceError>,
 }
@@ -148,6 +149,7 @@ impl ExactlyOnce {
             last_given_up: None,
             last_error: None,
             sessions_lost: 0,
+            refused_as_unnumbered: 0,
             ended: None,
         }
     }
@@ -356,7 +358,10 @@ impl ExactlyOnce {
                 Answer::Executed { number, payload } => {
                     on_event(ExactlyOnceEvent::Answer { number, payload });
                 }
-                Answer::Foreign => on_event(ExactlyOnceEvent::Message { timestamp, payload }),
+                Answer::Foreign => {
+                    self.refused_as_unnumbered += u64::from(payload == NOT_NUMBERED);
+                    on_event(ExactlyOnceEvent::Message { timestamp, payload });
+                }
                 Answer::Forgotten { expected } => forgotten = Some(expected),
                 Answer::Nothing => {}
             },
@@ -455,6 +460,19 @@ impl ExactlyOnce {
     #[must_use]
     pub const fn cluster(&self) -> &ClusterClient {
         &self.cluster
+    }
+
+    /// The current session, for messages without numbers, such as those of a
+    /// [`ReportReceiver`](crate::reports::ReportReceiver). Do not poll it: answers would be lost.
+    pub const fn cluster_mut(&mut self) -> &mut ClusterClient {
+        &mut self.cluster
+    }
+
+    /// How many messages of this client the service has refused because they have no number.
+    /// [`ExactlyOnce::poll_events`] passes on each refusal as a message with the service's text.
+    #[must_use]
+    pub const fn refused_as_unnumbered(&self) -> u64 {
+        self.refused_as_unnumbered
     }
 
     /// Returns the current session, so that the caller can close it or continue to use it.

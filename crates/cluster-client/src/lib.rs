@@ -32,6 +32,7 @@ mod ingress_claim;
 mod kept_session;
 pub mod numbered;
 mod query;
+pub mod reports;
 mod session;
 mod transport;
 

@@ -1,5 +1,7 @@
 //! [`Cluster`]: the handle through which a service uses the cluster while it handles an event.
 
+mod broadcast;
+mod library_counter;
 mod recording;
 
 use client::Handle;
@@ -10,6 +12,7 @@ use crate::message_claim::MessageClaim;
 use crate::requests::{MessageTooLong, Requests};
 use crate::service::{ClusterSessionId, TimerId};
 
+pub(crate) use library_counter::LibraryCounter;
 pub use recording::Recording;
 
 /// Context of the log event that the service is handling.
@@ -304,7 +307,8 @@ impl<'a> Cluster<'a> {
         self.requests.schedule_timer(timer.0, deadline, self.event.position);
     }
 
-    /// Cancels a timer. If its event is already in the log, the service still receives it.
+    /// Cancels a timer. If its event is already in the log, the service still receives it:
+    /// [`Timers`](crate::Timers) recognises such events.
     pub fn cancel_timer(&mut self, timer: TimerId) {
         self.requests.cancel_timer(timer.0, self.event.position);
     }

@@ -24,6 +24,7 @@
 //! So the code calls messages and clients with epochs "marked", and those of the first version
 //! "plain".
 
+mod numbered_only;
 mod records;
 #[cfg(test)]
 mod tests;

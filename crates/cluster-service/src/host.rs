@@ -15,6 +15,7 @@ use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::log::{
     ClusterAction, ClusterActionRequest, Log, NewLeadershipTermEvent, SessionOpenEvent,
 };
+use wire::cluster::state_hash::StateHash;
 use wire::cluster::{Role, TimeUnit};
 use wire::position::{Position, SessionId};
 
@@ -24,6 +25,7 @@ use crate::requests::Requests;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
 use crate::session::{Session, Sessions};
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};
+use crate::state_hash::next_hash_time;
 
 /// What to do after an event has been handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +54,8 @@ pub(crate) struct Host {
     /// Whether the service sends messages to clients.
     is_responder: bool,
     app_version: SemanticVersion,
+    /// The cluster time from which the next state hash is due.
+    next_hash_time: i64,
 }
 
 impl Host {
@@ -77,6 +81,7 @@ impl Host {
             has_unfinished_snapshot: false,
             is_responder: config.is_responder,
             app_version: SemanticVersion(config.app_version),
+            next_hash_time: i64::MIN,
         }
     }
 
@@ -247,9 +252,29 @@ impl Host {
         if let Some((header, payload)) = SessionMessageHeader::split(message) {
             self.event.position = position;
             self.on_session_message(&header, payload);
+            if self.event.time >= self.next_hash_time {
+                self.report_state_hash();
+            }
             return Ok(EventOutcome::Continue);
         }
-        self.on_other_message(message, position, handle)
+        let outcome = self.on_other_message(message, position, handle)?;
+        if self.event.time >= self.next_hash_time {
+            self.report_state_hash();
+        }
+        Ok(outcome)
+    }
+
+    /// Queues the hash of the service's state for the consensus module, if the service has one.
+    #[cold]
+    fn report_state_hash(&mut self) {
+        let Event { time, time_unit, position, member_id, service_id, .. } = self.event;
+        self.next_hash_time = next_hash_time(time, time_unit);
+        let mut hash = None;
+        self.call("state_hash", |service, _| hash = service.state_hash());
+        let Some(hash) = hash.map(u64::cast_signed) else { return };
+        let log_position = position.0;
+        let message = StateHash { log_position, hash, service_id, member_id, cluster_id: -1 };
+        self.requests.report_state_hash(&message);
     }
 
     /// Handles every message that [`SessionMessageHeader::split`] does not decode. That function is

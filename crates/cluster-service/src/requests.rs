@@ -2,6 +2,7 @@
 
 use wire::cluster::ingress::{SessionMessageHeader, payload_length_max};
 use wire::cluster::service::{CancelTimer, CloseSession, ScheduleTimer};
+use wire::cluster::state_hash::StateHash;
 use wire::message::Message;
 use wire::position::Position;
 
@@ -104,6 +105,10 @@ impl Requests {
 
     pub(crate) fn close_session(&mut self, cluster_session_id: i64, at: Position) {
         self.push(&CloseSession { cluster_session_id }, at);
+    }
+
+    pub(crate) fn report_state_hash(&mut self, hash: &StateHash) {
+        self.push(hash, Position(hash.log_position));
     }
 
     /// Adds a message that this service sends through the log to all services.

@@ -148,6 +148,15 @@ pub trait ClusteredService: Send {
     fn take_snapshot(&mut self, cluster: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>)
     -> Step;
 
+    /// A hash of the replicated state, which the members compare: see docs/state-hash.md and
+    /// [`StateHasher`](crate::StateHasher). With `None`, nothing is compared.
+    ///
+    /// The container calls this method after the first event in each second of the cluster's time.
+    /// Clients wait meanwhile, so a service with a large state updates the hash with each change.
+    fn state_hash(&self) -> Option<u64> {
+        None
+    }
+
     /// This member has become leader or follower. This is not an event of the log, so the state
     /// must not depend on it.
     fn on_role_change(&mut self, cluster: &mut Cluster<'_>, role: Role) {

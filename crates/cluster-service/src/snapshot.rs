@@ -1,6 +1,12 @@
 //! [`SnapshotWriter`]: takes the messages that a service writes into its snapshot.
 
+mod records;
+mod sections;
+
+use self::sections::{SectionCalls, SectionProgress};
 use crate::requests::PAYLOAD_LENGTH_MAX;
+
+pub use records::{InvalidRecord, encode_words, split_words};
 
 /// Takes the messages of a snapshot. When the snapshot is loaded,
 /// [`on_snapshot`](crate::service::ClusteredService::on_snapshot) gets them in the same order, one
@@ -9,9 +15,10 @@ use crate::requests::PAYLOAD_LENGTH_MAX;
 /// The writer stores messages until they are sent to the archive, so that a write never fails. A
 /// service with much state returns [`Step::More`](crate::service::Step::More) whenever
 /// [`SnapshotWriter::is_full`] is true, and continues after [`SnapshotWriter::last`] in the next
-/// call.
+/// call. [`SnapshotWriter::section`] and [`SnapshotWriter::map`] do both for the service.
 pub struct SnapshotWriter<'a> {
     pending: &'a mut PendingSnapshot,
+    calls: SectionCalls,
 }
 
 /// The messages of a snapshot that wait to be sent to the archive. All calls of
@@ -28,6 +35,7 @@ pub struct PendingSnapshot {
     sent: usize,
     /// See [`SnapshotWriter::longest`]; `None` until the container sets it.
     longest: Option<usize>,
+    sections: SectionProgress,
 }
 
 /// [`SnapshotWriter::is_full`] is true if at least this many bytes wait to be sent to the archive.
@@ -37,19 +45,23 @@ impl<'a> SnapshotWriter<'a> {
     /// Creates a writer that adds messages to `pending`. Containers do this for services, and tests
     /// can do it too.
     pub fn new(pending: &'a mut PendingSnapshot) -> Self {
-        Self { pending }
+        Self { pending, calls: SectionCalls::default() }
     }
 
     /// Adds a message of at most [`SnapshotWriter::longest`] bytes. With a longer one the snapshot
     /// may fail: the error log then names the length and the limit, and the service continues.
     pub fn write(&mut self, message: &[u8]) {
+        self.write_parts(&[message]);
+    }
+
+    fn write_parts(&mut self, parts: &[&[u8]]) {
         let pending = &mut *self.pending;
         if pending.sent == pending.ends.len() {
             pending.bytes.clear();
             pending.ends.clear();
             pending.sent = 0;
         }
-        pending.bytes.extend_from_slice(message);
+        parts.iter().for_each(|part| pending.bytes.extend_from_slice(part));
         pending.ends.push(pending.bytes.len());
     }
 

@@ -16,6 +16,7 @@ mod media_driver;
 mod members;
 mod options;
 mod query;
+mod reports;
 mod worker;
 
 use std::fmt;
@@ -165,6 +166,8 @@ impl ClusterConnection {
     /// Returns the next answer to [`ClusterConnection::send`], other message of the service, or
     /// event of the connection. Returns `None` if nothing arrives within `timeout`.
     ///
+    /// The call acknowledges each [`Received::Report`] that earlier calls have returned.
+    ///
     /// # Errors
     /// The connection has ended, and everything that arrived before was returned.
     pub fn receive(&self, timeout: Duration) -> Result<Option<Received>, ConnectionError> {
@@ -176,6 +179,7 @@ impl ClusterConnection {
     /// # Errors
     /// As [`ClusterConnection::receive`].
     pub async fn receive_async(&self) -> Result<Received, ConnectionError> {
+        self.mailbox.confirm_reports();
         Call::new(&self.mailbox).receive().await
     }
 
@@ -197,6 +201,7 @@ impl ClusterConnection {
     pub fn close(&self) -> Result<(), ConnectionError> {
         let flushed = block_on(pin!(self.flush_async()), self.timeout);
         let flushed = flushed.unwrap_or_else(|| Err(answer_timeout(&self.mailbox, self.timeout)));
+        self.mailbox.confirm_reports();
         self.worker.stop();
         flushed
     }

@@ -102,10 +102,11 @@ pub use wait::Wait;
 /// Everything that is needed to write a service.
 pub mod service {
     pub use cluster_service::cluster::GaugeId;
+    pub use cluster_service::snapshot::{InvalidRecord, encode_words, split_words};
     pub use cluster_service::{
         Admission, CloseReason, Cluster, ClusterSessionId, ClusteredService, Deduplication,
-        DeduplicationLimits, LeadershipTerm, MessageClaim, Payload, Role, SendError,
-        SnapshotWriter, Step, TimerId,
+        DeduplicationLimits, LeadershipTerm, MessageClaim, Outbox, OutboxError, OutboxLimits,
+        Payload, Role, SendError, SnapshotWriter, StateHasher, Step, TimerId, Timers,
     };
     pub use runtime::{Nanos, Now, Work};
 }

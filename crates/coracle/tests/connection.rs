@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use coracle::archive_client::Secret;
 use coracle::connection::{ConnectionStatus, DriverChoice, Received};
-use coracle::node::{Members, Settings};
+use coracle::node::{EchoService, Members, Settings};
 use coracle::service::{
-    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, SnapshotWriter, Step,
+    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, Outbox, SnapshotWriter,
+    Step,
 };
 use coracle::{ClusterConnection, ConnectOptions, ConnectionError, Driver, Node, driver};
 
@@ -274,4 +275,92 @@ fn without_a_leader_the_error_names_the_endpoints_and_no_file_is_left() {
         "{error}"
     );
     assert_eq!(fixture.embedded_drivers(), 0);
+}
+
+/// Sends each numbered message as a report to recipient 7, as many times as its first byte says.
+/// Closes all sessions after the message "\0close".
+#[derive(Default)]
+struct Reporter {
+    deduplication: Deduplication,
+    outbox: Outbox,
+}
+
+impl ClusteredService for Reporter {
+    fn on_snapshot(&mut self, _: &mut Cluster<'_>, _: &[u8]) {}
+
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClusterSessionId>,
+        message: &[u8],
+    ) {
+        let session = session.unwrap();
+        if self.outbox.on_message(cluster, session, message) {
+            return;
+        }
+        match self.deduplication.admit_numbered(cluster, message) {
+            Admission::Execute { header, payload } => {
+                (0..payload[0])
+                    .for_each(|_| assert!(self.outbox.send(cluster, 7, payload).is_ok()));
+                let _ = cluster.send(session, self.deduplication.answer(header, b""));
+                if payload == b"\0close" {
+                    cluster.close_session(session);
+                }
+            }
+            Admission::Reply(answer) => drop(cluster.send(session, answer)),
+            Admission::Ignore => {}
+        }
+    }
+
+    fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
+        Step::Done
+    }
+}
+
+fn next_report(cluster: &ClusterConnection) -> Result<u64, ConnectionError> {
+    loop {
+        match cluster.receive(WAIT)? {
+            Some(Received::Report { number, .. }) => return Ok(number),
+            Some(Received::NewSession { .. } | Received::NewLeader { .. }) => {}
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn reports_arrive_once_despite_back_pressure_lost_sessions_and_new_processes() {
+    let fixture = Fixture::new(28_700);
+    let _node = fixture.launch(Reporter::default());
+    let options = || fixture.options().term_length(64 << 10).recipient(7);
+    let first = connect(options()).unwrap();
+    // 200 reports of 200 bytes, four times: more than the client's stream and the window hold.
+    (0..4).for_each(|_| assert!(first.request(&[200; 200]).is_ok()));
+    (1..=100).for_each(|number| assert_eq!(next_report(&first), Ok(number)));
+    first.request(b"\0close").unwrap();
+    (101..=700).for_each(|number| assert_eq!(next_report(&first), Ok(number)));
+    first.close().unwrap();
+    let second = connect(options()).unwrap();
+    assert_eq!(next_report(&second), Ok(701));
+    let third = connect(options().reports_after(799)).unwrap();
+    assert_eq!(next_report(&third), Ok(800));
+    let error = std::iter::repeat_with(|| next_report(&second)).find_map(Result::err).unwrap();
+    let text = "a client that connected later receives the reports of recipient 7";
+    assert_eq!(error.to_string(), text);
+}
+
+#[test]
+fn a_connection_without_numbers_learns_that_the_service_needs_them() {
+    let fixture = Fixture::new(28_720);
+    let _node = fixture.launch(Reporter::default());
+    let cluster = connect(fixture.options().numbered(false)).unwrap();
+    cluster.send(b"hello").unwrap();
+    assert_eq!(cluster.receive(WAIT), Err(ConnectionError::ServiceNeedsNumbers));
+}
+
+#[test]
+fn a_recipient_learns_that_the_service_has_no_outbox() {
+    let fixture = Fixture::new(28_740);
+    let _node = fixture.launch(EchoService::default());
+    let result = connect(fixture.options().recipient(7)).and_then(|it| it.receive(WAIT));
+    assert!(result.unwrap_err().to_string().starts_with("the service sends no reports"));
 }

@@ -207,7 +207,11 @@ impl ClusteredService for OrderBookService {
         let send = |cluster: &mut Cluster<'_>, answer: &[u8]| {
             let _ = session.map(|session| cluster.send(session, answer));
         };
-        match self.deduplication.admit(message) {
+        let admission = match session {
+            Some(_) => self.deduplication.admit_numbered(cluster, message),
+            None => self.deduplication.admit(message),
+        };
+        match admission {
             Admission::Execute { header, payload } => {
                 let report = self.execute(header.client, header.number, payload);
                 send(cluster, self.deduplication.answer(header, &report.encode()));
@@ -244,6 +248,10 @@ impl ClusteredService for OrderBookService {
             && (kind == ORDER || self.write_answers(&answer, writer))
             && self.write_orders(order.as_ref(), writer);
         if is_complete { Step::Done } else { Step::More }
+    }
+
+    fn state_hash(&self) -> Option<u64> {
+        Some(Self::state_hash(self))
     }
 
     fn describe(&self, payload: Payload<'_>) -> Option<String> {

@@ -13,6 +13,7 @@
 //! | [`query`] | client, members and services, for reads without the log; only Coracle | 101, 108 and others |
 //! | [`backup`] | backup or standby to member | 108; the request names the stream of the answer |
 //! | [`retention`] | member to member, and consensus module to its services; only Coracle | 108 and 104 |
+//! | [`state_hash`] | service to consensus module, and member to member; only Coracle | 105 and 108 |
 //! | [`snapshot`] | service to archive, and consensus module to archive | 106 and 107 |
 //!
 //! A message that belongs to several conversations is declared in one of them, and the others refer
@@ -38,6 +39,7 @@ pub mod retention;
 pub mod service;
 pub mod snapshot;
 pub mod snapshot_join;
+pub mod state_hash;
 pub mod transfer;
 
 use crate::bytes::SemanticVersion;

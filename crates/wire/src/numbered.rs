@@ -31,6 +31,13 @@
 //! A service of the first version decodes `open` as a request and refuses it, without any effect.
 //! The client recognises the version of the service by the answer.
 
+pub mod reports;
+
+/// The answer to a message without a number, from a service that accepts only numbered ones. It is
+/// text, so that any client can show it.
+pub const NOT_NUMBERED: &[u8] =
+    b"error: this service accepts only numbered messages (Coracle, docs/exactly-once.md)";
+
 /// Length in bytes of the headers of requests and answers without a mark.
 pub const HEADER_LENGTH: usize = 24;
 /// Length in bytes of the headers of requests and answers with a mark.

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use cluster_client::reports::ReportError;
+
 /// Why a connection could not be opened, or a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -23,6 +25,16 @@ pub enum ConnectionError {
          service, or connect with the option numbered set to false"
     )]
     ServiceNotNumbered { evidence: &'static str },
+    /// The service has refused a message of a connection without numbered messages.
+    #[error(
+        "the service accepts only numbered messages, and has not executed those of this client: \
+         connect with the option numbered set to true"
+    )]
+    ServiceNeedsNumbers,
+    /// The connection has ended, because it cannot receive the reports of its
+    /// [recipient](super::ConnectOptions::recipient).
+    #[error(transparent)]
+    Reports(ReportError),
     /// `request` was called on a connection without numbered messages.
     #[error(
         "without numbered messages, no answer can be matched to a request: use send and receive"

@@ -5,8 +5,9 @@ use std::collections::VecDeque;
 
 use cluster_client::OfferError;
 use cluster_client::numbered::{Answer, Numbered};
+use cluster_client::reports::ReportReceiver;
 use runtime::{Nanos, Work};
-use wire::numbered::{AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, OpenEpoch};
+use wire::numbered::{AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, NOT_NUMBERED, OpenEpoch};
 
 use super::mailbox::Report;
 use super::{ConnectionError, Received};
@@ -24,6 +25,8 @@ pub(super) struct Exchange {
     pub(super) unsent: VecDeque<Vec<u8>>,
     /// For the mailbox, in the order in which they occurred.
     pub(super) reports: Vec<Report>,
+    /// `None` unless the connection receives the reports of a service's `Outbox`.
+    pub(super) receiver: Option<ReportReceiver>,
     /// `None` if messages are sent without numbers.
     numbering: Option<Numbering>,
 }
@@ -50,7 +53,7 @@ struct Handshake {
 
 impl Exchange {
     pub(super) const fn without_numbers() -> Self {
-        Self { unsent: VecDeque::new(), reports: Vec::new(), numbering: None }
+        Self { unsent: VecDeque::new(), reports: Vec::new(), receiver: None, numbering: None }
     }
 
     /// `client` must be a random number: it is the name of this client.
@@ -78,6 +81,9 @@ impl Exchange {
 
     /// Makes all messages without answers due. Called for each new session and leadership term.
     pub(super) fn on_new_leader(&mut self) {
+        if let Some(receiver) = &mut self.receiver {
+            receiver.on_new_leader();
+        }
         if let Some(numbering) = &mut self.numbering {
             numbering.numbered.on_new_leader();
         }
@@ -98,8 +104,13 @@ impl Exchange {
             refusal.is_none()
         };
         let mut work = Work::NONE;
+        if self.is_ready()
+            && let Some(receiver) = &mut self.receiver
+        {
+            work = receiver.poll_send(now, &mut try_offer);
+        }
         if let Some(numbering) = &mut self.numbering {
-            work = numbering.send(&mut self.unsent, now, try_offer);
+            work = work.and(numbering.send(&mut self.unsent, now, try_offer));
         } else {
             while self.unsent.front().is_some_and(|message| try_offer(message)) {
                 self.unsent.pop_front();
@@ -119,12 +130,20 @@ impl Exchange {
     /// Handles a message of the service.
     ///
     /// # Errors
-    /// The message shows that the service does not use numbered messages.
+    /// The message shows that the service does not fit the options of the connection.
     pub(super) fn on_message(
         &mut self,
         timestamp: i64,
         message: &[u8],
     ) -> Result<(), ConnectionError> {
+        if self.numbering.is_none() && message == NOT_NUMBERED {
+            return Err(ConnectionError::ServiceNeedsNumbers);
+        }
+        if let Some(receiver) = &mut self.receiver
+            && super::reports::on_message(receiver, message, &mut self.reports)?
+        {
+            return Ok(());
+        }
         let foreign = || Report::Received(Received::Message { timestamp, payload: message.into() });
         let Some(numbering) = &mut self.numbering else {
             self.reports.push(foreign());

@@ -15,6 +15,11 @@ pub enum Received {
     /// Any other message of the service. `timestamp` is the cluster's time when the service sent
     /// it, by default in milliseconds since 1970.
     Message { timestamp: i64, payload: Vec<u8> },
+    /// The next report for the connection's [recipient](super::ConnectOptions::recipient). The next
+    /// call of `receive` or `close` acknowledges it. Reports are never dropped.
+    Report { number: u64, payload: Vec<u8> },
+    /// The service has discarded the next `count` reports, which end with the number `last`.
+    ReportsLost { count: u64, last: u64 },
     /// An election has taken place. Messages without numbers may have been lost, in both
     /// directions.
     NewLeader { leader_member_id: i32 },
@@ -34,12 +39,17 @@ impl Received {
         matches!(self, Self::Answer { .. } | Self::Unanswered { .. })
     }
 
+    /// Reports are kept too: the service's window limits how many of them wait here.
+    const fn may_be_dropped(&self) -> bool {
+        !self.is_result_of_send() && !matches!(self, Self::Report { .. } | Self::ReportsLost { .. })
+    }
+
     /// The memory that this takes in the inbox, in bytes.
     const fn stored_length(&self) -> usize {
         match self {
-            Self::Answer { payload, .. } | Self::Message { payload, .. } => {
-                size_of::<Self>() + payload.len()
-            }
+            Self::Answer { payload, .. }
+            | Self::Message { payload, .. }
+            | Self::Report { payload, .. } => size_of::<Self>() + payload.len(),
             _ => size_of::<Self>(),
         }
     }
@@ -56,7 +66,7 @@ pub(super) struct Inbox {
 
 impl Inbox {
     pub(super) fn push(&mut self, mut received: Received) {
-        if !received.is_result_of_send() && self.others_bytes >= LENGTH_MAX {
+        if received.may_be_dropped() && self.others_bytes >= LENGTH_MAX {
             if let Some(Received::Dropped { count }) = self.queue.back_mut() {
                 *count += 1;
                 return;
@@ -71,6 +81,10 @@ impl Inbox {
         let received = self.queue.pop_front()?;
         *self.bytes_of_kind(&received) -= received.stored_length();
         Some(received)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
     }
 
     pub(super) const fn has_room_for_answers(&self) -> bool {

@@ -13,6 +13,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::inbox::Inbox;
 use super::query::QueryTable;
+use super::reports::ReportProgress;
 use super::{ConnectionError, ConnectionStatus, Received};
 
 /// What the worker thread reports to the callers.
@@ -53,6 +54,7 @@ struct State {
     /// The calls that wait for answers, by the numbers of their messages.
     requests: BTreeMap<u64, CallId>,
     inbox: Inbox,
+    report_progress: ReportProgress,
     last_call: CallId,
     calls: BTreeMap<CallId, CallState>,
     waiting_for_slot: BTreeSet<CallId>,
@@ -81,6 +83,7 @@ impl Mailbox {
             free_slots: window,
             requests: BTreeMap::new(),
             inbox: Inbox::default(),
+            report_progress: ReportProgress::default(),
             last_call: 0,
             calls: BTreeMap::new(),
             waiting_for_slot: BTreeSet::new(),
@@ -112,6 +115,19 @@ impl Mailbox {
             unsent.append(&mut state.outgoing);
             count
         })
+    }
+
+    /// Lets the worker acknowledge the reports that `receive` has returned.
+    pub(super) fn confirm_reports(&self) {
+        // One system call is enough for all reports that waited together.
+        if self.with_state(|state| state.report_progress.confirm() && state.inbox.is_empty()) {
+            self.wake_worker();
+        }
+    }
+
+    /// The number of the last report that may be acknowledged.
+    pub(super) fn processed_report(&self) -> i64 {
+        self.with_state(|state| state.report_progress.processed.cast_signed())
     }
 
     /// Makes all present and later calls fail with `error`, unless the connection has ended before.
@@ -312,6 +328,7 @@ impl Call {
                 state.waiting_for_inbox.insert(self.id);
                 return state.error_if_ended();
             };
+            state.report_progress.on_returned(&received);
             if !had_room && state.inbox.has_room_for_answers() {
                 state.wake(|state| &mut state.waiting_for_inbox);
             }

@@ -44,6 +44,8 @@ pub struct ConnectOptions {
     pub(super) term_length: Option<i32>,
     pub(super) driver: DriverChoice,
     pub(super) name: String,
+    pub(super) recipient: Option<i64>,
+    pub(super) reports_after: u64,
 }
 
 impl Default for ConnectOptions {
@@ -66,6 +68,8 @@ impl ConnectOptions {
             term_length: None,
             driver: DriverChoice::Automatic,
             name: String::new(),
+            recipient: None,
+            reports_after: 0,
         }
     }
 
@@ -135,6 +139,18 @@ impl ConnectOptions {
         Self { name: name.into(), ..self }
     }
 
+    /// Receives the reports that the service's `Outbox` has for this recipient, such as the id of
+    /// an account: see docs/reports.md. None by default.
+    pub fn recipient(self, recipient: i64) -> Self {
+        Self { recipient: Some(recipient), ..self }
+    }
+
+    /// The number of the last report that the program has processed. With 0, the default, reports
+    /// begin with the first one that no client has acknowledged.
+    pub fn reports_after(self, number: u64) -> Self {
+        Self { reports_after: number, ..self }
+    }
+
     /// Sets an option from text, as the libraries for C and Python do. The options have the names
     /// of the methods: see docs/clients.md, "Options".
     ///
@@ -161,10 +177,14 @@ impl ConnectOptions {
             "term_length" => self.term_length(Setting::parse(text)?),
             "driver" => self.driver(parse_driver(text)?),
             "name" => self.name(text),
+            "recipient" => self.recipient(text.parse().map_err(|_| "expected a whole number")?),
+            "reports_after" => {
+                self.reports_after(text.parse().map_err(|_| "expected the number of a report")?)
+            }
             _ => {
                 return Err("unknown option, expected numbered, secret, secret_file, \
                             connect_timeout, timeout, window, base_port, local_address, \
-                            term_length, driver or name"
+                            term_length, driver, name, recipient or reports_after"
                     .to_string());
             }
         })
@@ -176,6 +196,12 @@ impl ConnectOptions {
         }
         if let Some(length) = self.term_length.filter(|length| !is_term_length(*length)) {
             return Err(invalid("term_length", length, "expected a power of two from 64k to 1g"));
+        }
+        if self.reports_after > 0 && self.recipient.is_none() {
+            return Err(invalid("reports_after", self.reports_after, "needs the option recipient"));
+        }
+        if i64::try_from(self.reports_after).is_err() {
+            return Err(invalid("reports_after", self.reports_after, "expected less than 2^63"));
         }
         if self.secret.bytes().len() > SECRET_BYTES_MAX {
             let rule = format!("expected at most {SECRET_BYTES_MAX} bytes");

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 
+use cluster_client::reports::ReportReceiver;
 use cluster_client::{ClusterClient, EgressEvent, FixedCredentials, SessionError};
 use runtime::idle::{Idle, IdleStrategy};
 use runtime::{Nanos, Now, Ports, Work};
@@ -157,12 +158,14 @@ impl Worker {
         let connect_deadline = Some(os::clock::now_mono() + to_nanos(options.connect_timeout));
         let secret = options.secret.read(&os::read_only::read);
         secret.map_err(|error| ConnectionError::InvalidArgument(error.to_string()))?;
-        let exchange = if options.is_numbered {
+        let mut exchange = if options.is_numbered {
             let client = ports.rng("client name").next_i64();
             Exchange::with_numbers(client, options.window)
         } else {
             Exchange::without_numbers()
         };
+        let after = options.reports_after.cast_signed();
+        exchange.receiver = options.recipient.map(|it| ReportReceiver::new(it, after));
         let ingress_endpoints = members.iter().map(Member::to_string).collect::<Vec<_>>().join(",");
         Ok(Self {
             queries: QueryWorker::new(options.clone(), ingress_endpoints.clone(), &ports),
@@ -187,6 +190,7 @@ impl Worker {
         let mut result = Ok(());
         while result.is_ok() && !mailbox.has_ended() {
             let now = os::clock::now();
+            self.acknowledge_reports(mailbox);
             let work = self.do_work(now).map(|work| work.and(self.serve_queries(mailbox, now)));
             let taken = mailbox.synchronize(&mut self.exchange.reports, &mut self.exchange.unsent);
             result = work.map(|work| {
@@ -197,8 +201,15 @@ impl Worker {
                 os::thread::perform(action, self.ports.network.as_ref());
             });
         }
+        self.acknowledge_reports(mailbox);
         self.close();
         result
+    }
+
+    fn acknowledge_reports(&mut self, mailbox: &Mailbox) {
+        if let Some(receiver) = &mut self.exchange.receiver {
+            receiver.acknowledge(mailbox.processed_report());
+        }
     }
 
     fn do_work(&mut self, now: Now) -> Result<Work, ConnectionError> {
@@ -334,6 +345,13 @@ impl Worker {
     /// Closes the session, so that it does not count towards the cluster's limit until it times
     /// out, and lets an embedded driver send the request.
     fn close(&mut self) {
+        if let (Phase::Session(session), Some(receiver)) =
+            (&mut self.phase, &self.exchange.receiver)
+            && let Some(message) = receiver.last_acknowledgement()
+        {
+            // If this is lost, the next client of the recipient gets the last reports again.
+            let _ = session.offer(&message);
+        }
         let had_session = self.has_session;
         self.close_session(Nanos::MAX);
         self.queries.close(Nanos::MAX);

@@ -1,0 +1,225 @@
+//! [`Outbox`]: keeps the reports of a service until their recipients have acknowledged them.
+//! docs/reports.md is its manual, and `ReportReceiver` in `cluster-client` is the client's part.
+//!
+//! The outbox is a part of the service's state, and ignores the results of [`Cluster::send`]. So it
+//! is the client that notices a lost report, and asks for the reports from there on again.
+
+mod queue;
+mod records;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use wire::numbered::reports::{Acknowledgement, DeliveryState, ReportHeader, ReportStatus};
+
+use self::queue::Queue;
+use crate::cluster::Cluster;
+use crate::service::ClusterSessionId;
+use crate::state_hash::StateHasher;
+
+/// Limits of an [`Outbox`]. They must be equal on all members. Each report counts with its length
+/// plus 96 bytes for its headers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OutboxLimits {
+    /// How many recipients there may be; 1024 by default.
+    pub recipients: usize,
+    /// How many bytes of reports are kept for one recipient; 16 MiB by default.
+    pub kept_bytes: usize,
+    /// No further report is sent to a recipient while this many bytes are sent and not
+    /// acknowledged; 64 KiB by default.
+    pub window_bytes: usize,
+}
+
+impl Default for OutboxLimits {
+    fn default() -> Self {
+        Self { recipients: 1024, kept_bytes: 16 << 20, window_bytes: 64 << 10 }
+    }
+}
+
+/// Why an outbox did not accept a report. All members get the same error, so the service's state
+/// may depend on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs)] // The message of each variant explains its fields.
+pub enum OutboxError {
+    /// See [`OutboxLimits::kept_bytes`].
+    #[error("the unacknowledged reports of recipient {recipient} would exceed {limit} bytes")]
+    Full { recipient: i64, limit: usize },
+    /// See [`OutboxLimits::recipients`].
+    #[error("no room for recipient {recipient}: the outbox has {limit} recipients")]
+    TooManyRecipients { recipient: i64, limit: usize },
+    /// The report with its headers is longer than [`Cluster::longest_message`].
+    #[error("a report of {length} bytes exceeds the limit of {longest}")]
+    TooLong { length: usize, longest: usize },
+}
+
+/// Reports that must arrive. A recipient is a number that the application chooses, such as the id
+/// of an account. The recipient's client gets each report once and in order, even if the leader
+/// changes, the session is lost, or the client connects only later.
+///
+/// Call the methods that change the outbox only for events of the log.
+#[derive(Clone, Debug, Default)]
+pub struct Outbox {
+    limits: OutboxLimits,
+    queues: BTreeMap<i64, Queue>,
+    /// The highest number of a report of any removed recipient. The reports of a new recipient have
+    /// higher numbers, so that a client cannot take them for those of its removed predecessor.
+    last_removed_number: i64,
+}
+
+impl Outbox {
+    /// Creates an empty outbox.
+    #[must_use]
+    pub fn new(limits: OutboxLimits) -> Self {
+        Self { limits, ..Self::default() }
+    }
+
+    /// Keeps a report until the recipient acknowledges it, and sends it as soon as a client of the
+    /// recipient is connected and keeps up. Returns the number of the report.
+    ///
+    /// # Errors
+    /// See [`OutboxError`]. The report is neither kept nor sent.
+    pub fn send(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        recipient: i64,
+        report: &[u8],
+    ) -> Result<i64, OutboxError> {
+        let OutboxLimits { kept_bytes, window_bytes, .. } = self.limits;
+        let longest = cluster.longest_message().saturating_sub(RESERVED_LENGTH);
+        if report.len() > longest {
+            return Err(OutboxError::TooLong { length: report.len(), longest });
+        }
+        let queue = self.find_or_add(cluster, recipient)?;
+        if queue.kept_bytes() + report.len() + queue::OVERHEAD_BYTES > kept_bytes {
+            return Err(OutboxError::Full { recipient, limit: kept_bytes });
+        }
+        queue.push(report);
+        send_due(cluster, recipient, queue, window_bytes);
+        Ok(queue.last())
+    }
+
+    /// Handles the message if it is a client's acknowledgement of reports, and returns whether it
+    /// was one. Pass every message to this method first. Any session may receive the reports of any
+    /// recipient: see [`Outbox::on_message_if`].
+    pub fn on_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClusterSessionId,
+        message: &[u8],
+    ) -> bool {
+        self.on_message_if(cluster, session, message, |_, _| true)
+    }
+
+    /// Like [`Outbox::on_message`], but refuses the session unless `is_allowed` returns true for
+    /// the recipient that the message names. `is_allowed` can check [`Cluster::principal`].
+    pub fn on_message_if(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClusterSessionId,
+        message: &[u8],
+        is_allowed: impl FnOnce(&Cluster<'_>, i64) -> bool,
+    ) -> bool {
+        let Some(acknowledgement) = Acknowledgement::decode(message) else { return false };
+        let (recipient, window_bytes) = (acknowledgement.recipient, self.limits.window_bytes);
+        let queue = is_allowed(cluster, recipient).then(|| self.find_or_add(cluster, recipient));
+        let Some(Ok(queue)) = queue else {
+            send_refusal(cluster, session, recipient, DeliveryState::Refused);
+            return true;
+        };
+        if acknowledgement.received > queue.last() {
+            send_refusal(cluster, session, recipient, DeliveryState::UnknownNumber);
+            return true;
+        }
+        // Session ids grow, so of two clients the one that connected last gets the reports.
+        let other = queue.open_session(cluster).filter(|&other| other != session);
+        if let Some(other) = other {
+            send_refusal(cluster, other.min(session), recipient, DeliveryState::Superseded);
+            if other > session {
+                return true;
+            }
+        }
+        queue.acknowledge(acknowledgement.processed);
+        if queue.session.replace(session) != Some(session) || acknowledgement.wants_resend {
+            queue.continue_after(acknowledgement.received);
+            send_status(cluster, recipient, queue);
+        }
+        send_due(cluster, recipient, queue, window_bytes);
+        true
+    }
+
+    /// Deletes the kept reports of a recipient, for example after [`OutboxError::Full`]. The client
+    /// learns how many reports it has missed.
+    pub fn discard(&mut self, cluster: &mut Cluster<'_>, recipient: i64) {
+        if let Some(queue) = self.queues.get_mut(&recipient) {
+            queue.delete_up_to(queue.last());
+            send_status(cluster, recipient, queue);
+        }
+    }
+
+    /// Removes a recipient with its reports, to make room for another recipient.
+    pub fn remove(&mut self, recipient: i64) {
+        if let Some(queue) = self.queues.remove(&recipient) {
+            self.last_removed_number = self.last_removed_number.max(queue.last());
+        }
+    }
+
+    /// How many reports are kept for a recipient.
+    #[must_use]
+    pub fn kept(&self, recipient: i64) -> usize {
+        self.queues.get(&recipient).map_or(0, Queue::len)
+    }
+
+    /// A hash of the state. Its cost grows with the number of recipients, not of reports.
+    #[must_use]
+    pub fn state_hash(&self) -> u64 {
+        let words = self.queues.iter().flat_map(|(&recipient, queue)| queue.words(recipient));
+        StateHasher::new().word(self.last_removed_number).words(words).finish()
+    }
+
+    fn find_or_add(
+        &mut self,
+        cluster: &Cluster<'_>,
+        recipient: i64,
+    ) -> Result<&mut Queue, OutboxError> {
+        let limit = self.limits.recipients;
+        if self.queues.len() >= limit && !self.queues.contains_key(&recipient) {
+            // Clients that asked for recipients without reports must not use up the room.
+            self.queues.retain(|_, it| it.has_had_reports || it.open_session(cluster).is_some());
+            if self.queues.len() >= limit {
+                return Err(OutboxError::TooManyRecipients { recipient, limit });
+            }
+        }
+        Ok(self.queues.entry(recipient).or_insert_with(|| Queue::after(self.last_removed_number)))
+    }
+}
+
+/// A report is this many bytes shorter than the longest message, so that it fits into a message
+/// with its header, and into a record of a snapshot with a prefix of the service.
+const RESERVED_LENGTH: usize = 32;
+
+fn send_due(cluster: &mut Cluster<'_>, recipient: i64, queue: &mut Queue, window_bytes: usize) {
+    let Some(session) = queue.open_session(cluster) else { return };
+    while let Some((number, report)) = queue.next_to_send(window_bytes) {
+        let _ =
+            cluster.send_parts(session, &[&ReportHeader { recipient, number }.encode(), report]);
+    }
+}
+
+fn send_status(cluster: &mut Cluster<'_>, recipient: i64, queue: &Queue) {
+    let Some(session) = queue.open_session(cluster) else { return };
+    let (acknowledged, first, state) = (queue.acknowledged, queue.first, DeliveryState::Delivering);
+    let _ = cluster.send(session, &ReportStatus { recipient, acknowledged, first, state }.encode());
+}
+
+fn send_refusal(
+    cluster: &mut Cluster<'_>,
+    session: ClusterSessionId,
+    recipient: i64,
+    state: DeliveryState,
+) {
+    let refusal = ReportStatus { recipient, acknowledged: 0, first: 1, state };
+    let _ = cluster.send(session, &refusal.encode());
+}

@@ -1,0 +1,146 @@
+//! [`Queue`]: the kept reports of one recipient.
+
+use std::collections::VecDeque;
+
+use crate::cluster::Cluster;
+use crate::service::ClusterSessionId;
+use crate::state_hash::StateHasher;
+
+/// The headers of a report on its way to the client, rounded up: frame, session and report.
+pub(super) const OVERHEAD_BYTES: usize = 96;
+
+/// The reports share one buffer, so that a new report needs no allocation. An *offset* counts the
+/// bytes of all reports since the queue was created or restored.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Queue {
+    /// The session that acknowledged last. It may be closed.
+    pub(super) session: Option<ClusterSessionId>,
+    /// Less than `first - 1` only if reports were discarded, until the client acknowledges that.
+    pub(super) acknowledged: i64,
+    /// Number of the oldest kept report, or of the next report if none is kept.
+    pub(super) first: i64,
+    /// How many of the kept reports were sent to `session`.
+    pub(super) sent: usize,
+    /// A hash over all reports so far.
+    pub(super) digest: u64,
+    pub(super) has_had_reports: bool,
+    bytes: Vec<u8>,
+    /// Offset of `bytes[0]`.
+    buffer_offset: usize,
+    /// Offset of each kept report.
+    offsets: VecDeque<usize>,
+}
+
+impl Queue {
+    /// An empty queue whose first report gets the number after this one.
+    pub(super) fn after(number: i64) -> Self {
+        Self { acknowledged: number, first: number + 1, ..Self::default() }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.offsets.len()
+    }
+
+    /// Number of the newest report.
+    pub(super) fn last(&self) -> i64 {
+        self.first - 1 + self.len() as i64
+    }
+
+    pub(super) fn kept_bytes(&self) -> usize {
+        self.bytes_of_oldest(self.len())
+    }
+
+    pub(super) fn open_session(&self, cluster: &Cluster<'_>) -> Option<ClusterSessionId> {
+        self.session.filter(|session| cluster.sessions().binary_search(session).is_ok())
+    }
+
+    pub(super) fn push(&mut self, report: &[u8]) {
+        self.digest = StateHasher::new().hash(self.digest).bytes(report).finish();
+        self.has_had_reports = true;
+        self.push_restored(report);
+    }
+
+    /// Adds a report that is a part of `digest` already.
+    pub(super) fn push_restored(&mut self, report: &[u8]) {
+        self.offsets.push_back(self.buffer_offset + self.bytes.len());
+        self.bytes.extend_from_slice(report);
+    }
+
+    pub(super) fn acknowledge(&mut self, number: i64) {
+        self.acknowledged = self.acknowledged.max(number);
+        self.delete_up_to(number);
+    }
+
+    pub(super) fn delete_up_to(&mut self, number: i64) {
+        let count = self.count_up_to(number);
+        self.offsets.drain(..count);
+        self.first += count as i64;
+        self.sent = self.sent.saturating_sub(count);
+        // Moves the rest only once half of the buffer is unused, which bounds the cost per byte.
+        let unused = self.index_of(0);
+        if unused >= self.bytes.len() - unused {
+            self.bytes.drain(..unused);
+            self.buffer_offset += unused;
+        }
+    }
+
+    /// Makes the reports after this number due to be sent.
+    pub(super) fn continue_after(&mut self, number: i64) {
+        self.sent = self.count_up_to(number);
+    }
+
+    /// Returns the next report with its number and counts it as sent, if the window allows that.
+    pub(super) fn next_to_send(&mut self, window_bytes: usize) -> Option<(i64, &[u8])> {
+        let index = self.sent;
+        if index >= self.len() || (index > 0 && self.bytes_of_oldest(index) >= window_bytes) {
+            return None;
+        }
+        self.sent += 1;
+        Some(self.report(index))
+    }
+
+    /// The kept reports after this number, with their numbers.
+    pub(super) fn reports_after(&self, number: i64) -> impl Iterator<Item = (i64, &[u8])> {
+        (self.count_up_to(number)..self.len()).map(|index| self.report(index))
+    }
+
+    /// The state without the reports, for snapshots and hashes.
+    pub(super) fn words(&self, recipient: i64) -> [i64; 7] {
+        let session = self.session.map_or(0, |session| session.0);
+        let (sent, has_had_reports) = (self.sent as i64, i64::from(self.has_had_reports));
+        let digest = self.digest.cast_signed();
+        [recipient, session, self.acknowledged, self.first, sent, digest, has_had_reports]
+    }
+
+    /// The counterpart of [`Queue::words`]; `None` if the words are impossible.
+    pub(super) fn from_words(words: [i64; 7]) -> Option<Self> {
+        let [_, session, acknowledged, first, sent, digest, has_had_reports] = words;
+        (0..first).contains(&acknowledged).then_some(Self {
+            session: (session > 0).then_some(ClusterSessionId(session)),
+            acknowledged,
+            first,
+            sent: usize::try_from(sent).ok()?,
+            digest: digest.cast_unsigned(),
+            has_had_reports: has_had_reports != 0,
+            ..Self::default()
+        })
+    }
+
+    fn report(&self, index: usize) -> (i64, &[u8]) {
+        (self.first + index as i64, &self.bytes[self.index_of(index)..self.index_of(index + 1)])
+    }
+
+    /// How many kept reports have this number or a lower one.
+    fn count_up_to(&self, number: i64) -> usize {
+        usize::try_from(number.saturating_sub(self.first - 1)).unwrap_or(0).min(self.len())
+    }
+
+    fn bytes_of_oldest(&self, count: usize) -> usize {
+        self.index_of(count) - self.index_of(0) + count * OVERHEAD_BYTES
+    }
+
+    /// Where a kept report begins in `bytes`; after the last report, the end of `bytes`.
+    fn index_of(&self, report: usize) -> usize {
+        self.offsets.get(report).map_or(self.bytes.len(), |offset| offset - self.buffer_offset)
+    }
+}

@@ -1,0 +1,50 @@
+//! Receives the reports of a service's `Outbox` for a connection (docs/reports.md).
+
+use cluster_client::reports::{ReportEvent, ReportReceiver};
+
+use super::mailbox::Report;
+use super::{ConnectionError, Received};
+
+/// Passes a message to the receiver, and its result to the mailbox. Returns false if the message
+/// does not concern reports.
+pub(super) fn on_message(
+    receiver: &mut ReportReceiver,
+    message: &[u8],
+    to_mailbox: &mut Vec<Report>,
+) -> Result<bool, ConnectionError> {
+    let received = match receiver.on_message(message).map_err(ConnectionError::Reports)? {
+        ReportEvent::Report { number, payload } => {
+            Received::Report { number: number.cast_unsigned(), payload: payload.into() }
+        }
+        ReportEvent::Lost { count, last } => {
+            Received::ReportsLost { count: count.cast_unsigned(), last: last.cast_unsigned() }
+        }
+        event => return Ok(event != ReportEvent::Foreign),
+    };
+    to_mailbox.push(Report::Received(received));
+    Ok(true)
+}
+
+/// Which reports the callers of a connection have taken, by number.
+#[derive(Default)]
+pub(super) struct ReportProgress {
+    returned: u64,
+    /// A report counts as processed once the caller asks for more, or closes the connection. So a
+    /// process that crashes while it handles a report leaves that report to its successor.
+    pub(super) processed: u64,
+}
+
+impl ReportProgress {
+    pub(super) const fn on_returned(&mut self, received: &Received) {
+        if let Received::Report { number, .. } | Received::ReportsLost { last: number, .. } =
+            received
+        {
+            self.returned = *number;
+        }
+    }
+
+    /// Counts the returned reports as processed. Returns whether that changes anything.
+    pub(super) const fn confirm(&mut self) -> bool {
+        std::mem::replace(&mut self.processed, self.returned) != self.returned
+    }
+}

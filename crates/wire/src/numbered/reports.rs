@@ -1,0 +1,170 @@
+//! Messages with which a service's `Outbox` delivers reports to a client (docs/reports.md). The
+//! cluster protocol treats them as payload.
+//!
+//! ```text
+//!                 0      8           16             24             32
+//! report          | mark | recipient | number       | payload ...
+//! status          | mark | recipient | acknowledged | first        | state    |
+//! acknowledgement | mark | kind      | recipient    | processed    | received |
+//! ```
+//!
+//! All values are little-endian, and the marks are checksums as in the parent module. `kind` is
+//! negative, so that no service decodes an acknowledgement as a numbered message without a mark.
+
+use super::{split_marked, with_mark};
+
+/// Start values for the marks: random numbers.
+const REPORT: u64 = 0x6b1e_d94a_07c3_85f2;
+const STATUS: u64 = 0x3fa8_51d6_e27b_0c49;
+const ACKNOWLEDGEMENT: u64 = 0xc45d_7e90_b836_1fa3;
+
+/// Values of `kind`.
+const CONTINUE: i64 = -1;
+const RESEND: i64 = -2;
+
+/// The header of a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReportHeader {
+    /// Chosen by the application, for example the id of an account.
+    pub recipient: i64,
+    /// Positive, and one higher than in the recipient's previous report.
+    pub number: i64,
+}
+
+/// Whether the service sends a recipient's reports to the session that gets a [`ReportStatus`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DeliveryState {
+    /// The reports follow.
+    Delivering,
+    /// A newer session receives the reports.
+    Superseded,
+    /// The client has named a report that the service has never sent.
+    UnknownNumber,
+    /// The service does not allow the session to receive these reports, or has no room for another
+    /// recipient. Also stands for the states of later versions.
+    Refused,
+}
+
+/// The service's answer to an [`Acknowledgement`] that asks for reports. The service also sends it
+/// when it discards reports or changes the session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct ReportStatus {
+    pub recipient: i64,
+    /// The recipient has processed all reports up to this number.
+    pub acknowledged: i64,
+    /// Number of the oldest report that the service keeps, or of the next one if it keeps none.
+    pub first: i64,
+    pub state: DeliveryState,
+}
+
+/// A client's progress with the reports of a recipient.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct Acknowledgement {
+    pub recipient: i64,
+    /// The service may delete all reports up to this number.
+    pub processed: i64,
+    /// The client has all reports up to this number. At least `processed`.
+    pub received: i64,
+    /// Whether the service has to send a [`ReportStatus`], and all reports after `received`.
+    pub wants_resend: bool,
+}
+
+impl ReportHeader {
+    /// Length in bytes.
+    pub const LENGTH: usize = 24;
+
+    /// The header as bytes.
+    #[must_use]
+    pub fn encode(&self) -> [u8; Self::LENGTH] {
+        with_mark(REPORT, [self.recipient, self.number])
+    }
+
+    /// Splits a report into header and payload; `None` if it is a different message.
+    #[must_use]
+    pub fn decode(message: &[u8]) -> Option<(Self, &[u8])> {
+        let ([recipient, number], payload) = split_marked(REPORT, message)?;
+        (number >= 1).then_some((Self { recipient, number }, payload))
+    }
+}
+
+impl ReportStatus {
+    /// The message as bytes.
+    #[must_use]
+    pub fn encode(&self) -> [u8; 40] {
+        let state = match self.state {
+            DeliveryState::Delivering => 0,
+            DeliveryState::Superseded => 1,
+            DeliveryState::UnknownNumber => 2,
+            DeliveryState::Refused => 3,
+        };
+        with_mark(STATUS, [self.recipient, self.acknowledged, self.first, state])
+    }
+
+    /// Decodes the message; `None` if it is a different message, or its numbers are impossible.
+    #[must_use]
+    pub fn decode(message: &[u8]) -> Option<Self> {
+        let ([recipient, acknowledged, first, state], _) = split_marked(STATUS, message)?;
+        let state = match state {
+            0 => DeliveryState::Delivering,
+            1 => DeliveryState::Superseded,
+            2 => DeliveryState::UnknownNumber,
+            _ => DeliveryState::Refused,
+        };
+        (0..first).contains(&acknowledged).then_some(Self { recipient, acknowledged, first, state })
+    }
+}
+
+impl Acknowledgement {
+    /// The message as bytes.
+    #[must_use]
+    pub fn encode(&self) -> [u8; 40] {
+        let kind = if self.wants_resend { RESEND } else { CONTINUE };
+        with_mark(ACKNOWLEDGEMENT, [kind, self.recipient, self.processed, self.received])
+    }
+
+    /// Decodes the message; `None` if it is a different message, or its numbers are impossible.
+    #[must_use]
+    pub fn decode(message: &[u8]) -> Option<Self> {
+        let ([kind, recipient, processed, received], _) = split_marked(ACKNOWLEDGEMENT, message)?;
+        let is_valid = matches!(kind, CONTINUE | RESEND) && (0..=received).contains(&processed);
+        is_valid.then_some(Self { recipient, processed, received, wants_resend: kind == RESEND })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::numbered::RequestHeader;
+
+    const ACK: Acknowledgement =
+        Acknowledgement { recipient: 7, processed: 2, received: 3, wants_resend: true };
+
+    #[test]
+    fn messages_survive_a_round_trip_and_are_refused_if_truncated() {
+        let header = ReportHeader { recipient: -7, number: 9 };
+        let report = [&header.encode()[..], b"fill"].concat();
+        assert_eq!(ReportHeader::decode(&report), Some((header, &b"fill"[..])));
+        let state = DeliveryState::Superseded;
+        let status = ReportStatus { recipient: 7, acknowledged: 2, first: 5, state };
+        assert_eq!(ReportStatus::decode(&status.encode()), Some(status));
+        assert_eq!(Acknowledgement::decode(&ACK.encode()), Some(ACK));
+        assert_eq!(ReportHeader::decode(&report[..23]), None);
+        assert_eq!(ReportStatus::decode(&status.encode()[..39]), None);
+        assert_eq!(Acknowledgement::decode(&ACK.encode()[..39]), None);
+    }
+
+    #[test]
+    fn an_acknowledgement_is_no_other_message_and_needs_possible_numbers() {
+        assert_eq!(RequestHeader::decode(&ACK.encode()), None);
+        assert_eq!(ReportStatus::decode(&ACK.encode()), None);
+        for processed in [-1, 4] {
+            assert_eq!(
+                Acknowledgement::decode(&Acknowledgement { processed, ..ACK }.encode()),
+                None
+            );
+        }
+    }
+}
