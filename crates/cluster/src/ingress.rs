@@ -16,6 +16,7 @@ use client::{
 use consensus::{ClientInput, ClusterSessionId};
 use runtime::{Nanos, Now};
 use wire::cluster::ingress::SessionMessageHeader;
+use wire::cluster::query::FromQueryClient;
 use wire::cluster::transfer::TransferAck;
 use wire::message::Message as _;
 use wire::position::{SessionId, StreamId};
@@ -268,6 +269,9 @@ pub trait IngressHandler {
 
     /// Handles a client's acknowledgement of a notice about a transfer of leadership.
     fn on_transfer_ack(&mut self, _ack: &TransferAck) {}
+
+    /// Handles a query, or a request for a query session.
+    fn on_query_message(&mut self, _message: &FromQueryClient<'_>) {}
 }
 
 /// The earlier name of [`IngressHandler`].
@@ -287,6 +291,11 @@ fn take_other(
         Ok(None) => {
             if let Ok(ack) = TransferAck::decode(message.payload()) {
                 handler.on_transfer_ack(&ack);
+            }
+            match FromQueryClient::decode(message.payload()) {
+                Ok(Some(query)) => handler.on_query_message(&query),
+                Ok(None) => {}
+                Err(error) => on_error(IngressError::from(error).into()),
             }
             IngressOutcome::Done
         }

@@ -42,6 +42,7 @@ use crate::log_archive::{LogArchive, LogFault};
 use crate::mark_file::MarkFile;
 use crate::peers::Peers;
 use crate::persist::Persister;
+use crate::queries::{Queries, QueryContext};
 use crate::replacement::MachineExchange;
 use crate::services::Services;
 use crate::session_counters::SessionCounters;
@@ -79,6 +80,7 @@ pub(crate) struct Module {
     pub(crate) egress: Egress,
     pub(crate) sessions: SessionCounters,
     pub(crate) ingress: Ingress,
+    pub(crate) queries: Queries,
     pub(crate) gauges: Gauges,
     pub(crate) statistics: Statistics,
     pub(crate) recovery: RecoveryCounter,
@@ -211,6 +213,7 @@ impl Module {
             }
             work = work.and(self.receive_from_clients(is_full_pass, now)?);
             work = work.and(Work::done(self.read_log(now)?));
+            work = work.and(self.serve_queries(is_full_pass, now));
             if !is_full_pass && work.done == 0 {
                 return Ok(self.state.full_pass_timer.after_short_pass(work));
             }
@@ -233,6 +236,16 @@ impl Module {
         } else {
             self.state.full_pass_timer.after_short_pass(work)
         })
+    }
+
+    #[inline]
+    fn serve_queries(&mut self, is_full_pass: bool, now: Now) -> Work {
+        let Self { queries, core, peers, authenticator, state, .. } = self;
+        if queries.is_idle() && !peers.has_read_message() {
+            return Work::NONE;
+        }
+        let (authenticator, findings) = (&mut **authenticator, &mut state.findings);
+        queries.do_work(QueryContext { core, peers, authenticator, findings }, is_full_pass, now)
     }
 
     /// When the next timer of a service is due, on the monotonic clock. `Nanos::MAX` if there is

@@ -12,6 +12,7 @@ pub mod codec;
 mod introduction;
 mod machines;
 mod proofs;
+mod reads;
 mod senders;
 mod transfer;
 
@@ -26,6 +27,7 @@ use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError, SemanticVersion};
 use wire::cluster::peer::Peer;
 use wire::cluster::proof::PROOF_LENGTH;
+use wire::cluster::query::MemberRead;
 use wire::cluster::transfer::MemberTransfer;
 use wire::position::StreamId;
 
@@ -109,6 +111,8 @@ pub struct Peers {
     from_backups: VecDeque<FromBackup>,
     /// Messages for a transfer of leadership that the caller has not taken yet.
     transfer_messages: VecDeque<MemberTransfer>,
+    /// Messages for read positions that the caller has not taken yet.
+    read_messages: VecDeque<MemberRead>,
     buffer: Vec<u8>,
 }
 
@@ -156,6 +160,7 @@ impl Peers {
             machines: MachineState::default(),
             from_backups: VecDeque::new(),
             transfer_messages: VecDeque::new(),
+            read_messages: VecDeque::new(),
             // Long enough for every message. Grows if an introduction needs more.
             buffer: vec![0; 2048],
         }
@@ -215,6 +220,7 @@ impl Peers {
         let (from_backups, proofs) = (&mut self.from_backups, &mut self.proofs);
         let machines = &mut self.machines;
         let transfer_messages = &mut self.transfer_messages;
+        let read_messages = &mut self.read_messages;
         subscription.poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment(fragment, |message| {
                 let (bytes, session_id) = (message.payload(), message.session_id());
@@ -238,7 +244,12 @@ impl Peers {
                 }
                 let message = match decode(bytes, *app_version) {
                     Ok(Some(message)) => message,
-                    Ok(None) => return queue_from_backup(bytes, from_backups),
+                    Ok(None) => {
+                        if machines.accepts(session_id) {
+                            reads::queue(bytes, session_id, proofs, read_messages, &mut on_error);
+                        }
+                        return queue_from_backup(bytes, from_backups);
+                    }
                     Err(error) => return on_error(error),
                 };
                 let report = |text| on_error(PeerError::Options(text));

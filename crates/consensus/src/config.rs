@@ -194,6 +194,8 @@ pub struct Rules {
     pub copy_has_own_recording_ids: bool,
     /// A leader hands over its leadership only when its whole log is committed and applied.
     pub drain_before_hand_over: bool,
+    /// A leader grants a read position only after a majority has confirmed that it still leads.
+    pub confirm_leadership_for_reads: bool,
 }
 
 impl Default for Rules {
@@ -227,6 +229,7 @@ impl Default for Rules {
             purge_within_quorum: true,
             copy_has_own_recording_ids: true,
             drain_before_hand_over: true,
+            confirm_leadership_for_reads: true,
         }
     }
 }

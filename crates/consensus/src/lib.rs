@@ -100,6 +100,7 @@ mod message;
 mod own_log;
 mod publish;
 mod random;
+mod read_index;
 mod recovery;
 mod service;
 mod session;
@@ -141,6 +142,7 @@ pub use message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     PeerMessage, RequestVote, StopCatchup, TerminationAck, TerminationPosition, Vote,
 };
+pub use read_index::{ReadContext, ReadIndex, ReadTicket};
 pub use recovery::{Recovery, SnapshotEntry, SnapshotSet, newest_snapshot};
 pub use snapshot::SnapshotItem;
 pub use snapshot_report::{SnapshotPosition, SnapshotResult, SnapshotState};

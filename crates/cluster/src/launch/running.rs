@@ -14,6 +14,7 @@ use crate::ingress::Ingress;
 use crate::log_archive::LogArchive;
 use crate::members;
 use crate::module::{Module, RecoveryCounter, RunningJoin, State};
+use crate::queries::Queries;
 use crate::session_counters::SessionCounters;
 use crate::statistics::Statistics;
 
@@ -52,6 +53,7 @@ impl ConsensusModule {
         // By default, the archives of all members receive requests on the same stream.
         let own_archive_stream = StreamId(archive_config.control_stream_id);
         let archive_stream = self.config.other_archives_stream.unwrap_or(own_archive_stream);
+        let run_id = self.ports.rng("read positions").next_i64();
         let module = Module {
             log: LogArchive::new(archive, &handle, &settings, &self.config, recording)
                 .with_archive_stream(archive_stream),
@@ -61,6 +63,7 @@ impl ConsensusModule {
             egress: Egress::new(handle.clone(), announcement),
             sessions: SessionCounters::new(handle.clone(), self.config.member.cluster_id),
             ingress: Ingress::new(&handle, &settings, &self.config.channels),
+            queries: Queries::new(&handle, &settings, &self.config, run_id),
             gauges,
             statistics: Statistics::new(&handle, self.config.member.cluster_id),
             recovery,

@@ -7,6 +7,7 @@ use consensus::{
 };
 use runtime::{Halt, Now};
 use wire::cluster::ingress::{SessionMessageHeader, payload_length_max};
+use wire::cluster::query::FromQueryClient;
 use wire::cluster::transfer::TransferAck;
 use wire::position::{Position, SessionId};
 
@@ -17,6 +18,7 @@ use crate::config::Settings;
 use crate::ingress::codec::FromClient;
 use crate::ingress::{IngressHandler, IngressOutcome};
 use crate::log_publisher::LogPublisher;
+use crate::queries::Queries;
 use crate::session_counters::Origin;
 
 /// Maximum length in bytes of a `SessionOpenEvent` without its response channel: the longest
@@ -29,6 +31,7 @@ pub(super) struct ClientMessageHandler<'a> {
     pub(super) core: &'a mut Consensus,
     pub(super) log: Option<&'a mut LogPublisher>,
     pub(super) authenticator: &'a mut dyn Authenticator,
+    pub(super) queries: &'a mut Queries,
     pub(super) settings: &'a Settings,
     /// Whether clients on this host may receive by IPC.
     pub(super) is_ipc_allowed: bool,
@@ -64,6 +67,12 @@ impl IngressHandler for ClientMessageHandler<'_> {
     fn on_transfer_ack(&mut self, ack: &TransferAck) {
         self.end_run();
         self.core.on_transfer_ack(ack);
+    }
+
+    fn on_query_message(&mut self, message: &FromQueryClient<'_>) {
+        if let Err(finding) = self.queries.on_client_message(message, self.now) {
+            self.findings.push(finding.to_string());
+        }
     }
 
     fn take(&mut self, message: FromClient<'_>, transport: SessionId) -> IngressOutcome {

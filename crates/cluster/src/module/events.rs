@@ -181,6 +181,7 @@ impl Module {
             core,
             log: self.log.publisher(),
             authenticator,
+            queries: &mut self.queries,
             settings: &self.settings,
             is_ipc_allowed: self.config.channels.ingress_ipc_allowed,
             opened: Vec::new(),

@@ -1,0 +1,283 @@
+//! The clients that send queries to this member: their authentication, and the publications for
+//! their answers. A session ends when its client does not receive any more.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use client::{ExclusivePublication, Handle};
+use consensus::{ClusterSessionId, Verdict};
+use runtime::{Nanos, Now, Work};
+use wire::cluster::query::{
+    AnswerStatus, QueryChallengeResponse, QueryConnect, QueryResponse, QuerySessionEvent,
+    ServiceAnswer, SessionStatus, TERM_LENGTH, encode_into,
+};
+use wire::position::StreamId;
+use wire::uri::{ChannelUri, key};
+
+use super::{POLL_INTERVAL, Resource, offer};
+use crate::authentication::Authenticator;
+use crate::channels;
+use crate::config::{ChannelsConfig, Settings};
+
+/// Time limit for connecting to a client and authenticating it.
+const OPENING_TIMEOUT: Nanos = Nanos::from_secs(5);
+/// Number of clients beyond the limit that are told of the limit. Further ones get no response.
+const REFUSALS_MAX: usize = 16;
+/// Answers are dropped while this many bytes wait for a slow client, which then asks again.
+const BACKLOG_BYTES_MAX: usize = 8 << 20;
+/// The authenticator sees query sessions with ids from here downwards. Ids of clients are positive,
+/// and those of backups begin at -1.
+const FIRST_AUTHENTICATOR_ID: i64 = -(1 << 62);
+const CLIENT_REFUSED: &str = "refused a client of queries: its credentials were rejected";
+
+pub(super) struct QuerySessions {
+    handle: Handle,
+    /// `aeron.cluster.egress.channel`.
+    egress_template: Option<ChannelUri>,
+    is_ipc_allowed: bool,
+    sessions_max: usize,
+    is_leading: bool,
+    next_authenticator_id: i64,
+    /// By the id that the client chose.
+    sessions: BTreeMap<i64, Session>,
+    buffer: Vec<u8>,
+}
+
+struct Session {
+    authenticator_id: ClusterSessionId,
+    phase: Phase,
+    /// The session ends at this time unless it is open.
+    deadline: Nanos,
+    publication: Resource<ExclusivePublication>,
+    /// Messages that met back pressure, and the sum of their lengths.
+    backlog: VecDeque<Vec<u8>>,
+    backlog_bytes: usize,
+}
+
+enum Phase {
+    New {
+        credentials: Vec<u8>,
+    },
+    OverLimit,
+    /// The authenticator has not decided yet.
+    Undecided,
+    Challenged,
+    Responded {
+        credentials: Vec<u8>,
+    },
+    /// The client is told with the next pass that the session is open.
+    Open {
+        principal: Vec<u8>,
+        is_event_due: bool,
+    },
+    /// The session ends once the refusal is sent.
+    Refused,
+}
+
+impl QuerySessions {
+    pub(super) fn new(handle: &Handle, settings: &Settings, config: &ChannelsConfig) -> Self {
+        Self {
+            handle: handle.clone(),
+            egress_template: settings.egress.clone(),
+            is_ipc_allowed: config.ingress_ipc_allowed,
+            sessions_max: settings.consensus.sessions_max,
+            is_leading: false,
+            next_authenticator_id: FIRST_AUTHENTICATOR_ID,
+            sessions: BTreeMap::new(),
+            buffer: Vec::new(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.sessions.is_empty()
+    }
+
+    /// Clients learn whether this member leads, so that they can prefer followers.
+    pub(super) const fn set_leading(&mut self, is_leading: bool) {
+        self.is_leading = is_leading;
+    }
+
+    /// `None` unless the session is open.
+    pub(super) fn principal(&self, session_id: i64) -> Option<&[u8]> {
+        match &self.sessions.get(&session_id)?.phase {
+            Phase::Open { principal, .. } => Some(principal),
+            _ => None,
+        }
+    }
+
+    /// A repeated request changes neither the channel nor the principal of its session.
+    pub(super) fn connect(
+        &mut self,
+        request: &QueryConnect<'_>,
+        now: Now,
+    ) -> Result<(), &'static str> {
+        if let Some(session) = self.sessions.get_mut(&request.session_id) {
+            if let Phase::Open { is_event_due, .. } = &mut session.phase {
+                *is_event_due = true;
+            }
+            return Ok(());
+        }
+        if self.sessions.len() >= self.sessions_max + REFUSALS_MAX {
+            return Ok(());
+        }
+        let channel = self.response_channel(request.response_channel);
+        let channel = channel.ok_or("invalid response channel from a client of queries")?;
+        let stream_id = StreamId(request.response_stream_id);
+        let pending = self.handle.add_exclusive_publication(&channel, stream_id);
+        let is_counted = |it: &&Session| !matches!(it.phase, Phase::OverLimit | Phase::Refused);
+        let phase = if self.sessions.values().filter(is_counted).count() < self.sessions_max {
+            Phase::New { credentials: request.encoded_credentials.to_vec() }
+        } else {
+            Phase::OverLimit
+        };
+        let session = Session {
+            authenticator_id: ClusterSessionId(self.next_authenticator_id),
+            phase,
+            deadline: now.mono + OPENING_TIMEOUT,
+            publication: Resource::Requested(pending),
+            backlog: VecDeque::new(),
+            backlog_bytes: 0,
+        };
+        self.next_authenticator_id -= 1;
+        self.sessions.insert(request.session_id, session);
+        Ok(())
+    }
+
+    fn response_channel(&self, requested: &[u8]) -> Option<String> {
+        let (requested, template) =
+            (str::from_utf8(requested).ok()?, self.egress_template.as_ref());
+        let refined = channels::refine_response_channel(requested, template, self.is_ipc_allowed);
+        let uri = ChannelUri::parse(&refined.ok()?).ok()?;
+        Some(uri.with(key::TERM_LENGTH, TERM_LENGTH).to_string())
+    }
+
+    pub(super) fn on_challenge_response(&mut self, response: &QueryChallengeResponse<'_>) {
+        if let Some(session) = self.sessions.get_mut(&response.session_id)
+            && matches!(session.phase, Phase::Challenged)
+        {
+            session.phase = Phase::Responded { credentials: response.encoded_credentials.to_vec() };
+        }
+    }
+
+    /// Sends an answer to its client. Returns the answer's status, or `Unavailable` if the answer
+    /// was dropped.
+    pub(super) fn answer(&mut self, answer: &ServiceAnswer<'_>) -> AnswerStatus {
+        let &ServiceAnswer { session_id, query_id, log_position, status, payload } = answer;
+        let is_open = |session: &&mut Session| matches!(session.phase, Phase::Open { .. });
+        let Some(session) = self.sessions.get_mut(&session_id).filter(is_open) else {
+            return AnswerStatus::Unavailable;
+        };
+        let is_leader = self.is_leading;
+        let response =
+            QueryResponse { session_id, query_id, log_position, status, is_leader, payload };
+        encode_into(&response, &mut self.buffer);
+        if session.send(&self.buffer) { status } else { AnswerStatus::Unavailable }
+    }
+
+    /// Authenticates new clients, sends what met back pressure, and removes sessions that are over.
+    pub(super) fn do_work(
+        &mut self,
+        authenticator: &mut dyn Authenticator,
+        now: Now,
+        findings: &mut Vec<String>,
+    ) -> Work {
+        let Self { sessions, buffer, is_leading, .. } = self;
+        let mut work = Work::NONE;
+        sessions.retain(|&session_id, session| {
+            let is_connected = match session.publication.poll() {
+                Ok(publication) => publication.is_some_and(|it| it.is_connected()),
+                Err(_) => {
+                    findings.push("cannot open the response channel of a client of queries".into());
+                    return false;
+                }
+            };
+            if is_connected && let Some((status, detail)) = session.advance(authenticator, now) {
+                if status == SessionStatus::Rejected {
+                    findings.push(CLIENT_REFUSED.to_string());
+                }
+                let (is_leader, detail) = (*is_leading, &detail[..]);
+                encode_into(&QuerySessionEvent { session_id, status, is_leader, detail }, buffer);
+                session.send(buffer);
+                work = work.and(Work::done(1));
+            }
+            work = work.and(Work::done(session.flush()));
+            let is_open = matches!(session.phase, Phase::Open { .. });
+            if !is_open || !session.backlog.is_empty() {
+                work = work.due(now.mono + POLL_INTERVAL);
+            }
+            let is_refused = matches!(session.phase, Phase::Refused) && session.backlog.is_empty();
+            if is_open { is_connected } else { now.mono < session.deadline && !is_refused }
+        });
+        work
+    }
+}
+
+impl Session {
+    /// Continues the authentication. Returns the event that is due for the client.
+    fn advance(
+        &mut self,
+        authenticator: &mut dyn Authenticator,
+        now: Now,
+    ) -> Option<(SessionStatus, Vec<u8>)> {
+        let id = self.authenticator_id;
+        let verdict = match &mut self.phase {
+            Phase::New { credentials } => authenticator.on_connect(id, credentials, now),
+            Phase::Responded { credentials } => {
+                authenticator.on_challenge_response(id, credentials, now)
+            }
+            Phase::Undecided => authenticator.poll(id, now),
+            Phase::OverLimit => {
+                self.phase = Phase::Refused;
+                return Some((SessionStatus::Full, Vec::new()));
+            }
+            Phase::Open { is_event_due, .. } => {
+                return std::mem::take(is_event_due).then(|| (SessionStatus::Open, Vec::new()));
+            }
+            Phase::Challenged | Phase::Refused => return None,
+        };
+        let (phase, event) = match verdict.for_core() {
+            None => (Phase::Undecided, None),
+            Some(Verdict::Challenge { challenge }) => {
+                (Phase::Challenged, Some((SessionStatus::Challenge, challenge.to_vec())))
+            }
+            Some(Verdict::Rejected) => {
+                (Phase::Refused, Some((SessionStatus::Rejected, Vec::new())))
+            }
+            Some(Verdict::Accepted { principal }) => {
+                let phase = Phase::Open { principal: principal.to_vec(), is_event_due: false };
+                (phase, Some((SessionStatus::Open, Vec::new())))
+            }
+        };
+        self.phase = phase;
+        event
+    }
+
+    /// Sends a message now or later. Returns false if it is dropped.
+    fn send(&mut self, message: &[u8]) -> bool {
+        let Resource::Created(publication) = &mut self.publication else { return false };
+        if self.backlog.is_empty() && offer(publication, message) {
+            return true;
+        }
+        if self.backlog_bytes >= BACKLOG_BYTES_MAX
+            || message.len() > publication.message_length_max()
+        {
+            return false;
+        }
+        self.backlog_bytes += message.len();
+        self.backlog.push_back(message.to_vec());
+        true
+    }
+
+    /// Returns the number of messages that were sent.
+    fn flush(&mut self) -> usize {
+        let Resource::Created(publication) = &mut self.publication else { return 0 };
+        let before = self.backlog.len();
+        while let Some(message) = self.backlog.front()
+            && offer(publication, message)
+        {
+            self.backlog_bytes -= message.len();
+            self.backlog.pop_front();
+        }
+        before - self.backlog.len()
+    }
+}
