@@ -1,5 +1,7 @@
 //! `coracle bench cluster`: members of a cluster that echo what a client sends.
 
+mod rolling_restart;
+
 use coracle::os;
 use coracle::runtime::Nanos;
 
@@ -10,9 +12,9 @@ use super::report::{Better, Column, Run};
 use super::shape::ClusterShape;
 use crate::Failure;
 
-/// The cases to measure. Cold start and failover are left out if the user has chosen a message
-/// length, several sessions or a sync level, because they do not support these options. Failover is
-/// also left out if the cluster has only one member.
+/// The cases to measure. Cold start, failover and rolling restart are left out if the user has
+/// chosen a message length, several sessions or a sync level, because they do not support these
+/// options. The last two are also left out if the cluster has only one member.
 pub(crate) fn cases(length: Option<u32>, shape: &ClusterShape) -> &'static [Case] {
     if length.is_some() {
         &LENGTH_CASES
@@ -29,7 +31,7 @@ pub(crate) fn cases(length: Option<u32>, shape: &ClusterShape) -> &'static [Case
 const COLD_START: usize = 4;
 const FAILOVER: usize = 5;
 
-static CASES: [Case; 6] = [
+static CASES: [Case; 7] = [
     Case {
         title: "cluster round trip, 100 B",
         topology: ROUND_TRIP_TOPOLOGY,
@@ -72,6 +74,7 @@ static CASES: [Case; 6] = [
         columns: &[Column { name: "outage ms", better: Better::Less }],
         measure: failover,
     },
+    rolling_restart::CASE,
 ];
 
 /// The cases for a message length that the user gives with `--length`.
@@ -489,7 +492,7 @@ mod tests {
         };
         let default = ClusterShape::default();
         let all = titles(None, default);
-        assert_eq!(all[4..], ["cluster cold start", "cluster failover"]);
+        assert_eq!(all[4..], ["cluster cold start", "cluster failover", "cluster rolling restart"]);
         assert_eq!(titles(None, ClusterShape { members: 1, ..default }), all[..5]);
         assert_eq!(titles(None, ClusterShape { sessions: 2, ..default }), all[..4]);
         assert_eq!(titles(None, ClusterShape { sync_level: 1, ..default }), all[..4]);

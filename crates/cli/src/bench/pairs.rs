@@ -285,6 +285,14 @@ impl<'a> Runner<'a> {
         Ok(self.process(index)?.kill()?)
     }
 
+    /// Sends SIGTERM to a process, and waits until the process has ended.
+    ///
+    /// # Errors
+    /// The signal cannot be sent, or the process reports a failure.
+    pub(crate) fn terminate(&mut self, index: ProcessIndex) -> Result<(), Failure> {
+        self.process(index)?.terminate()
+    }
+
     fn process(&mut self, ProcessIndex(index): ProcessIndex) -> Result<&mut Process, Failure> {
         Ok(self.processes.get_mut(index).ok_or("the process belongs to another run")?)
     }

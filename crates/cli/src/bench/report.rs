@@ -147,7 +147,11 @@ fn median(sorted: &[f64]) -> f64 {
 pub(crate) fn row(text: &mut String, name: &str, values: &[f64]) {
     let _ = write!(text, "{name:<18}");
     for value in values {
-        let _ = write!(text, "{value:>12.2}");
+        // A ratio has no value if a count is 0.
+        let _ = match value.is_finite() {
+            true => write!(text, "{value:>12.2}"),
+            false => write!(text, "{:>12}", "-"),
+        };
     }
 }
 

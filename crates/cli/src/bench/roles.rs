@@ -7,7 +7,8 @@
 //! A role reports to its parent process with some of these lines:
 //!
 //! - `READY`: the parent may start the next process.
-//! - `LEADER`: the id of the member that the parent has to kill.
+//! - `SERVING`: a member is in service.
+//! - `LEADER`: the id of the leader, which the parent has to kill or restart.
 //! - `MEASURING`: the warm-up is over, and the measurement begins.
 //! - `MEASURED`, or another word in some benchmarks: the result.
 //! - `FAIL`: the role has failed. The reason follows.
@@ -73,6 +74,8 @@ fn run_role(name: &str, options: &[String]) -> Result<(), Failure> {
         "load-at-rate" => cluster::load_at_rate(&options),
         "first-echo" => cluster::first_echo(&options),
         "outage" => cluster::outage(&options),
+        "restartable-member" => cluster::restartable_member(&options),
+        "count-echoes" => cluster::count_echoes(&options),
         _ => Err(format!("unknown role {name}").into()),
     }
 }

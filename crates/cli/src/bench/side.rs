@@ -8,12 +8,13 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use crate::Failure;
 
 /// Sources of the Java programs that run the roles of the benchmarks on Aeron's side.
-const JAVA_SOURCES: [(&str, &str); 5] = [
+const JAVA_SOURCES: [(&str, &str); 6] = [
     ("Bench.java", include_str!("java/Bench.java")),
     ("BenchTransport.java", include_str!("java/BenchTransport.java")),
     ("BenchArchive.java", include_str!("java/BenchArchive.java")),
     ("BenchCluster.java", include_str!("java/BenchCluster.java")),
     ("BenchFixedRate.java", include_str!("java/BenchFixedRate.java")),
+    ("BenchRollingRestart.java", include_str!("java/BenchRollingRestart.java")),
 ];
 
 /// The JVM options with which Aeron was fastest.
@@ -156,6 +157,19 @@ impl Process {
     /// The signal cannot be sent.
     pub(crate) fn kill(&mut self) -> io::Result<()> {
         self.child.kill()
+    }
+
+    /// Sends SIGTERM, and waits until the process has closed its output by ending. Does not collect
+    /// the exit status, so that `/proc` still has the CPU time of the process.
+    ///
+    /// # Errors
+    /// The signal cannot be sent, or the process reports a failure.
+    pub(crate) fn terminate(&mut self) -> Result<(), Failure> {
+        coracle::os::process::terminate(&mut self.child)?;
+        match self.lines.by_ref().map_while(Result::ok).find(|line| line.starts_with("FAIL")) {
+            Some(line) => Err(format!("{}: {line}", self.name).into()),
+            None => Ok(()),
+        }
     }
 
     /// Waits until the process prints a line that begins with `beginning`. Returns the rest of the

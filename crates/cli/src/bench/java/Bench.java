@@ -126,6 +126,8 @@ public final class Bench {
                 case "load-at-rate" -> BenchFixedRate.loadAtRate(bench);
                 case "first-echo" -> BenchCluster.firstEcho(bench);
                 case "outage" -> BenchCluster.outage(bench);
+                case "restartable-member" -> BenchRollingRestart.restartableMember(bench);
+                case "count-echoes" -> BenchRollingRestart.countEchoes(bench);
                 default -> throw new IllegalArgumentException("unknown role " + arguments[0]);
             }
             Runtime.getRuntime().halt(0);

@@ -21,6 +21,8 @@ import java.nio.ByteOrder;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.List;
 import org.agrona.DirectBuffer;
 import org.agrona.concurrent.AgentInvoker;
 import org.agrona.concurrent.IdleStrategy;
@@ -39,7 +41,16 @@ final class BenchCluster {
     private BenchCluster() {
     }
 
+    /** Driver, archive and consensus module of a member, and the containers of its services. */
+    record Member(ClusteredMediaDriver node, List<ClusteredServiceContainer> containers) {
+    }
+
     static void member(final Bench bench) throws InterruptedException {
+        launchMember(bench);
+        Bench.serve();
+    }
+
+    static Member launchMember(final Bench bench) {
         final String directory = bench.text("directory");
         final String aeron = bench.text("dir");
         final MediaDriver.Context driver = new MediaDriver.Context()
@@ -61,21 +72,21 @@ final class BenchCluster {
             archive.idleStrategySupplier(bench::idle);
             module.idleStrategySupplier(bench::idle);
         }
-        try (ClusteredMediaDriver node = ClusteredMediaDriver.launch(driver, archive, module)) {
-            for (int id = 0; id < module.serviceCount(); id++) {
-                final ClusteredServiceContainer.Context container =
-                    new ClusteredServiceContainer.Context()
-                        .aeronDirectoryName(aeron)
-                        .clusterDirectoryName(directory + "/cluster")
-                        .serviceId(id)
-                        .clusteredService(new Echo(id == 0));
-                if (!hasDefaultIdle) {
-                    container.idleStrategySupplier(bench::idle);
-                }
-                ClusteredServiceContainer.launch(container);
+        final ClusteredMediaDriver node = ClusteredMediaDriver.launch(driver, archive, module);
+        final List<ClusteredServiceContainer> containers = new ArrayList<>();
+        for (int id = 0; id < module.serviceCount(); id++) {
+            final ClusteredServiceContainer.Context container =
+                new ClusteredServiceContainer.Context()
+                    .aeronDirectoryName(aeron)
+                    .clusterDirectoryName(directory + "/cluster")
+                    .serviceId(id)
+                    .clusteredService(new Echo(id == 0));
+            if (!hasDefaultIdle) {
+                container.idleStrategySupplier(bench::idle);
             }
-            Bench.serve();
+            containers.add(ClusteredServiceContainer.launch(container));
         }
+        return new Member(node, containers);
     }
 
     /**

@@ -2,6 +2,7 @@
 //! clients.
 
 mod fixed_rate;
+mod rolling_restart;
 mod schedule;
 
 use std::collections::VecDeque;
@@ -24,6 +25,7 @@ use crate::Failure;
 use crate::bench::latency;
 
 pub(super) use fixed_rate::load_at_rate;
+pub(super) use rolling_restart::{count_echoes, restartable_member};
 
 /// How long a cluster may take to start.
 const START_TIMEOUT: Nanos = Nanos::from_secs(60);
@@ -66,6 +68,11 @@ impl ClusteredService for Echo {
 }
 
 pub(super) fn member(options: &Options) -> Result<(), Failure> {
+    launch_member(options)?.wait()?;
+    Err("the node ended".into())
+}
+
+fn launch_member(options: &Options) -> Result<Node, Failure> {
     let members = Members::Listed(options.text("members")?.to_string());
     let mut settings =
         Settings::new(options.text("directory")?, options.number("member")?, members);
@@ -84,9 +91,7 @@ pub(super) fn member(options: &Options) -> Result<(), Failure> {
     for index in 0..settings.services.len() {
         services.push(Box::new(Echo { is_first: index == 0 }));
     }
-    let node = Node::launch(config, services)?;
-    node.wait()?;
-    Err("the node ended".into())
+    Ok(Node::launch(config, services)?)
 }
 
 /// One or more sessions with the cluster, and the client's own driver.
