@@ -1,5 +1,6 @@
 //! A member's timeouts and intervals in elections, catch-ups and normal operation, in one table.
 
+use wire::position::Position;
 use wire::time::Nanos;
 
 use crate::config::Timeouts;
@@ -17,6 +18,9 @@ const BACKOFF_MAX: Nanos = Nanos::from_secs(10);
 const QUICK_COPIES: u32 = 3;
 /// The pause between copies does not grow beyond this. A longer configured interval stays as it is.
 const COPY_PAUSE_MAX: Nanos = Nanos::from_secs(1);
+
+/// A follower keeps pace with the log if it is behind by no more than this time.
+const PACE_LAG: Nanos = Nanos::from_millis(50);
 
 /// A wait or interval of a member: [`Waits::length`] has its length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,6 +191,27 @@ impl FailedCopies {
     }
 }
 
+/// Detects the end of a catch-up under steady load. The follower then never reaches the end of the
+/// log, because new entries are appended while it syncs the earlier ones.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Pace {
+    /// An earlier end of the log, and when the log ended there.
+    mark: Option<(Position, Nanos)>,
+}
+
+impl Pace {
+    /// Whether a follower at `position` has reached what was the `end` of the log about
+    /// [`PACE_LAG`] ago. Call this often: it compares once in that time, and is false in between.
+    pub(crate) fn is_kept(&mut self, position: Position, end: Position, now: Nanos) -> bool {
+        let (marked_end, marked_at) = *self.mark.get_or_insert((end, now));
+        if now < marked_at + PACE_LAG {
+            return false;
+        }
+        self.mark = Some((end, now));
+        position >= marked_end && now <= marked_at + PACE_LAG + PACE_LAG
+    }
+}
+
 /// Whether to send a heartbeat, if the last one was sent at `last`. True after three quarters of
 /// `interval`. A member asks for a tick at the end of `interval`. If it wakes up in the last
 /// quarter for another reason, it sends the heartbeat early and so saves that tick.
@@ -203,6 +228,19 @@ pub(crate) fn is_due(last: Option<Nanos>, interval: Nanos, now: Nanos) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_follower_keeps_pace_if_it_has_what_the_log_had_50_ms_ago() {
+        let mut pace = Pace::default();
+        let mut is_kept = |position, end, ms| {
+            pace.is_kept(Position(position), Position(end), Nanos::from_millis(ms))
+        };
+        assert!(!is_kept(0, 100, 0));
+        assert!(!is_kept(99, 200, 50), "behind");
+        assert!(!is_kept(200, 250, 60), "too early");
+        assert!(is_kept(200, 300, 100));
+        assert!(!is_kept(300, 900, 400), "the earlier end is too old");
+    }
 
     #[test]
     fn the_pause_between_failing_copies_grows_to_a_second() {

@@ -97,6 +97,15 @@ impl TestCluster {
             background_max: Nanos::from_millis(1),
             ..WorldOptions::drawn(seed)
         };
+        Self::start_with(options, seed, count, properties)
+    }
+
+    fn start_with(
+        options: WorldOptions,
+        seed: u64,
+        count: u8,
+        properties: &[(&str, &str)],
+    ) -> Self {
         let mut world = World::with_options(seed, options);
         let hosts: Vec<String> = (1..=count).map(|number| format!("10.0.0.{number}")).collect();
         let mut member = |id: u8| {
@@ -372,4 +381,25 @@ fn a_diverted_client_keeps_its_session_and_loses_nothing() {
     assert!(cluster.transfer(leader, None).is_ok());
     cluster.finish();
     assert_eq!(cluster.traffic().new_leader_events, 2);
+}
+
+/// The client sends a message during each sync, so no follower ever has the leader's whole log.
+#[test]
+fn a_restarted_follower_comes_into_service_under_steady_load() {
+    let options = WorldOptions {
+        tick_max: Nanos::from_micros(100),
+        background_min: Nanos::from_millis(1),
+        background_max: Nanos::from_micros(1_200),
+        ..WorldOptions::drawn(14)
+    };
+    let mut cluster = TestCluster::start_with(options, 14, 3, &[]);
+    let (leader, follower) = (cluster.leader(), cluster.follower(1));
+    cluster.close(follower);
+    cluster.start_member(follower);
+    let started = cluster.world.elapsed();
+    cluster.await_service(follower);
+    let millis = (cluster.world.elapsed() - started).as_millis();
+    assert!(millis < 500, "in service after {millis} ms");
+    assert_eq!(cluster.transfer(leader, Some(follower)), Ok(id(follower)));
+    cluster.finish_without_pause();
 }

@@ -21,7 +21,7 @@ use crate::input::{ArchiveInput, Input};
 use crate::leadership::VerifiedLeader;
 use crate::loss;
 use crate::message::{AppendPosition, CatchupPosition, NewLeadershipTerm, PeerMessage};
-use crate::waits::{Wait, is_due, is_heartbeat_due};
+use crate::waits::{Pace, Wait, is_due, is_heartbeat_due};
 
 mod adoption;
 mod silence;
@@ -80,6 +80,7 @@ pub(crate) struct Follower {
     /// An entry of the term was committed, so the leader's membership is settled: see
     /// [`crate::membership`].
     is_settled: bool,
+    pace: Pace,
     step: Step,
 }
 
@@ -133,6 +134,7 @@ impl Follower {
             last_progress: _,
             last_report: _,
             is_settled: _,
+            pace: _,
             step,
         } = self;
         writer.word(8);
@@ -523,8 +525,10 @@ impl Follower {
             *is_live = true;
             ctx.out.archive(ArchiveAction::AddLiveDestination);
         }
+        let is_read =
+            ctx.log.position >= target || self.pace.is_kept(ctx.log.position, target, ctx.mono());
         // As in Aeron, a snapshot at the end of the catch-up is completed first.
-        let is_read = ctx.log.position >= target && ctx.control.state != ModuleState::Snapshot;
+        let is_read = is_read && ctx.control.state != ModuleState::Snapshot;
         if *is_stopped && is_read {
             ctx.out.archive(ArchiveAction::RemoveCatchupDestination);
             return self.complete(ctx);

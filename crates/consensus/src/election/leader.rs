@@ -6,6 +6,8 @@
 //! which the term begins (L2). It accepts messages once it forms a quorum with followers that are
 //! ready (L3). A higher term, or the loss of the quorum, ends its leadership (L4).
 
+use alloc::collections::BTreeMap;
+
 use wire::position::Position;
 use wire::time::Nanos;
 
@@ -21,7 +23,7 @@ use crate::message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     PeerMessage, StopCatchup,
 };
-use crate::waits::{Wait, is_due, is_heartbeat_due};
+use crate::waits::{Pace, Wait, is_due, is_heartbeat_due};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -68,6 +70,8 @@ pub(crate) struct Leader {
     is_settled: bool,
     /// When this leader came into service. Until then, when it won the election.
     served_since: Nanos,
+    /// The progress of each follower in its last catch-up.
+    paces: BTreeMap<MemberId, Pace>,
     step: Step,
 }
 
@@ -97,6 +101,7 @@ pub(crate) fn win(ctx: &mut Context) -> Election {
         quorum_fell_at: None,
         is_settled: false,
         served_since: now,
+        paces: BTreeMap::new(),
         step: Step::Replication,
     })
 }
@@ -132,6 +137,7 @@ impl Leader {
             quorum_fell_at: _,
             is_settled: _,
             served_since: _,
+            paces: _,
             step,
         } = self;
         writer.word(7);
@@ -320,9 +326,16 @@ impl Leader {
         member.ready_position = Some(report.log_position);
         member.last_report_at = Some(now);
         member.followed_at = Some(now);
-        // The follower has caught up. If `StopCatchup` is lost, the follower's next report has the
-        // catch-up flag again and gets the same answer.
-        if (member.catchup.is_some() || report.is_catchup) && report.log_position >= published {
+        if member.catchup.is_none() && !report.is_catchup {
+            return;
+        }
+        // The live log can repeat what the follower lacks only if that is little.
+        let is_near = published.0 - report.log_position.0 <= ctx.config.live_add_window();
+        let pace = self.paces.entry(report.follower_member_id).or_default();
+        let keeps_pace = pace.is_kept(report.log_position, published, now) && is_near;
+        // The follower has caught up. If `StopCatchup` is lost, the follower's next reports have
+        // the catch-up flag again, and one of them gets the same answer.
+        if report.log_position >= published || keeps_pace {
             if member.catchup.take().is_some() {
                 ctx.out.archive(ArchiveAction::StopCatchup { member: report.follower_member_id });
             }

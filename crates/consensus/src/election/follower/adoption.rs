@@ -7,6 +7,7 @@ use super::{Follower, Step};
 use crate::context::Context;
 use crate::election::{Election, canvass};
 use crate::message::NewLeadershipTerm;
+use crate::waits::Pace;
 
 /// Follows a leader whose term table agrees with that of this member.
 ///
@@ -30,6 +31,7 @@ pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election 
         last_progress: now,
         last_report: None,
         is_settled: false,
+        pace: Pace::default(),
         step: Step::Replay(None),
     };
     let (log_term, recorded) = ctx.own_log();
