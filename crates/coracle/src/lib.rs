@@ -63,6 +63,7 @@ pub mod properties;
 mod relief_thread;
 pub mod replay;
 mod service_container;
+mod service_program;
 mod wait;
 
 pub use archive;
@@ -97,6 +98,7 @@ pub use node_threads::{Node, NodeStartError, run_service, run_services};
 pub use own_name::own_name_warning;
 pub use port_warning::port_warning;
 pub use service_container::{ServiceContainer, ServiceStartError, run_service_container};
+pub use service_program::ServiceProgram;
 pub use wait::Wait;
 
 /// Everything that is needed to write a service.

@@ -13,7 +13,7 @@ use cluster_service::ClusteredService;
 use node::{Config, Profile, Threads};
 use runtime::config::OptionRow;
 
-use crate::monitor::{Monitor, MonitorOptions, Observer, Place};
+use crate::monitor::{EventFormat, Monitor, MonitorOptions, Observer, Place};
 use crate::node_options::NodeOptions;
 use crate::node_threads::{Node, NodeStartError, standby};
 use crate::own_name::own_name_warning;
@@ -144,7 +144,10 @@ impl NodeConfiguration {
         config.read_secrets(&os::read_only::read)?;
         promotion::prepare(&config, run.promotion, standby::report)?;
         let authenticator = run.authorise(config.cluster_access.authenticator());
-        let observer = Observer::new(Place::of_node(&config));
+        let mut place = Place::of_node(&config);
+        // A standby has no consensus module, and so no mark file in its cluster directory.
+        place.cluster_directory.take_if(|_| standby_of.is_some());
+        let observer = Observer::new(place);
         let options = MonitorOptions {
             listen: run.monitor_address.clone(),
             event_format: run.event_format,
@@ -159,6 +162,17 @@ impl NodeConfiguration {
         };
         node.monitor = Some(Monitor::start(&observer, &options)?);
         Ok(node)
+    }
+
+    /// Says for the log which member or standby the node is, and where its files are.
+    pub(crate) fn role_text(&self) -> String {
+        let (member, kind) =
+            (&self.config.cluster.member, self.standby_of().map_or("member", |_| "standby"));
+        format!("{kind} {} in {}", member.member_id, member.directory.display())
+    }
+
+    pub(crate) const fn event_format(&self) -> EventFormat {
+        self.run.event_format
     }
 }
 

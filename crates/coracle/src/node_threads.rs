@@ -24,8 +24,9 @@ use crate::node_configuration::NodeConfiguration;
 use crate::node_configuration::run_options::RunOptions;
 use crate::node_options::{MEMBERS, NodeOptions};
 use crate::own_name::with_reachable_names;
-use crate::program_arguments::{ProgramArguments, USAGE, exit_code};
+use crate::program_arguments::{ProgramArguments, USAGE};
 use crate::relief_thread::ReliefThread;
+use crate::service_program::ServiceProgram;
 
 /// Interval at which [`Node::wait_unless`] checks whether the node has ended or must stop.
 const INTERVAL: Nanos = Nanos::from_millis(100);
@@ -273,7 +274,8 @@ fn threads_of(
 ///
 /// docs/node.md describes the TOML file, and docs/options.md the other arguments and the
 /// environment. The program runs until the cluster is shut down, or a signal asks the program to
-/// end ([`os::signal::termination`]). It writes warnings and errors to standard error.
+/// end ([`os::signal::termination`]). It writes warnings, events and errors to standard error.
+/// `--help` lists all flags. To give `--version` your own version, use [`ServiceProgram`].
 ///
 /// `coracle replay` can run the service of such a program over a log: see docs/replay.md.
 pub fn run_service(service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitCode {
@@ -285,28 +287,38 @@ pub fn run_service(service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitC
 pub fn run_services<const COUNT: usize>(
     services: impl FnOnce() -> [Box<dyn ClusteredService>; COUNT],
 ) -> ExitCode {
-    exit_code(|| {
-        if crate::replay::is_requested() {
-            return crate::replay::serve(services().into());
-        }
-        let arguments = ProgramArguments::of_process()?;
-        let (file, flags) = (arguments.file.as_deref(), NodeOptions::default());
-        let mut merged = NodeConfiguration::merge(file, flags, &arguments.sources)?;
-        if std::env::args_os().len() <= 1 && merged.given.last(MEMBERS).is_none() {
-            return Err(USAGE.into());
-        }
-        // The number of names is the number of services. A service without a name has an empty one.
-        if merged.options.service.is_none() {
-            merged.options.services.get_or_insert_with(|| vec![String::new(); COUNT]);
-        }
-        let mut node = NodeConfiguration::of(merged)?;
-        let configuration = node.text();
-        arguments.report(node.given(), &configuration);
-        if arguments.only_prints {
-            return Ok(());
-        }
-        let stop = os::signal::termination()?;
-        let _event_log = os::event_log::start(&node.config.events)?;
+    ServiceProgram::of_process().run(services)
+}
+
+/// The work of [`ServiceProgram::run`].
+pub(crate) fn run_node<const COUNT: usize>(
+    program: &ServiceProgram,
+    services: impl FnOnce() -> [Box<dyn ClusteredService>; COUNT],
+) -> Result<(), Box<dyn std::error::Error>> {
+    if crate::replay::is_requested() {
+        return crate::replay::serve(services().into());
+    }
+    let arguments = ProgramArguments::of_process()?;
+    let (file, flags) = (arguments.file.as_deref(), NodeOptions::default());
+    let mut merged = NodeConfiguration::merge(file, flags, &arguments.sources)?;
+    if std::env::args_os().len() <= 1 && merged.given.last(MEMBERS).is_none() {
+        return Err(USAGE.into());
+    }
+    // The number of names is the number of services. A service without a name has an empty one.
+    if merged.options.service.is_none() {
+        merged.options.services.get_or_insert_with(|| vec![String::new(); COUNT]);
+    }
+    let mut node = NodeConfiguration::of(merged)?;
+    let configuration = node.text();
+    arguments.report(node.given(), &configuration);
+    if arguments.only_prints {
+        return Ok(());
+    }
+    let stop = os::signal::termination()?;
+    let _event_log = os::event_log::start(&node.config.events)?;
+    let role = node.role_text();
+    let (format, file) = (node.event_format(), node.config.events.file.clone());
+    program.log_run(&role, (format, file.as_deref()), || {
         Ok(node.launch(services().into())?.wait_unless(&stop)?)
     })
 }

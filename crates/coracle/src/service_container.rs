@@ -14,13 +14,15 @@ use runtime::event_log::EventOptions;
 use runtime::idle::IdleStrategy;
 use runtime::{Halt, Nanos};
 
+use crate::monitor::EventFormat;
 use crate::node_configuration::merged::MergedOptions;
 use crate::node_configuration::run_options::RunOptions;
 use crate::node_options::{MEMBER_ID, MEMBERS, NodeOptions, NodeOptionsError};
-use crate::program_arguments::{ProgramArguments, exit_code};
+use crate::program_arguments::ProgramArguments;
 use crate::properties::{
     DerivedValues, GivenOptions, OptionsError, Origin, aeron, options_of_all, set_in_all,
 };
+use crate::service_program::ServiceProgram;
 
 /// The only one of the [`RunOptions`] that a service has.
 const IDLE_STRATEGY: &str = "aeron.cluster.idle.strategy";
@@ -174,21 +176,30 @@ impl Drop for ClientThread {
 /// The program runs until the cluster is shut down, the consensus module ends, or a signal asks the
 /// program to end ([`os::signal::termination`]). It writes errors to standard error.
 pub fn run_service_container(service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitCode {
-    exit_code(|| {
-        if crate::replay::is_requested() {
-            return crate::replay::serve_only(service());
-        }
-        let arguments = ProgramArguments::of_process()?;
-        let (options, mut given) = configure(&arguments)?;
-        let configuration = given.configuration_with(&options.derived_values(&arguments));
-        arguments.report(&mut given, &configuration);
-        if arguments.only_prints {
-            return Ok(());
-        }
-        let ContainerOptions { service: config, aeron, events, idle } = options;
-        let stop = os::signal::termination()?;
-        let _event_log = os::event_log::start(&events)?;
-        let idle = idle.unwrap_or(IdleStrategy::BACKOFF);
+    ServiceProgram::of_process().run_container(service)
+}
+
+/// The work of [`ServiceProgram::run_container`].
+pub(crate) fn run_container(
+    program: &ServiceProgram,
+    service: impl FnOnce() -> Box<dyn ClusteredService>,
+) -> Result<(), Box<dyn std::error::Error>> {
+    if crate::replay::is_requested() {
+        return crate::replay::serve_only(service());
+    }
+    let arguments = ProgramArguments::of_process()?;
+    let (options, mut given) = configure(&arguments)?;
+    let configuration = given.configuration_with(&options.derived_values(&arguments));
+    arguments.report(&mut given, &configuration);
+    if arguments.only_prints {
+        return Ok(());
+    }
+    let ContainerOptions { service: config, aeron, events, idle } = options;
+    let stop = os::signal::termination()?;
+    let _event_log = os::event_log::start(&events)?;
+    let idle = idle.unwrap_or(IdleStrategy::BACKOFF);
+    let role = format!("service {} in {}", config.service_id, config.directory.display());
+    program.log_run(&role, (EventFormat::Text, events.file.as_deref()), || {
         Ok(ServiceContainer::launch_with(config, aeron, service(), idle)?.wait_unless(&stop)?)
     })
 }
