@@ -28,6 +28,7 @@ use crate::host::Host;
 use crate::link::{LogToJoin, ModuleCommand, ModuleLink};
 use crate::log_reader::{IncompleteMessage, JoinProgress, Joining, LogReader};
 use crate::mark::ServiceMark;
+use crate::query_link::QueryLink;
 use crate::session::CHANNEL_WAIT_MAX;
 use crate::snapshot_task::{Progress, SnapshotTask};
 
@@ -76,6 +77,8 @@ pub(crate) struct Active {
     /// Log position that the container acknowledges once it has read the log up to there.
     requested_ack: Option<Position>,
     commanded: Option<CommandedSnapshot>,
+    /// `None` before the first pass.
+    queries: Option<QueryLink>,
 }
 
 /// A snapshot that the module has commanded, until the service has reached its position.
@@ -103,6 +106,7 @@ impl Active {
             termination: None,
             requested_ack: None,
             commanded: None,
+            queries: None,
         }
     }
 
@@ -115,8 +119,23 @@ impl Active {
         cycle: &mut CycleContext<'_>,
         now: Now,
     ) -> Result<Work, StopReason> {
-        let work = self.step(cycle, now)?;
-        Ok(work.and(do_background_work(cycle, now)?))
+        let work = self.step(cycle, now)?.and(do_background_work(cycle, now)?);
+        let queries = self.queries.get_or_insert_with(|| QueryLink::new(cycle.config));
+        queries.connect(cycle.handle, now, cycle.pending_errors);
+        Ok(work.and(self.answer_queries(cycle)))
+    }
+
+    #[inline]
+    fn answer_queries(&mut self, cycle: &mut CycleContext<'_>) -> Work {
+        let Some(queries) = self.queries.as_mut().filter(|it| it.is_open()) else {
+            return Work::NONE;
+        };
+        // A read position may lie after the last event, within padding or an incomplete message.
+        let executed = match &self.log {
+            LogState::Reading(reader) => reader.position().max(cycle.host.event.position),
+            LogState::None | LogState::Joining(_) => cycle.host.event.position,
+        };
+        queries.answer(cycle.host, executed, cycle.pending_errors)
     }
 
     fn step(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Result<Work, StopReason> {
@@ -173,7 +192,7 @@ impl Active {
             LogState::Reading(_) => self.step_log(cycle, now)?,
             LogState::None | LogState::Joining(_) => Work::NONE,
         };
-        Ok(Some(work.and(do_background_work(cycle, now)?)))
+        Ok(Some(work.and(do_background_work(cycle, now)?).and(self.answer_queries(cycle))))
     }
 
     fn on_command(&mut self, command: ModuleCommand) {

@@ -21,6 +21,7 @@ use wire::position::{Position, SessionId};
 
 use crate::cluster::{Cluster, Event, Gauges};
 use crate::config::Config;
+use crate::query::{Query, QueryError};
 use crate::requests::Requests;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
 use crate::session::{Session, Sessions};
@@ -191,6 +192,17 @@ impl Host {
             work = service.do_background_work(cluster, now);
         });
         work
+    }
+
+    /// Lets the service answer a query. Returns the text of a panic as the outer error. The service
+    /// continues after that, because the call cannot have changed its state.
+    pub(crate) fn query(
+        &self,
+        query: &Query<'_>,
+        answer: &mut Vec<u8>,
+    ) -> Result<Result<(), QueryError>, String> {
+        catch_unwind(AssertUnwindSafe(|| self.service.query(query, answer)))
+            .map_err(|panic| panic_text(&*panic).to_string())
     }
 
     /// Sets the role of this member. If it has changed, informs the service.

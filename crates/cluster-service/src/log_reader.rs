@@ -200,6 +200,11 @@ impl LogReader {
         IncompleteMessage { assembler, position }
     }
 
+    /// The position up to which this log was read. It may lie after the last event.
+    pub(crate) fn position(&self) -> Position {
+        self.image_position.unwrap_or(self.join.position)
+    }
+
     /// Reads this log only up to `position`, because the next log begins there.
     pub(crate) fn end_at(&mut self, position: Position) {
         self.join.max_position = self.join.max_position.min(position);

@@ -5,6 +5,7 @@ use wire::cluster::{CloseReason, Role};
 use wire::position::{Position, SessionId};
 
 use crate::cluster::Cluster;
+use crate::query::{Query, QueryError};
 use crate::snapshot::SnapshotWriter;
 use crate::trace::Payload;
 
@@ -74,6 +75,21 @@ pub trait ClusteredService: Send {
         session: Option<ClusterSessionId>,
         message: &[u8],
     );
+
+    /// Answers a query: a read that does not go through the log (docs/queries.md). Append the
+    /// answer, at most 120 KiB, to `answer`.
+    ///
+    /// Only the member that the client asked calls this method, between events of the log or steps
+    /// of a snapshot. By then the service has executed everything that was committed when the query
+    /// was sent. A query may be repeated, and must not change the state. A panic here only refuses
+    /// the query.
+    ///
+    /// # Errors
+    /// By default the service answers no queries.
+    fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        let _ = (query, answer);
+        Err(QueryError::Unsupported)
+    }
 
     /// A client's session closed.
     fn on_session_close(

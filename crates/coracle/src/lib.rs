@@ -108,7 +108,8 @@ pub mod service {
     pub use cluster_service::{
         Admission, CloseReason, Cluster, ClusterSessionId, ClusteredService, Deduplication,
         DeduplicationLimits, LeadershipTerm, MessageClaim, Outbox, OutboxError, OutboxLimits,
-        Payload, Role, SendError, SnapshotWriter, StateHasher, Step, TimerId, Timers,
+        Payload, Query, QueryError, Role, SendError, SnapshotWriter, StateHasher, Step, TimerId,
+        Timers,
     };
     pub use runtime::{Nanos, Now, Work};
 }

@@ -10,7 +10,8 @@ use std::mem;
 
 use cluster_service::cluster::GaugeId;
 use cluster_service::{
-    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, SnapshotWriter, Step,
+    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, Query, QueryError,
+    SnapshotWriter, Step,
 };
 use wire::numbered::{AnswerHeader, AnswerStatus, Marked, OpenEpoch, RequestHeader};
 
@@ -116,6 +117,11 @@ impl ClusteredService for EchoService {
             }
         }
         self.deduplication = deduplication;
+    }
+
+    fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        answer.extend(query.message());
+        Ok(())
     }
 
     fn take_snapshot(

@@ -1,0 +1,62 @@
+//! What a service gets and returns in [`ClusteredService::query`](crate::ClusteredService::query).
+
+use wire::position::Position;
+
+/// A client's request to read the state of the service.
+#[derive(Clone, Copy, Debug)]
+pub struct Query<'a> {
+    pub(crate) message: &'a [u8],
+    pub(crate) principal: &'a [u8],
+    pub(crate) position: Position,
+    pub(crate) time: i64,
+}
+
+impl<'a> Query<'a> {
+    /// Creates a query for a test. Its principal is empty, and its position and time are 0.
+    #[must_use]
+    pub const fn new(message: &'a [u8]) -> Self {
+        Self { message, principal: &[], position: Position(0), time: 0 }
+    }
+
+    /// The same query from a client with this principal.
+    #[must_use]
+    pub const fn with_principal(self, principal: &'a [u8]) -> Self {
+        Self { principal, ..self }
+    }
+
+    /// The bytes that the client sent.
+    #[must_use]
+    pub const fn message(&self) -> &'a [u8] {
+        self.message
+    }
+
+    /// The identity that the cluster's authenticator gave to the client.
+    #[must_use]
+    pub const fn principal(&self) -> &'a [u8] {
+        self.principal
+    }
+
+    /// The log position after the last event that the service has executed.
+    #[must_use]
+    pub const fn position(&self) -> Position {
+        self.position
+    }
+
+    /// The cluster time of that event.
+    #[must_use]
+    pub const fn time(&self) -> i64 {
+        self.time
+    }
+}
+
+/// Why a service does not answer a query.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum QueryError {
+    /// The client tries the other members, which may run a newer version of the service.
+    #[error("the service answers no queries")]
+    Unsupported,
+    /// The query is invalid or not allowed. The client gets this reason, and does not try again.
+    #[error("{0}")]
+    Refused(String),
+}

@@ -1,0 +1,176 @@
+//! Receives queries from the consensus module, and sends the service's answers back.
+//!
+//! Each query has a read position. It stays in its stream until the service has executed the log up
+//! to there, so the stream is the queue, and its flow control is the limit.
+
+use client::{
+    Action, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
+};
+use runtime::{Nanos, Now, Work};
+use wire::cluster::query::{
+    AnswerStatus, PAYLOAD_LENGTH_MAX, ServiceAnswer, ServiceQuery, TERM_LENGTH, answer_stream,
+    encode_into, query_stream,
+};
+use wire::message::Message as _;
+use wire::position::{Position, StreamId};
+
+use crate::config::Config;
+use crate::host::Host;
+use crate::query::{Query, QueryError};
+
+/// Maximum number of fragments that one pass reads, so that queries delay the log only briefly.
+const FRAGMENT_LIMIT: usize = 64;
+/// Time until a stream that the driver has refused is requested again.
+const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
+/// Maximum length in bytes of the reason for a refusal; the rest is cut off.
+const REASON_LENGTH_MAX: usize = 1_024;
+
+/// The two streams for queries. That for answers is created when the module has a first query.
+pub(crate) struct QueryLink {
+    query_stream: StreamId,
+    answer_stream: StreamId,
+    queries: Stream<Subscription>,
+    answers: Stream<ExclusivePublication>,
+    assembler: FragmentAssembler,
+    /// The buffer into which the service writes.
+    answer: Vec<u8>,
+    /// An encoded answer that is not sent yet; otherwise empty.
+    unsent: Vec<u8>,
+}
+
+enum Stream<T> {
+    RequestAt(Nanos),
+    Requested(Pending<T>),
+    Open(Box<T>),
+}
+
+impl<T> Stream<T> {
+    fn poll(&mut self, now: Now, errors: &mut Vec<String>, request: impl FnOnce() -> Pending<T>) {
+        match self {
+            Self::RequestAt(at) if *at <= now.mono => *self = Self::Requested(request()),
+            Self::Requested(pending) => match pending.poll() {
+                Ok(None) => {}
+                Ok(Some(stream)) => *self = Self::Open(Box::new(stream)),
+                Err(error) => {
+                    errors.push(format!("cannot open a stream for queries: {error}"));
+                    *self = Self::RequestAt(now.mono + RETRY_INTERVAL);
+                }
+            },
+            Self::RequestAt(_) | Self::Open(_) => {}
+        }
+    }
+}
+
+impl QueryLink {
+    pub(crate) const fn new(config: &Config) -> Self {
+        Self {
+            query_stream: query_stream(config.service_stream_id, config.service_id),
+            answer_stream: answer_stream(config.service_stream_id),
+            queries: Stream::RequestAt(Nanos(i64::MIN)),
+            answers: Stream::RequestAt(Nanos(i64::MIN)),
+            assembler: FragmentAssembler::new(),
+            answer: Vec::new(),
+            unsent: Vec::new(),
+        }
+    }
+
+    /// Opens the streams. Appends messages for the error log to `errors`.
+    pub(crate) fn connect(&mut self, handle: &Handle, now: Now, errors: &mut Vec<String>) {
+        if self.is_open() {
+            return;
+        }
+        self.queries.poll(now, errors, || handle.add_subscription("aeron:ipc", self.query_stream));
+        let Stream::Open(queries) = &mut self.queries else { return };
+        queries.update();
+        if queries.image_count() > 0 {
+            self.answers.poll(now, errors, || {
+                let channel = format!("aeron:ipc?alias=answers|term-length={TERM_LENGTH}");
+                handle.add_exclusive_publication(&channel, self.answer_stream)
+            });
+        }
+    }
+
+    /// False until the module has had a query for this service.
+    #[inline]
+    pub(crate) const fn is_open(&self) -> bool {
+        matches!(self.answers, Stream::Open(_))
+    }
+
+    /// Answers the queries whose read position is at or before `executed`, the position up to which
+    /// the service has executed the log.
+    pub(crate) fn answer(
+        &mut self,
+        host: &Host,
+        executed: Position,
+        errors: &mut Vec<String>,
+    ) -> Work {
+        let Self { queries: Stream::Open(queries), answers: Stream::Open(answers), .. } = self
+        else {
+            return Work::NONE;
+        };
+        let (assembler, answer, unsent) = (&mut self.assembler, &mut self.answer, &mut self.unsent);
+        if !flush(answers, unsent) || host.has_failed() {
+            return Work::NONE;
+        }
+        Work::done(queries.controlled_poll(FRAGMENT_LIMIT, |fragment| {
+            assembler.on_fragment_controlled(fragment, |message| {
+                let Ok(request) = ServiceQuery::decode(message.payload()) else {
+                    errors.push("invalid query from the consensus module".to_string());
+                    return Action::Continue;
+                };
+                if request.read_position > executed.0 || !unsent.is_empty() {
+                    return Action::Abort;
+                }
+                let ServiceQuery { session_id, query_id, .. } = request;
+                let status = execute(host, &request, answer, errors);
+                let (log_position, payload) = (host.event.position.0, &answer[..]);
+                let message = ServiceAnswer { session_id, query_id, log_position, status, payload };
+                encode_into(&message, unsent);
+                if flush(answers, unsent) { Action::Continue } else { Action::Break }
+            })
+        }))
+    }
+}
+
+/// Calls the service. Afterwards `answer` contains the answer, or the reason for its absence.
+fn execute(
+    host: &Host,
+    request: &ServiceQuery<'_>,
+    answer: &mut Vec<u8>,
+    errors: &mut Vec<String>,
+) -> AnswerStatus {
+    let (message, principal) = (request.payload, request.encoded_principal);
+    let query = Query { message, principal, position: host.event.position, time: host.event.time };
+    answer.clear();
+    let (status, reason) = match host.query(&query, answer) {
+        Ok(Ok(())) if answer.len() <= PAYLOAD_LENGTH_MAX => return AnswerStatus::Answered,
+        Ok(Ok(())) => {
+            let (length, max) = (answer.len(), PAYLOAD_LENGTH_MAX);
+            (AnswerStatus::Refused, format!("answer of {length} bytes exceeds the limit of {max}"))
+        }
+        Ok(Err(error @ QueryError::Unsupported)) => (AnswerStatus::Unsupported, error.to_string()),
+        Ok(Err(QueryError::Refused(reason))) => (AnswerStatus::Refused, reason),
+        Err(panic) => {
+            errors.push(format!("the service panicked in query: {panic}"));
+            (AnswerStatus::Refused, "the service panicked: see its error log".to_string())
+        }
+    };
+    *answer = reason.into_bytes();
+    answer.truncate(REASON_LENGTH_MAX);
+    status
+}
+
+/// Sends `unsent`, and clears it. Returns false if it has to be offered again later.
+fn flush(answers: &mut ExclusivePublication, unsent: &mut Vec<u8>) -> bool {
+    if unsent.is_empty() {
+        return true;
+    }
+    let mut offered = answers.offer(unsent);
+    if matches!(offered, Err(OfferError::AdminAction)) {
+        offered = answers.offer(unsent);
+    }
+    if offered.is_ok() {
+        unsent.clear();
+    }
+    offered.is_ok()
+}
