@@ -15,6 +15,7 @@ use wire::uri::{ChannelUri, UriError};
 
 use crate::channels;
 use crate::members::{self, ClusterMember, MembersError};
+use crate::retention::config::SnapshotConfig;
 use crate::storage::StorageLimit;
 
 /// Maximum number of services of a member: the key of the recovery counter has no space for more.
@@ -208,6 +209,8 @@ pub struct Config {
     pub limits: LimitsConfig,
     /// Timeouts and intervals.
     pub timeouts: TimeoutsConfig,
+    /// Automatic snapshots, and how many are kept.
+    pub snapshots: SnapshotConfig,
     /// Unit of time stamps in the log: the same on all members.
     pub time_unit: TimeUnit,
     /// Version of the application. This member refuses leaders, logs and snapshots of another major
@@ -233,6 +236,7 @@ impl Default for Config {
             channels: ChannelsConfig::default(),
             limits: LimitsConfig::default(),
             timeouts: TimeoutsConfig::default(),
+            snapshots: SnapshotConfig::default(),
             time_unit: TimeUnit::Millis,
             app_version: APP_VERSION,
             archive_storage: None,
@@ -376,6 +380,9 @@ impl Config {
         if unknown(&result) {
             result = self.timeouts.set(property, text);
         }
+        if unknown(&result) {
+            result = self.snapshots.set(property, text);
+        }
         result
     }
 
@@ -391,6 +398,7 @@ impl Config {
         rows.extend(ChannelsConfig::options());
         rows.extend(LimitsConfig::options());
         rows.extend(TimeoutsConfig::options());
+        rows.extend(SnapshotConfig::options());
         rows.push(OptionRow {
             field: "time_unit",
             property: CLOCK,

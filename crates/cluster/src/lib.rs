@@ -36,6 +36,7 @@ pub mod persist;
 mod queries;
 pub mod recording_log;
 mod replacement;
+pub mod retention;
 pub mod services;
 pub mod session_counters;
 pub mod snapshot;

@@ -18,6 +18,7 @@ pub(crate) mod environment;
 mod fault;
 mod join;
 mod leave;
+mod own_replay;
 mod publication;
 mod reader;
 pub(crate) mod recording;
@@ -105,6 +106,9 @@ pub struct LogArchive {
     recording_id: Option<RecordingId>,
     publication: Option<LogPublication>,
     source: Option<Source>,
+    /// Whether the module skips the live log in `source`, and reads `own_replay` instead.
+    skips_live_log: bool,
+    own_replay: Option<Replay>,
     follower: LogFollower,
     /// The subscription to the leader's log, after this member has given it up because the driver
     /// failed to add or remove a destination. The driver is closing the subscription's sockets.
@@ -147,6 +151,8 @@ impl LogArchive {
             recording,
             publication: None,
             source: None,
+            skips_live_log: false,
+            own_replay: None,
             follower: LogFollower::new(config.app_version),
             closing: None,
             task: Task::None,
@@ -210,7 +216,7 @@ impl LogArchive {
             ArchiveAction::RecordPublication => self.record_publication(now)?,
             ArchiveAction::StartReplay { from, to } => {
                 let replay = Replay::start(environment, recording_id?, (from, to), now);
-                self.source = Some(Source::Replay(replay));
+                self.keep_replay(replay);
             }
             ArchiveAction::StopReplay => self.stop_replay(),
             ArchiveAction::Replicate { from_member, leader_recording_id, stop } => {
@@ -330,6 +336,8 @@ impl LogArchive {
     }
 
     fn close_source(&mut self, now: Now) -> Option<Closing> {
+        self.skips_live_log = false;
+        self.stop_own_replay();
         match self.source.take()? {
             Source::Join(join) => join.leave(now),
             Source::Replay(replay) => {
@@ -377,7 +385,11 @@ impl LogArchive {
     /// The image from which the module reads the log now, with the [`LogFollower`] that reads it.
     /// The image is that of a replay, a catch-up or the live log; `None` if there is none.
     pub fn reader(&mut self) -> Option<(&mut Image, &mut LogFollower)> {
-        let image = self.source.as_mut()?.reader().map(Reader::image_mut)?;
+        let reader = match self.skips_live_log {
+            true => self.own_replay.as_mut()?.reader(),
+            false => self.source.as_mut()?.reader(),
+        };
+        let image = reader.map(Reader::image_mut)?;
         Some((image, &mut self.follower))
     }
 
@@ -385,6 +397,9 @@ impl LogArchive {
     #[must_use]
     pub fn log_source(&self) -> Option<(String, i32)> {
         let stream_id = self.environment.log_stream().0;
+        if let Some(replay) = &self.own_replay {
+            return Some(replay.source());
+        }
         match (&self.source, &self.publication) {
             (Some(Source::Replay(replay)), _) => Some(replay.source()),
             (Some(Source::Join(join)), _) => Some((join.channel().to_string(), stream_id)),
@@ -420,6 +435,16 @@ impl LogArchive {
     pub(crate) fn stopped_range(&self) -> Option<(Position, Position)> {
         let recording = self.recording.as_ref()?;
         Some((recording.start_position, recording.stop_position?))
+    }
+
+    /// Where this member's recording of the log began when it last stopped; 0 without a recording.
+    pub(crate) fn start_position(&self) -> Position {
+        self.recording.as_ref().map_or(Position(0), |recording| recording.start_position)
+    }
+
+    /// The stream on which the archives of the other members receive requests.
+    pub(crate) const fn archive_stream(&self) -> StreamId {
+        self.environment.archive_stream
     }
 
     /// The module's session with its archive, stepped by [`LogArchive::poll`].
@@ -473,6 +498,7 @@ impl LogArchive {
         self.step_publication(now);
         self.step_task(now);
         self.step_source(now);
+        self.step_own_replay(now);
         self.step_snapshot(now);
     }
 
@@ -489,6 +515,9 @@ impl LogArchive {
         let mut work = work.due(task).due(self.cleanup.due());
         if let Some(publication) = &self.publication {
             work = work.due(publication.due());
+        }
+        if let Some(replay) = &self.own_replay {
+            work = work.due(replay.due());
         }
         if let Some(snapshot) = &self.snapshot {
             work = work.due(snapshot.due());

@@ -16,6 +16,7 @@ mod events;
 mod heartbeats;
 mod monitoring;
 mod replacement;
+mod retention;
 mod snapshot_join;
 mod transfer;
 mod validation;
@@ -44,6 +45,7 @@ use crate::peers::Peers;
 use crate::persist::Persister;
 use crate::queries::{Queries, QueryContext};
 use crate::replacement::MachineExchange;
+use crate::retention::Retention;
 use crate::services::Services;
 use crate::session_counters::SessionCounters;
 use crate::statistics::Statistics;
@@ -86,6 +88,7 @@ pub(crate) struct Module {
     pub(crate) recovery: RecoveryCounter,
     pub(crate) snapshot_join: RunningJoin,
     pub(crate) persister: Persister,
+    pub(crate) retention: Retention,
     pub(crate) authenticator: Box<dyn Authenticator>,
     pub(crate) mark: MarkFile,
     pub(crate) _lock: Box<dyn FileLock>,
@@ -210,6 +213,7 @@ impl Module {
                 self.advance_replacements(now)?;
                 self.advance_snapshot_join(now);
                 work = work.and(self.answer_backups(now));
+                work = work.and(self.step_retention(now)?);
             }
             work = work.and(self.receive_from_clients(is_full_pass, now)?);
             work = work.and(Work::done(self.read_log(now)?));

@@ -14,6 +14,7 @@ mod machines;
 mod proofs;
 mod reads;
 mod senders;
+mod snapshot_status;
 mod transfer;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -36,6 +37,7 @@ use crate::backups::request::{self, FromBackup};
 use crate::channels;
 use crate::config::{ChannelsConfig, Settings};
 use crate::log_follower::is_compatible;
+use crate::retention::status::Status;
 pub(crate) use machines::MachineEvent;
 use machines::MachineState;
 use proofs::Proofs;
@@ -111,6 +113,8 @@ pub struct Peers {
     from_backups: VecDeque<FromBackup>,
     /// Messages for a transfer of leadership that the caller has not taken yet.
     transfer_messages: VecDeque<MemberTransfer>,
+    /// The last status of each member that the caller has not taken yet.
+    snapshot_statuses: BTreeMap<MemberId, Status>,
     /// Messages for read positions that the caller has not taken yet.
     read_messages: VecDeque<MemberRead>,
     buffer: Vec<u8>,
@@ -160,6 +164,7 @@ impl Peers {
             machines: MachineState::default(),
             from_backups: VecDeque::new(),
             transfer_messages: VecDeque::new(),
+            snapshot_statuses: BTreeMap::new(),
             read_messages: VecDeque::new(),
             // Long enough for every message. Grows if an introduction needs more.
             buffer: vec![0; 2048],
@@ -220,23 +225,25 @@ impl Peers {
         let (from_backups, proofs) = (&mut self.from_backups, &mut self.proofs);
         let machines = &mut self.machines;
         let transfer_messages = &mut self.transfer_messages;
+        let (statuses, links) = (&mut self.snapshot_statuses, &self.links);
         let read_messages = &mut self.read_messages;
         subscription.poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment(fragment, |message| {
                 let (bytes, session_id) = (message.payload(), message.session_id());
-                if let Ok(Some(message)) = MemberTransfer::decode(bytes) {
+                let cluster_id = proofs.cluster_id();
+                let mut is_from = |member| {
                     let report = |text| on_error(PeerError::Options(text));
-                    if proofs.accept_from(
-                        Some(transfer::sender(&message)),
-                        bytes,
-                        session_id,
-                        report,
-                    ) && machines.accepts(session_id)
-                        && transfer_messages.len() < transfer::RECEIVED_MAX
-                    {
-                        transfer_messages.push_back(message);
-                    }
-                    return;
+                    proofs.accept_from(Some(member), bytes, session_id, report)
+                        && machines.accepts(session_id)
+                };
+                if let Ok(Some(message)) = MemberTransfer::decode(bytes) {
+                    let has_room = transfer_messages.len() < transfer::RECEIVED_MAX;
+                    let is_kept = is_from(transfer::sender(&message)) && has_room;
+                    return transfer_messages.extend(is_kept.then_some(message));
+                }
+                if let Some(status) = Status::decode(bytes, cluster_id) {
+                    let is_kept = links.contains_key(&status.member) && is_from(status.member);
+                    return statuses.extend(is_kept.then_some((status.member, status)));
                 }
                 if machines::is_notice(bytes) {
                     let report = |text| on_error(PeerError::Options(text));

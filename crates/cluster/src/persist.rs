@@ -48,16 +48,20 @@ enum State {
 struct RecordKind {
     /// Whether the record changes `node-state.dat`.
     is_vote: bool,
-    /// Whether the record writes the id of the log's recording, or marks a snapshot as invalid. The
-    /// core does not request these changes.
+    /// Whether the record writes the id of the log's recording, or changes entries of snapshots
+    /// without a request of the core.
     is_internal: bool,
+    /// Whether the record writes the id of the log's recording.
+    is_binding: bool,
     /// Whether the record changes `log-loss.dat` or `membership.dat`: these files have no
     /// write-ahead log.
     is_without_wal: bool,
 }
 
 impl RecordKind {
-    const INTERNAL: Self = Self { is_vote: false, is_internal: true, is_without_wal: false };
+    const SNAPSHOTS: Self =
+        Self { is_vote: false, is_internal: true, is_binding: false, is_without_wal: false };
+    const BINDING: Self = Self { is_binding: true, ..Self::SNAPSHOTS };
 }
 
 /// A record could not be made durable. The node must end. If it continued, it could send its vote,
@@ -125,7 +129,8 @@ impl Persister {
             let is_vote = matches!(record, Persist::CandidateTerm { .. });
             let is_without_wal =
                 matches!(record, Persist::Loss(_) | Persist::Regained | Persist::Memberships(_));
-            let kind = RecordKind { is_vote, is_internal: false, is_without_wal };
+            let kind =
+                RecordKind { is_vote, is_internal: false, is_binding: false, is_without_wal };
             if is_without_wal {
                 let ticket = self.write_without_wal(record)?;
                 self.state = State::Syncing(ticket, kind);
@@ -158,7 +163,7 @@ impl Persister {
                 return Ok(Outcome::Done);
             };
             self.recording_log.bind(id)?;
-            self.begin(RecordKind::INTERNAL)?;
+            self.begin(RecordKind::BINDING)?;
         }
         self.poll()?;
         // The internal record that is durable may be one from `invalidate`. In that case the terms
@@ -166,13 +171,12 @@ impl Persister {
         if matches!(self.state, State::Durable(RecordKind { is_internal: true, .. })) {
             self.state = State::Idle;
         }
-        let is_internal = match self.state {
+        let is_binding = match self.state {
             State::Idle => false,
-            State::Logging(_, it) | State::Syncing(_, it) | State::Durable(it) => it.is_internal,
+            State::Logging(_, it) | State::Syncing(_, it) | State::Durable(it) => it.is_binding,
         };
-        // An internal record may be the one that writes the recording id, so the caller waits for
-        // it. Once all terms have the id, the caller need not wait for a record of the core.
-        let must_wait = is_internal || (recording_id.is_some() && self.recording_log.is_unbound());
+        // Once all terms have the id durably, the caller need not wait for other records.
+        let must_wait = is_binding || (recording_id.is_some() && self.recording_log.is_unbound());
         Ok(if must_wait { Outcome::BackPressured } else { Outcome::Done })
     }
 
@@ -187,9 +191,28 @@ impl Persister {
             return Ok(Outcome::BackPressured);
         }
         if self.recording_log.invalidate(recording_id)? {
-            self.begin(RecordKind::INTERNAL)?;
+            self.begin(RecordKind::SNAPSHOTS)?;
         }
         Ok(Outcome::Done)
+    }
+
+    /// Lets `edit` change the entries of snapshots, like [`Persister::invalidate`]. Does not call
+    /// `edit` if it returns [`Outcome::BackPressured`].
+    pub(crate) fn edit_snapshots(
+        &mut self,
+        edit: impl FnOnce(&mut RecordingLog) -> io::Result<()>,
+    ) -> Result<Outcome, PersistError> {
+        if !self.is_idle() {
+            return Ok(Outcome::BackPressured);
+        }
+        edit(&mut self.recording_log)?;
+        self.begin(RecordKind::SNAPSHOTS)?;
+        Ok(Outcome::Done)
+    }
+
+    /// Whether all changes are durable.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.state == State::Idle
     }
 
     /// Performs the record for a file without a write-ahead log: writes `log-loss.dat`, removes it

@@ -18,6 +18,7 @@
 
 mod entries;
 mod from_snapshot;
+mod removal;
 mod rewrite;
 
 use std::io;
@@ -50,6 +51,8 @@ pub struct RecordingLog {
     snapshots: Vec<Snapshot>,
     /// Offset of the next entry in the file.
     end: u64,
+    /// Offsets of removed entries, which the entries of new snapshots replace.
+    free_offsets: Vec<u64>,
     is_new: bool,
 }
 
@@ -131,8 +134,8 @@ impl RecordingLog {
             files.sync_directory(directory)?;
             findings = file.open_log_with(entries::review)?;
         }
-        let Entries { terms, snapshots, end } = Entries::read(&file.content()?)?;
-        Ok((Self { file, terms, snapshots, end, is_new }, findings))
+        let Entries { terms, snapshots, end, free_offsets } = Entries::read(&file.content()?)?;
+        Ok((Self { file, terms, snapshots, end, free_offsets, is_new }, findings))
     }
 
     /// Makes all changes durable. Blocks.
@@ -149,8 +152,8 @@ impl RecordingLog {
     /// See [`RecordingLogError`].
     pub fn read(files: &Arc<dyn Files>, directory: &Path) -> Result<Self, RecordingLogError> {
         let file = WalFile::open(files, &directory.join(FILE_NAME))?;
-        let Entries { terms, snapshots, end } = Entries::read(&file.content()?)?;
-        Ok(Self { file, terms, snapshots, end, is_new: false })
+        let Entries { terms, snapshots, end, free_offsets } = Entries::read(&file.content()?)?;
+        Ok(Self { file, terms, snapshots, end, free_offsets, is_new: false })
     }
 
     /// Truncates the file at the first incomplete entry, which a torn write has left. Otherwise a
@@ -192,7 +195,7 @@ impl RecordingLog {
         self.terms.iter().map(|term| term.record).collect()
     }
 
-    /// The valid snapshot entries, in the order of the file.
+    /// The valid snapshot entries. Their order does not show their age.
     #[must_use]
     pub fn snapshots(&self) -> Vec<SnapshotEntry> {
         let valid = self.snapshots.iter().filter(|snapshot| snapshot.is_valid);
@@ -318,14 +321,15 @@ impl RecordingLog {
                     && known.entry.position == entry.position
                     && known.entry.service_id == entry.service_id
             });
-            let offset = existing.map_or(self.end, |index| self.snapshots[index].offset);
+            let offset = existing.map(|index| self.snapshots[index].offset);
+            let offset = offset.or_else(|| self.free_offsets.pop()).unwrap_or(self.end);
             let length = self.write(offset, &snapshot_entry(term_base, &entry))?;
             let stored = Snapshot { entry, is_valid: true, offset };
             if let Some(index) = existing {
                 self.snapshots[index] = stored;
             } else {
                 self.snapshots.push(stored);
-                self.end += length;
+                self.end = self.end.max(offset + length);
             }
         }
         Ok(())

@@ -9,6 +9,7 @@ use client::{
 use consensus::{Consensus, Outcome, ServiceAction, ServiceId, ServiceInput};
 use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError};
+use wire::cluster::retention::SnapshotCommand;
 use wire::counters::{CounterId, CounterTypeId};
 use wire::position::StreamId;
 
@@ -181,6 +182,18 @@ impl Services {
             is_alive
         });
         self.next_watch
+    }
+
+    /// Sends a command about a snapshot that this member takes alone. Fails like
+    /// [`Services::perform`].
+    pub(crate) fn command_snapshot(
+        &self,
+        command: &SnapshotCommand,
+    ) -> Result<Outcome, ServicesError> {
+        let mut bytes = [0; 32];
+        let length = command.encode(&mut bytes)?;
+        let is_sent = offer(&self.publication, &bytes[..length])?;
+        Ok(if is_sent { Outcome::Done } else { Outcome::BackPressured })
     }
 
     /// Sends an action of the core to the services.

@@ -10,6 +10,7 @@ use client::{
 };
 use consensus::{RecordingId, SnapshotItem};
 use runtime::{Nanos, Now};
+use wire::cluster::retention::SNAPSHOT_OF_KEY;
 use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
@@ -92,13 +93,14 @@ impl SnapshotRecording {
         now: Now,
     ) -> Result<Option<RecordingId>, LogFault> {
         self.deadline.check(now)?;
-        let Environment { archive, handle, .. } = environment;
+        let Environment { archive, handle, settings, .. } = environment;
         let next = match &mut self.state {
             RecordingState::Opening(pending) => match pending.poll()? {
                 None => return Ok(None),
                 Some(publication) => {
                     let session_id = publication.session_id().0;
                     let channel = self.channel.clone().with(key::SESSION_ID, session_id);
+                    let channel = channel.with(SNAPSHOT_OF_KEY, settings.cluster_id);
                     let (text, location) = (channel.to_string(), SourceLocation::Local);
                     // `true`: the parameter `auto_stop` is on, so the archive's subscription ends
                     // with the recording.

@@ -15,6 +15,7 @@ use crate::log_archive::LogArchive;
 use crate::members;
 use crate::module::{Module, RecoveryCounter, RunningJoin, State};
 use crate::queries::Queries;
+use crate::retention::Retention;
 use crate::session_counters::SessionCounters;
 use crate::statistics::Statistics;
 
@@ -54,6 +55,9 @@ impl ConsensusModule {
         let own_archive_stream = StreamId(archive_config.control_stream_id);
         let archive_stream = self.config.other_archives_stream.unwrap_or(own_archive_stream);
         let run_id = self.ports.rng("read positions").next_i64();
+        let (snapshot_options, cluster_id) = (&self.config.snapshots, settings.cluster_id);
+        let retention =
+            Retention::new(snapshot_options, cluster_id, archive_config.clone(), &handle);
         let module = Module {
             log: LogArchive::new(archive, &handle, &settings, &self.config, recording)
                 .with_archive_stream(archive_stream),
@@ -69,6 +73,7 @@ impl ConsensusModule {
             recovery,
             snapshot_join: RunningJoin::new(&self.config, progress, archive_config),
             persister,
+            retention,
             authenticator,
             mark,
             _lock: lock,

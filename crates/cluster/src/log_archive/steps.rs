@@ -22,7 +22,7 @@ impl Source {
 }
 
 impl LogArchive {
-    fn report(&mut self, input: ArchiveInput) {
+    pub(super) fn report(&mut self, input: ArchiveInput) {
         self.inputs.push(Input::Archive(input));
     }
 

@@ -18,6 +18,7 @@ impl Module {
         let mut done = self.perform_peer_actions(now)?;
         done += self.perform_archive_actions(now)?;
         done += self.perform_service_actions(now)?;
+        done += self.send_snapshot_commands()?;
         done += self.perform_client_actions(now);
         done += self.perform_log_actions(now)?;
         Ok(done)

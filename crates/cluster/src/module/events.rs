@@ -204,9 +204,10 @@ impl Module {
 
     /// Reads the log up to the limit that the core sets.
     pub(super) fn read_log(&mut self, now: Now) -> Result<usize, Halt> {
-        let Some((image, follower)) = self.log.reader() else { return Ok(0) };
+        let skipped = if self.core.skips_live_log() { self.log.skip_live_log() } else { 0 };
+        let Some((image, follower)) = self.log.reader() else { return Ok(skipped) };
         let limit = usize::try_from(self.config.limits.log_fragment_limit).unwrap_or(1);
         let mut timed_core = TimedCore { core: &mut self.core, now };
-        follower.poll(image, limit, &mut timed_core).map_err(failed)
+        Ok(skipped + follower.poll(image, limit, &mut timed_core).map_err(failed)?)
     }
 }

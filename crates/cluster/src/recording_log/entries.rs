@@ -19,6 +19,8 @@ pub(super) struct Entries {
     pub(super) snapshots: Vec<Snapshot>,
     /// Offset of the next entry in the file.
     pub(super) end: u64,
+    /// Offsets of the entries that were removed.
+    pub(super) free_offsets: Vec<u64>,
 }
 
 impl Entries {
@@ -26,12 +28,20 @@ impl Entries {
     pub(super) fn read(file: &[u8]) -> Result<Self, RecordingLogError> {
         let mut entries = Self::default();
         let end = read_entries(file, |offset, entry| entries.add(offset, entry))?;
-        entries.end = end;
+        entries.skip_removed_until(end);
         entries.check()?;
         Ok(entries)
     }
 
+    /// Moves `end` to `offset`. Only removed entries lie between the two.
+    fn skip_removed_until(&mut self, offset: u64) {
+        self.free_offsets.extend((self.end..offset).step_by(ENTRY_ALIGNMENT));
+        self.end = offset;
+    }
+
     fn add(&mut self, offset: u64, entry: &Entry<'_>) {
+        self.skip_removed_until(offset);
+        self.end += entry.encoded_length() as u64;
         let term = LeadershipTermId(entry.leadership_term_id);
         let recording_id = RecordingId(entry.recording_id);
         match entry.kind {

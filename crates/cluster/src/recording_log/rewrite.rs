@@ -53,10 +53,11 @@ impl RecordingLog {
     }
 
     pub(super) fn replace(&mut self, content: &[u8]) -> Result<(), RecordingLogError> {
-        let Entries { terms, snapshots, end } = Entries::read(content)?;
+        let Entries { terms, snapshots, end, free_offsets } = Entries::read(content)?;
         self.file.replace(content)?;
         self.file.settle()?;
         (self.terms, self.snapshots, self.end) = (terms, snapshots, end);
+        self.free_offsets = free_offsets;
         Ok(())
     }
 }

@@ -1,0 +1,51 @@
+//! After a follower has begun a snapshot alone, its module skips the live log, and reads the log
+//! from a replay of this member's growing recording: see [`consensus::Consensus::skips_live_log`].
+
+use consensus::ArchiveInput;
+use runtime::Now;
+
+use super::replay::Replay;
+use super::{LogArchive, Source};
+
+impl LogArchive {
+    /// Skips the frames in the image of the live log, so that its flow control waits only for the
+    /// archive. Returns the amount of work done.
+    pub(crate) fn skip_live_log(&mut self) -> usize {
+        self.skips_live_log = matches!(self.source, Some(Source::Join(_)));
+        let Some(Source::Join(join)) = &mut self.source else { return 0 };
+        let Some(reader) = join.reader() else { return 0 };
+        let length_max = usize::try_from(reader.image().term_length()).unwrap_or(0);
+        usize::from(reader.image_mut().block_poll(length_max, |_| {}) > 0)
+    }
+
+    /// Keeps a new replay beside the live log if that is open, and otherwise as the only source.
+    pub(super) fn keep_replay(&mut self, replay: Replay) {
+        self.stop_own_replay();
+        match self.source {
+            Some(Source::Join(_)) => self.own_replay = Some(replay),
+            _ => self.source = Some(Source::Replay(replay)),
+        }
+    }
+
+    pub(super) fn stop_own_replay(&mut self) {
+        if let Some(replay) = self.own_replay.take() {
+            replay.stop(&mut self.environment, &mut self.cleanup);
+        }
+    }
+
+    pub(super) fn step_own_replay(&mut self, now: Now) {
+        let Some(replay) = &mut self.own_replay else { return };
+        match replay.poll(&mut self.environment, now) {
+            Ok(None) => {}
+            // Only the image of the live log shows whether the leader has closed its publication.
+            Ok(Some(ArchiveInput::ImageClosed { .. })) => {
+                self.report(ArchiveInput::ImageClosed { is_end_of_stream: false });
+            }
+            Ok(Some(input)) => self.report(input),
+            Err(fault) => {
+                self.stop_own_replay();
+                self.on_fault(fault);
+            }
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Connects [`Retention`](crate::retention::Retention), and the snapshots that a follower takes
+//! alone, to the other parts of the module.
+
+use consensus::{Outcome, SnapshotCommand};
+use runtime::{Halt, Now, Work};
+use wire::cluster::retention::{self as wire_retention, CancelSnapshot, TakeSnapshot};
+
+use super::{Module, failed};
+use crate::retention::Parts;
+
+impl Module {
+    pub(super) fn step_retention(&mut self, now: Now) -> Result<Work, Halt> {
+        let Self { core, log, peers, persister, settings, state, retention, .. } = self;
+        let findings = &mut state.findings;
+        let mut parts = Parts { core, log, peers, persister, settings, findings };
+        retention.do_work(&mut parts, now).map_err(failed)
+    }
+
+    /// Sends the core's commands for snapshots to the services. Returns how many were sent.
+    pub(super) fn send_snapshot_commands(&mut self) -> Result<usize, Halt> {
+        let (services, rate) = (&mut self.services, i64::from(self.config.snapshots.rate.0));
+        let mut failure = None;
+        let done = self.core.drain_snapshot_commands(|command| {
+            let message: wire_retention::SnapshotCommand = match command {
+                SnapshotCommand::Take(at) => TakeSnapshot { log_position: at.0, rate }.into(),
+                SnapshotCommand::Cancel(at) => CancelSnapshot { log_position: at.0 }.into(),
+                _ => return Outcome::Done,
+            };
+            services.command_snapshot(&message).unwrap_or_else(|error| {
+                failure = Some(failed(error));
+                Outcome::BackPressured
+            })
+        });
+        failure.map_or(Ok(done), Err)
+    }
+}

@@ -1,0 +1,23 @@
+//! Sends and receives the status of snapshots, for [`crate::retention`].
+
+use consensus::MemberId;
+
+use super::Peers;
+use crate::retention::status::Status;
+
+impl Peers {
+    /// Removes and returns the last status of any member that [`Peers::receive`] has read.
+    pub(crate) fn next_snapshot_status(&mut self) -> Option<Status> {
+        self.snapshot_statuses.pop_first().map(|(_, status)| status)
+    }
+
+    /// Like [`Peers::send`], for an encoded status to all other members.
+    pub(crate) fn send_snapshot_status(&mut self, bytes: &[u8]) {
+        let mut members: Vec<MemberId> = self.links.keys().copied().collect();
+        members.retain(|&member| self.proofs.is_trusted(member));
+        for member in members {
+            self.buffer[..bytes.len()].copy_from_slice(bytes);
+            self.send_encoded(member, bytes.len());
+        }
+    }
+}

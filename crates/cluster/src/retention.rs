@@ -1,0 +1,348 @@
+//! Automatic snapshots, copies of snapshots between members, and the removal of old snapshots and
+//! of the old log (docs/snapshots.md).
+//!
+//! Members that use any of these send each other their newest snapshot in a `status`. From these:
+//!
+//! - the leader's `schedule` decides when a snapshot is due, and which members take it;
+//! - a member that lacks the newest snapshot makes a `copy`;
+//! - each member computes the `limit` for its `removal` of snapshots and log.
+//!
+//! None of this affects elections or commits, so the core (crate `consensus`) knows only how one
+//! follower takes a snapshot.
+
+pub mod config;
+mod copy;
+pub mod counters;
+pub(crate) mod limit;
+pub(crate) mod removal;
+mod schedule;
+mod session;
+pub(crate) mod status;
+
+use client::Handle;
+use consensus::{
+    Consensus, Control, ElectionState, Input, ModuleState, Outcome, SnapshotSet, Toggle,
+};
+use runtime::{Nanos, Now, Work};
+use wire::position::Position;
+
+use crate::config::Settings;
+use crate::log_archive::LogArchive;
+use crate::peers::Peers;
+use crate::persist::{PersistError, Persister};
+use config::SnapshotConfig;
+use copy::Copier;
+use counters::{
+    SnapshotCounter, SnapshotCounters, TOGGLE_INACTIVE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED,
+};
+use removal::{Event, Limits, Removal};
+use schedule::{Decision, Facts, Schedule};
+use session::Session;
+use status::{Status, Statuses};
+
+/// Shortest time between two steps. Answers of the archive cause a step at once.
+const STEP_INTERVAL: Nanos = Nanos::from_millis(10);
+const STATUS_INTERVAL: Nanos = Nanos::from_millis(200);
+const FALLBACK: &str = "no follower could take the snapshot alone, so all members take it \
+                        (docs/snapshots.md)";
+
+/// The parts of the consensus module that a step uses.
+pub(crate) struct Parts<'a> {
+    pub(crate) core: &'a mut Consensus,
+    pub(crate) log: &'a LogArchive,
+    pub(crate) peers: &'a mut Peers,
+    pub(crate) persister: &'a mut Persister,
+    pub(crate) settings: &'a Settings,
+    /// Messages for the error log.
+    pub(crate) findings: &'a mut Vec<String>,
+}
+
+/// The state of all this in one member.
+pub(crate) struct Retention {
+    config: SnapshotConfig,
+    handle: Handle,
+    counters: SnapshotCounters,
+    statuses: Statuses,
+    schedule: Schedule,
+    session: Session,
+    copier: Copier,
+    removal: Removal,
+    /// The newest complete snapshots that are durable, newest first: as many as are kept, or one.
+    snapshots: Vec<SnapshotSet>,
+    next_step: Nanos,
+    next_status: Nanos,
+}
+
+impl Retention {
+    /// `archive` are the options of the module's session with its archive.
+    pub(crate) fn new(
+        config: &SnapshotConfig,
+        cluster_id: i32,
+        archive: archive_client::Config,
+        handle: &Handle,
+    ) -> Self {
+        Self {
+            config: config.clone(),
+            handle: handle.clone(),
+            counters: SnapshotCounters::new(handle, cluster_id),
+            statuses: Statuses::default(),
+            schedule: Schedule::default(),
+            session: Session::new(archive, handle),
+            copier: Copier::default(),
+            removal: Removal::new(cluster_id),
+            snapshots: Vec::new(),
+            next_step: Nanos(0),
+            next_status: Nanos(0),
+        }
+    }
+
+    /// Call this in each full pass of the module.
+    ///
+    /// # Errors
+    /// recording.log cannot be written.
+    pub(crate) fn do_work(
+        &mut self,
+        parts: &mut Parts<'_>,
+        now: Now,
+    ) -> Result<Work, PersistError> {
+        let work = self.session.poll(now).unwrap_or_else(|error| {
+            parts.findings.push(format!("copies and removals of snapshots are delayed: {error}"));
+            (self.copier, self.removal) =
+                (Copier::default(), Removal::new(parts.settings.cluster_id));
+            Work::done(1)
+        });
+        if work.done == 0 && now.mono < self.next_step {
+            return Ok(work);
+        }
+        self.next_step = now.mono + STEP_INTERVAL;
+        self.counters.poll();
+        while let Some(status) = parts.peers.next_snapshot_status() {
+            self.statuses.insert(status, now.mono);
+        }
+        if !is_in_service(parts.core) {
+            self.counters.set(SnapshotCounter::LogStart, parts.log.start_position().0);
+            self.removal.forget_log();
+        }
+        let is_requested = self.update_toggle(parts.core);
+        if self.is_configured() || is_requested || self.is_involved(now.mono) {
+            self.step(parts, is_requested, now)?;
+        }
+        Ok(work)
+    }
+
+    const fn is_configured(&self) -> bool {
+        let SnapshotConfig { interval, log_length, keep, .. } = self.config;
+        interval.0.0 > 0 || log_length > 0 || keep > 0
+    }
+
+    /// Whether there is work although this member has none of the options.
+    fn is_involved(&mut self, now: Nanos) -> bool {
+        self.statuses.is_wanted(now) || self.session.archive().is_some()
+    }
+
+    /// Shows in the toggle whether this member leads. Returns whether an operator's request waits.
+    fn update_toggle(&mut self, core: &Consensus) -> bool {
+        let toggle = self.counters.get(SnapshotCounter::FollowerToggle);
+        if !core.is_leading() {
+            self.schedule = Schedule::default();
+            self.counters.set(SnapshotCounter::FollowerResult, 0);
+            self.counters.set(SnapshotCounter::FollowerToggle, TOGGLE_INACTIVE);
+        } else if toggle != TOGGLE_NEUTRAL && toggle != TOGGLE_REQUESTED {
+            self.counters.set(SnapshotCounter::FollowerToggle, TOGGLE_NEUTRAL);
+        }
+        core.is_leading() && toggle == TOGGLE_REQUESTED
+    }
+
+    fn step(
+        &mut self,
+        parts: &mut Parts<'_>,
+        is_requested: bool,
+        now: Now,
+    ) -> Result<(), PersistError> {
+        if parts.persister.is_idle() {
+            self.read_snapshots(parts);
+        }
+        let own = self.own_status(parts, self.is_configured() || is_requested);
+        let is_wanted = own.wants_status || self.statuses.is_wanted(now.mono);
+        if is_wanted && now.mono >= self.next_status {
+            self.next_status = now.mono + STATUS_INTERVAL;
+            match own.encode(parts.settings.cluster_id) {
+                Ok(bytes) => parts.peers.send_snapshot_status(&bytes),
+                Err(error) => {
+                    parts.findings.push(format!("cannot encode a snapshot status: {error}"))
+                }
+            }
+        }
+        if parts.core.is_leading() {
+            self.lead(parts, &own, is_requested, now);
+        }
+        self.remove(parts, &own, now)?;
+        self.copy(parts, &own, now)
+    }
+
+    fn read_snapshots(&mut self, parts: &Parts<'_>) {
+        let entries = parts.persister.recording_log().snapshots();
+        let (service_count, keep) = (parts.settings.consensus.service_count, self.keep());
+        let snapshots = limit::newest_snapshots(&entries, service_count, keep.max(1));
+        if snapshots != self.snapshots {
+            (self.snapshots, self.next_status) = (snapshots, Nanos(0));
+        }
+        self.counters
+            .set(SnapshotCounter::TakenAlone, parts.core.snapshots_taken_alone().cast_signed());
+    }
+
+    const fn keep(&self) -> usize {
+        self.config.keep as usize
+    }
+
+    fn own_status(&self, parts: &Parts<'_>, wants_status: bool) -> Status {
+        let core = &*parts.core;
+        let term_base = |set: &SnapshotSet| core.terms().base_of(set.term).unwrap_or(Position(0));
+        let is_durable = core.is_persisted() && parts.persister.is_idle();
+        Status {
+            member: parts.settings.own.id,
+            term: is_in_service(core).then(|| core.leadership_term_id()),
+            applied: core.log_position(),
+            recorded: core.append_position(),
+            newest: self.snapshots.first().map(|set| (set.clone(), term_base(set))),
+            wants_status,
+            can_take: core.can_snapshot_alone(),
+            is_taking: core.module_state() == ModuleState::Snapshot || !is_durable,
+            is_copying: self.copier.is_copying(),
+        }
+    }
+
+    /// As the leader: requests a snapshot if one is due, and follows it to its end.
+    fn lead(&mut self, parts: &mut Parts<'_>, own: &Status, is_requested: bool, now: Now) {
+        let (core, consensus) = (&mut *parts.core, &parts.settings.consensus);
+        let followers = self.statuses.in_service(core.leadership_term_id(), now.mono);
+        let in_nanos = |time: i64| Nanos(time.saturating_mul(consensus.time_unit.in_nanos()));
+        let snapshots = followers.iter().copied().chain([own]).filter_map(|it| it.newest.as_ref());
+        let result_by_all = core.snapshot_result().cloned();
+        let facts = Facts {
+            now: now.mono,
+            log_time: in_nanos(core.log_time(now)),
+            snapshot_time: snapshots.map(|(set, _)| in_nanos(set.timestamp)).max(),
+            own,
+            followers: &followers,
+            member_count: consensus.members.len(),
+            quorum: consensus.quorum(),
+            is_neutral: core.toggle() == Toggle::Neutral
+                && core.module_state() == ModuleState::Active,
+            is_requested,
+            request_position: core.follower_snapshot_position(),
+            result_by_all: result_by_all.as_ref(),
+        };
+        match self.schedule.step(&self.config, &facts) {
+            Some(Decision::Ask(follower)) => {
+                let is_asked = core.request_follower_snapshot(follower);
+                if !is_asked {
+                    self.schedule.on_follower_failed(follower, &facts);
+                }
+            }
+            Some(decision @ (Decision::AskAll | Decision::FallBack)) => {
+                if decision == Decision::FallBack && facts.member_count > 1 {
+                    parts.findings.push(FALLBACK.to_string());
+                }
+                core.handle(now, Input::Control(Control::Snapshot));
+            }
+            Some(Decision::Report(taken)) if is_requested => {
+                self.counters.set(SnapshotCounter::FollowerResult, taken.map_or(-1, |it| it.0));
+                self.counters.set(SnapshotCounter::FollowerToggle, TOGGLE_NEUTRAL);
+            }
+            Some(Decision::Report(_)) | None => {}
+        }
+    }
+
+    fn remove(
+        &mut self,
+        parts: &mut Parts<'_>,
+        own: &Status,
+        now: Now,
+    ) -> Result<(), PersistError> {
+        let (Some(term), Some(log_recording), 1..) =
+            (own.term, parts.log.recording_id(), self.keep())
+        else {
+            return Ok(());
+        };
+        let others = self.statuses.in_service(term, now.mono);
+        let newest = others.iter().copied().chain([own]).map(Status::snapshot_position);
+        let consensus = &parts.settings.consensus;
+        // Only tests switch this rule off.
+        let quorum = if consensus.rules.purge_within_quorum { consensus.quorum() } else { 1 };
+        let limit = limit::oldest_kept(&self.snapshots, self.keep())
+            .min(limit::covered_by_quorum(newest, quorum))
+            .min(parts.core.commit_position());
+        let log_start = Position(self.counters.get(SnapshotCounter::LogStart));
+        let needed = self.statuses.lowest_needed(log_start, now.mono).unwrap_or(limit);
+        let is_quiet = !own.is_taking && !own.is_copying;
+        let limits = Limits { log_recording, snapshots: limit, log: limit.min(needed), is_quiet };
+        self.session.open(now);
+        let Some(archive) = self.session.archive() else { return Ok(()) };
+        match self.removal.step(archive, parts.persister, &limits, now.mono)? {
+            None => {}
+            Some(Event::Removed(count)) => {
+                self.counters.add(SnapshotCounter::Removed, count as i64)
+            }
+            Some(Event::Purged(start)) => {
+                self.counters.set(SnapshotCounter::LogStart, start.0);
+                self.counters.add(SnapshotCounter::Purges, 1);
+            }
+            Some(Event::Failed(text)) => parts.findings.push(text),
+        }
+        Ok(())
+    }
+
+    fn copy(&mut self, parts: &mut Parts<'_>, own: &Status, now: Now) -> Result<(), PersistError> {
+        let mut others =
+            own.term.map_or_else(Vec::new, |term| self.statuses.in_service(term, now.mono));
+        let service_count = parts.settings.consensus.service_count;
+        others.retain(|it| {
+            it.newest.as_ref().is_some_and(|(set, _)| set.services.len() == service_count)
+        });
+        let committed = parts.core.commit_position();
+        if let Some(source) =
+            self.copier.choose(own, &others, (committed, parts.core.leader()), now.mono)
+        {
+            self.session.open(now);
+            self.copier.begin(source, parts.settings, parts.log.archive_stream(), self.config.rate);
+        }
+        let Some(archive) = self.session.archive() else { return Ok(()) };
+        parts.findings.extend(self.copier.poll(archive, &self.handle, now));
+        let Some(mut copy) =
+            self.copier.complete().filter(|_| own.term.is_some() && !own.is_taking)
+        else {
+            return Ok(());
+        };
+        let position = copy.original.position;
+        // If the source has other recordings for this position now, it has lost its files since the
+        // copy began. The copied recording ids may then have named other data.
+        let source = others.iter().find(|status| status.member == copy.member);
+        let newest = source.and_then(|status| status.newest.as_ref());
+        let is_replaced =
+            newest.is_some_and(|(set, _)| set.position <= position && set != copy.original);
+        let log_start = self.counters.get(SnapshotCounter::LogStart);
+        let is_in_log = (log_start..=committed.0).contains(&position.0);
+        if is_replaced || !is_in_log || position <= own.snapshot_position() {
+            self.copier.discard(archive, now);
+            return Ok(());
+        }
+        // Only tests switch this rule off.
+        if !parts.settings.consensus.rules.copy_has_own_recording_ids {
+            copy.entries = copy::entries_of(copy.original);
+        }
+        let outcome = parts
+            .persister
+            .edit_snapshots(|log| log.append_snapshot(copy.term_base, &copy.entries))?;
+        if outcome == Outcome::Done {
+            self.copier.on_entered();
+            self.counters.add(SnapshotCounter::Copied, 1);
+        }
+        Ok(())
+    }
+}
+
+/// Whether this member leads or follows, and has the whole committed log since its start position.
+fn is_in_service(core: &Consensus) -> bool {
+    core.election_state() == ElectionState::Closed && core.loss().is_none()
+}

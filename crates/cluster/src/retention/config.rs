@@ -1,0 +1,134 @@
+//! Options for automatic snapshots, and for the removal of old snapshots and of the old log.
+
+use runtime::Nanos;
+use runtime::config::Setting;
+
+/// Property name of [`SnapshotConfig::interval`].
+pub const INTERVAL: &str = "coracle.cluster.snapshot.interval";
+/// Property name of [`SnapshotConfig::log_length`].
+pub const LOG_LENGTH: &str = "coracle.cluster.snapshot.log.length";
+/// Property name of [`SnapshotConfig::by`].
+pub const BY: &str = "coracle.cluster.snapshot.by";
+/// Property name of [`SnapshotConfig::keep`].
+pub const KEEP: &str = "coracle.cluster.keep.snapshots";
+
+const SECOND_NS: i64 = 1_000_000_000;
+/// Units of an [`Interval`] beyond those of other durations, longest first, in nanoseconds.
+const LONG_UNITS: [(char, i64); 3] =
+    [('d', 86_400 * SECOND_NS), ('h', 3_600 * SECOND_NS), ('m', 60 * SECOND_NS)];
+/// Lowest [`Rate`] in bytes per second. At a lower one, a service could time out while the archive
+/// records the last 32 MiB of its snapshot.
+const RATE_MIN: u32 = 4 << 20;
+
+runtime::config! {
+    /// When snapshots are taken, by which members, and how many are kept.
+    #[non_exhaustive]
+    pub struct SnapshotConfig {
+        /// The leader requests a snapshot when the last one is this old and the log has grown, such
+        /// as 10m; 0 means never.
+        interval: Interval = Interval(Nanos(0)), "coracle.cluster.snapshot.interval";
+        /// The leader requests a snapshot when the log has grown by this many bytes since the last
+        /// one; 0 means never.
+        log_length: u64 = 0, "coracle.cluster.snapshot.log.length";
+        /// Which members take these snapshots: all, or one follower, from which the others copy.
+        by: SnapshotBy = SnapshotBy::All, "coracle.cluster.snapshot.by";
+        /// Number of snapshots that this member keeps. It removes older ones, and the log before
+        /// the oldest kept one; 0 keeps everything.
+        keep: u32 = 0, "coracle.cluster.keep.snapshots";
+        /// Bytes per second at which this member writes a snapshot that it takes alone or copies:
+        /// at least 4m, or 0 for no limit.
+        rate: Rate = Rate(64 << 20), "coracle.cluster.snapshot.rate";
+    }
+}
+
+/// A duration that may also be given in minutes, hours or days: `10m`, `6h`, `1d`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Interval(pub Nanos);
+
+impl Setting for Interval {
+    fn parse(text: &str) -> Result<Self, String> {
+        let long = LONG_UNITS.iter().find_map(|&(unit, nanos)| {
+            let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
+            i64::from(count).checked_mul(nanos).map(Nanos)
+        });
+        // Other durations count nanoseconds without a unit, which nobody means here.
+        let has_unit = text.ends_with('s') || text == "0";
+        let parsed = long.or_else(|| Nanos::parse(text).ok().filter(|_| has_unit));
+        let expected = "expected a duration such as 10m, with ms, s, m, h or d, or 0 for never";
+        parsed.map(Self).ok_or_else(|| expected.to_string())
+    }
+
+    fn show(&self) -> String {
+        let Nanos(span) = self.0;
+        match LONG_UNITS.iter().find(|(_, nanos)| span % nanos == 0) {
+            _ if span == 0 => "0".to_string(),
+            Some((unit, nanos)) => format!("{}{unit}", span / nanos),
+            None => self.0.show(),
+        }
+    }
+}
+
+/// Which members take an automatic snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SnapshotBy {
+    /// Every member. The cluster accepts no messages meanwhile.
+    #[default]
+    All,
+    /// One follower, while the others serve. They copy the snapshot afterwards.
+    Follower,
+}
+
+impl Setting for SnapshotBy {
+    fn parse(text: &str) -> Result<Self, String> {
+        match text {
+            "all" => Ok(Self::All),
+            "follower" => Ok(Self::Follower),
+            _ => Err("expected all or follower".to_string()),
+        }
+    }
+
+    fn show(&self) -> String {
+        match self {
+            Self::All => "all".to_string(),
+            Self::Follower => "follower".to_string(),
+        }
+    }
+}
+
+/// A limit in bytes per second; 0 means no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rate(pub u32);
+
+impl Setting for Rate {
+    fn parse(text: &str) -> Result<Self, String> {
+        let rate = u32::parse(text).ok().filter(|&rate| rate == 0 || rate >= RATE_MIN);
+        let expected = "expected bytes per second from 4m to 3g, or 0 for no limit";
+        rate.map(Self).ok_or_else(|| expected.to_string())
+    }
+
+    fn show(&self) -> String {
+        self.0.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interval_is_shown_as_it_was_given() {
+        for text in ["0", "250ms", "90s", "10m", "6h", "7d"] {
+            assert_eq!(Interval::parse(text).unwrap().show(), text);
+        }
+        assert_eq!(Interval::parse("10m"), Ok(Interval(Nanos::from_secs(600))));
+    }
+
+    #[test]
+    fn invalid_values_are_refused() {
+        for text in ["", "600", "m", "-1m", "1.5h", "999999999d", "10 minutes"] {
+            assert!(Interval::parse(text).is_err(), "{text}");
+        }
+        assert!(Rate::parse("1m").is_err() && SnapshotBy::parse("leader").is_err());
+    }
+}

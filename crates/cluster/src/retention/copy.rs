@@ -1,0 +1,181 @@
+//! Copies a snapshot that this member lacks from the archive of another member.
+
+use archive_client::{ArchiveClient, Deletion, Secret};
+use client::Handle;
+use consensus::{MemberId, RecordingId, SnapshotEntry, SnapshotSet};
+use runtime::{Nanos, Now};
+use wire::cluster::retention::RECORD_RATE_KEY;
+use wire::position::{Position, StreamId};
+use wire::uri::ChannelUri;
+
+use super::config::Rate;
+use super::status::Status;
+use crate::cluster_backup::plan::Snapshot;
+use crate::cluster_backup::snapshots::SnapshotCopies;
+use crate::cluster_backup::source_archive::SourceArchive;
+use crate::config::Settings;
+use crate::members::ClusterMember;
+
+/// Pause after the first failed copy. It doubles with each further failure in a row.
+const FIRST_PAUSE: Nanos = Nanos::from_millis(200);
+const DOUBLINGS_MAX: u32 = 8;
+/// Failures are reported from this number on. A single one is usual: the source may not have
+/// stopped its recording yet.
+const FAILURES_UNTIL_REPORT: u32 = 3;
+/// How long the archive may refuse to delete an incomplete copy.
+const DELETION_TIMEOUT: Nanos = Nanos::from_secs(10);
+
+/// The copy in progress. It belongs to one session with this member's archive.
+#[derive(Default)]
+pub(super) struct Copier {
+    current: Option<Current>,
+    deletions: Vec<Deletion>,
+    failures: u32,
+    retry_at: Nanos,
+}
+
+struct Current {
+    member: MemberId,
+    /// The snapshot with the recording ids of that member.
+    original: SnapshotSet,
+    term_base: Position,
+    source: SourceArchive,
+    copies: SnapshotCopies,
+    last_error: Option<String>,
+}
+
+/// A complete copy that recording.log does not name yet.
+pub(super) struct CompleteCopy<'a> {
+    pub(super) member: MemberId,
+    pub(super) original: &'a SnapshotSet,
+    pub(super) term_base: Position,
+    pub(super) entries: Vec<SnapshotEntry>,
+}
+
+impl Copier {
+    pub(super) const fn is_copying(&self) -> bool {
+        self.current.is_some()
+    }
+
+    /// The member to copy from, if one has a newer snapshot than `own` within the committed log.
+    /// Followers are preferred, and after a failure the next member is tried.
+    pub(super) fn choose<'a>(
+        &self,
+        own: &Status,
+        others: &[&'a Status],
+        (committed, leader): (Position, Option<MemberId>),
+        now: Nanos,
+    ) -> Option<&'a Status> {
+        if self.is_copying() || own.is_taking || now < self.retry_at {
+            return None;
+        }
+        let useful = own.snapshot_position().0 + 1..=committed.0;
+        let positions = others.iter().map(|status| status.snapshot_position());
+        let newest = positions.filter(|position| useful.contains(&position.0)).max()?;
+        let mut sources = others.to_vec();
+        sources.retain(|status| status.snapshot_position() == newest);
+        sources.sort_by_key(|status| Some(status.member) == leader);
+        sources.get(self.failures as usize % sources.len()).copied()
+    }
+
+    /// Begins to copy the newest snapshot in `status`. The archive of that member receives requests
+    /// on `stream_id`.
+    pub(super) fn begin(
+        &mut self,
+        status: &Status,
+        settings: &Settings,
+        stream_id: StreamId,
+        rate: Rate,
+    ) {
+        let member = settings.members.iter().find(|member| member.id == status.member);
+        let (Some(member), Some((original, term_base))) = (member, status.newest.clone()) else {
+            return;
+        };
+        let part = |entry| Snapshot { entry, term_base };
+        self.current = Some(Current {
+            member: member.id,
+            copies: SnapshotCopies::new(entries_of(&original).into_iter().map(part).collect()),
+            source: source_archive(member, settings, stream_id, rate),
+            original,
+            term_base,
+            last_error: None,
+        });
+    }
+
+    /// Takes all signals and failures of `archive`, and continues the copy. Returns a message for
+    /// the error log if copies fail again and again.
+    pub(super) fn poll(
+        &mut self,
+        archive: &mut ArchiveClient,
+        handle: &Handle,
+        now: Now,
+    ) -> Option<String> {
+        self.deletions.retain_mut(|deletion| matches!(deletion.poll(archive, now), Ok(false)));
+        let current = self.current.as_mut();
+        let answered = current.map_or(Ok(()), |current| current.copies.take_answer(archive));
+        while let Some(signal) = archive.next_signal() {
+            self.current.iter_mut().for_each(|current| current.copies.on_signal(&signal));
+        }
+        while let Some((_, error)) = archive.next_failure() {
+            self.current.iter_mut().for_each(|it| it.last_error = Some(error.to_string()));
+        }
+        let current = self.current.as_mut()?;
+        let error =
+            answered.and_then(|()| current.copies.poll(archive, &current.source, handle)).err()?;
+        let cause = current.last_error.take().unwrap_or_else(|| error.to_string());
+        let text = format!("cannot copy the snapshot of member {}: {cause}", current.member.0);
+        self.discard(archive, now);
+        self.retry_at = now.mono + Nanos(FIRST_PAUSE.0 << self.failures.min(DOUBLINGS_MAX));
+        self.failures = self.failures.saturating_add(1);
+        (self.failures >= FAILURES_UNTIL_REPORT).then_some(text)
+    }
+
+    pub(super) fn complete(&self) -> Option<CompleteCopy<'_>> {
+        let current = self.current.as_ref().filter(|current| current.copies.is_complete())?;
+        let entries = current.copies.copied().iter().map(|part| part.entry).collect();
+        let Current { member, ref original, term_base, .. } = *current;
+        Some(CompleteCopy { member, original, term_base, entries })
+    }
+
+    /// Called when recording.log names the complete copy.
+    pub(super) fn on_entered(&mut self) {
+        (self.current, self.failures) = (None, 0);
+    }
+
+    /// Deletes the recordings of the present copy.
+    pub(super) fn discard(&mut self, archive: &mut ArchiveClient, now: Now) {
+        let Some(current) = self.current.take() else { return };
+        current.copies.stop(archive);
+        let delete = |id: RecordingId| Deletion::begin(archive, id.0, DELETION_TIMEOUT, now);
+        self.deletions.extend(current.copies.recordings().map(delete));
+    }
+}
+
+/// The entries of a snapshot in recording.log.
+pub(super) fn entries_of(set: &SnapshotSet) -> Vec<SnapshotEntry> {
+    let SnapshotSet { term, position, timestamp, .. } = *set;
+    let ids = (-1..).zip([&set.module].into_iter().chain(&set.services));
+    let entry = |(service_id, &recording_id)| SnapshotEntry {
+        recording_id,
+        term,
+        position,
+        timestamp,
+        service_id,
+    };
+    ids.map(entry).collect()
+}
+
+/// The channels for a copy from `member`, with a limited rate.
+fn source_archive(
+    member: &ClusterMember,
+    settings: &Settings,
+    stream_id: StreamId,
+    rate: Rate,
+) -> SourceArchive {
+    // Without credentials, this member's archive sends its own secret.
+    let mut source = SourceArchive::of_peer(member, settings, stream_id, &Secret::default());
+    if let (Ok(channel), 1..) = (ChannelUri::parse(&source.replication_channel), rate.0) {
+        source.replication_channel = channel.with(RECORD_RATE_KEY, rate.0).to_string();
+    }
+    source
+}

@@ -1,0 +1,290 @@
+//! Decides on the leader when a snapshot is due, and which members take it. Does no I/O.
+//!
+//! ```text
+//! Idle --> Choosing --> Taking --> Copying --> Idle
+//!   |        |   ^________| the follower has failed
+//!   |        v no follower can take it
+//!   +----> ByAll --> Idle
+//! ```
+
+use consensus::{MemberId, SnapshotResult};
+use runtime::Nanos;
+use wire::position::Position;
+
+use super::config::{SnapshotBy, SnapshotConfig};
+use super::limit::covered_by_quorum;
+use super::status::Status;
+
+/// How long the leader waits for a follower that can take the snapshot.
+const CHOICE_TIMEOUT: Nanos = Nanos::from_secs(3);
+/// A follower's snapshot has failed if no quorum has it, and no member has copied it for this long.
+const COPY_TIMEOUT: Nanos = Nanos::from_secs(10);
+/// Shortest time from a failed snapshot to the next automatic one.
+const FAILURE_PAUSE: Nanos = Nanos::from_secs(5);
+
+/// What the leader knows now.
+pub(super) struct Facts<'a> {
+    pub(super) now: Nanos,
+    /// The time of the log, and of the newest snapshot of any member, since 1970.
+    pub(super) log_time: Nanos,
+    pub(super) snapshot_time: Option<Nanos>,
+    pub(super) own: &'a Status,
+    /// The followers that are in service and send their status.
+    pub(super) followers: &'a [&'a Status],
+    pub(super) member_count: usize,
+    pub(super) quorum: usize,
+    /// Whether the leader accepts requests: it executes no other one, and is not suspended.
+    pub(super) is_neutral: bool,
+    /// Whether an operator waits for a snapshot by a follower.
+    pub(super) is_requested: bool,
+    /// Where the last request to a follower ends, once it is in the log.
+    pub(super) request_position: Option<Position>,
+    /// The result of the last snapshot that all members took.
+    pub(super) result_by_all: Option<&'a SnapshotResult>,
+}
+
+/// What the leader has to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    AskAll,
+    /// Like `AskAll`, although a follower should have taken the snapshot.
+    FallBack,
+    Ask(MemberId),
+    /// The snapshot has ended: with its position if a quorum has it.
+    Report(Option<Position>),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Idle,
+    Choosing {
+        deadline: Nanos,
+    },
+    Taking(MemberId),
+    Copying {
+        position: Position,
+        deadline: Nanos,
+    },
+    /// The log ended at `after` when the snapshot was requested.
+    ByAll {
+        after: Position,
+    },
+}
+
+/// The state of a leader's automatic snapshots. A new leadership begins with the default.
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    phase: Phase,
+    /// The followers that have failed to take the present snapshot.
+    failed: Vec<MemberId>,
+    /// The follower that took the last snapshot. It already reads the log from its recording, so it
+    /// is preferred.
+    last_follower: Option<MemberId>,
+    /// Where the log ended when the last snapshot was due.
+    due_position: Position,
+    /// Time of the log from which the interval counts, unless a snapshot is newer.
+    interval_start: Option<Nanos>,
+    paused_until: Nanos,
+}
+
+impl Schedule {
+    pub(super) fn step(&mut self, config: &SnapshotConfig, facts: &Facts<'_>) -> Option<Decision> {
+        match self.phase {
+            Phase::Idle => self.begin_if_due(config, facts),
+            Phase::Choosing { deadline } => self.choose(deadline, facts),
+            Phase::Taking(follower) => self.watch_follower(follower, facts),
+            Phase::Copying { position, deadline } => self.watch_copies(position, deadline, facts),
+            Phase::ByAll { after } => {
+                let result = facts.result_by_all.filter(|result| result.position > after)?;
+                Some(self.end(result.is_taken.then_some(result.position), facts))
+            }
+        }
+    }
+
+    fn begin_if_due(&mut self, config: &SnapshotConfig, facts: &Facts<'_>) -> Option<Decision> {
+        let first_start = facts.snapshot_time.unwrap_or(facts.log_time);
+        let start = *self.interval_start.get_or_insert(first_start);
+        let age = facts
+            .log_time
+            .0
+            .saturating_sub(facts.snapshot_time.map_or(start, |it| it.max(start)).0);
+        let newest =
+            facts.members().map(Status::snapshot_position).fold(self.due_position, Ord::max);
+        let growth = u64::try_from(facts.own.applied.0.saturating_sub(newest.0)).unwrap_or(0);
+        let Nanos(interval) = config.interval.0;
+        let is_old = interval > 0 && age >= interval && growth > 0;
+        let is_long = config.log_length > 0 && growth >= config.log_length;
+        let is_due = (is_old || is_long) && facts.now >= self.paused_until;
+        if !facts.is_neutral || !(is_due || facts.is_requested) {
+            return None;
+        }
+        self.due_position = facts.own.applied;
+        self.failed.clear();
+        if facts.is_requested || config.by == SnapshotBy::Follower {
+            self.phase = Phase::Choosing { deadline: facts.now + CHOICE_TIMEOUT };
+            return None;
+        }
+        self.phase = Phase::ByAll { after: facts.own.applied };
+        Some(Decision::AskAll)
+    }
+
+    fn choose(&mut self, deadline: Nanos, facts: &Facts<'_>) -> Option<Decision> {
+        if !facts.is_neutral {
+            self.phase = Phase::Choosing { deadline: facts.now + CHOICE_TIMEOUT };
+            return None;
+        }
+        let able = facts.followers.iter().filter(|it| it.can_take).map(|it| it.member);
+        let untried = able.filter(|member| !self.failed.contains(member));
+        if let Some(member) = untried.max_by_key(|&it| (Some(it) == self.last_follower, it)) {
+            self.phase = Phase::Taking(member);
+            return Some(Decision::Ask(member));
+        }
+        let have_all_failed = self.failed.len() + 1 >= facts.member_count;
+        if !have_all_failed && facts.now < deadline {
+            return None;
+        }
+        self.phase = Phase::ByAll { after: facts.own.applied };
+        Some(Decision::FallBack)
+    }
+
+    fn watch_follower(&mut self, follower: MemberId, facts: &Facts<'_>) -> Option<Decision> {
+        let position = facts.request_position?;
+        match facts.followers.iter().find(|status| status.member == follower) {
+            Some(status) if status.snapshot_position() >= position => {
+                self.last_follower = Some(follower);
+                self.phase = Phase::Copying { position, deadline: facts.now + COPY_TIMEOUT };
+            }
+            Some(status) if status.applied < position || status.is_taking => {}
+            // The follower has passed the request without a snapshot, or is out of service.
+            _ => self.on_follower_failed(follower, facts),
+        }
+        None
+    }
+
+    /// Makes the next steps choose another follower.
+    pub(super) fn on_follower_failed(&mut self, follower: MemberId, facts: &Facts<'_>) {
+        self.failed.push(follower);
+        self.phase = Phase::Choosing { deadline: facts.now + CHOICE_TIMEOUT };
+    }
+
+    fn watch_copies(
+        &mut self,
+        position: Position,
+        deadline: Nanos,
+        facts: &Facts<'_>,
+    ) -> Option<Decision> {
+        let newest = || facts.members().map(Status::snapshot_position);
+        if covered_by_quorum(newest(), facts.quorum) >= position {
+            return Some(self.end(Some(position), facts));
+        }
+        if newest().all(|newest| newest < position) {
+            // The follower has ended before any other member had a copy.
+            self.on_follower_failed(self.last_follower?, facts);
+        } else if facts.members().any(|status| status.is_copying) {
+            self.phase = Phase::Copying { position, deadline: facts.now + COPY_TIMEOUT };
+        } else if facts.now >= deadline {
+            return Some(self.end(None, facts));
+        }
+        None
+    }
+
+    /// The next interval begins only now, so that the cluster also serves between snapshots that
+    /// take longer than the interval.
+    fn end(&mut self, taken: Option<Position>, facts: &Facts<'_>) -> Decision {
+        (self.phase, self.interval_start) = (Phase::Idle, Some(facts.log_time));
+        match taken {
+            Some(position) => self.due_position = position,
+            None => self.paused_until = facts.now + FAILURE_PAUSE,
+        }
+        Decision::Report(taken)
+    }
+}
+
+impl Facts<'_> {
+    fn members(&self) -> impl Iterator<Item = &Status> {
+        self.followers.iter().copied().chain([self.own])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::status::tests::status;
+    use super::*;
+
+    /// A leader, member 0, whose log ends at 1000. Its requests end there too.
+    struct Leader {
+        schedule: Schedule,
+        config: SnapshotConfig,
+        own: Status,
+        member_count: usize,
+    }
+
+    impl Leader {
+        fn new(options: &[(&str, &str)]) -> Self {
+            let mut config = SnapshotConfig::default();
+            for (name, text) in options {
+                config.set(&format!("coracle.cluster.snapshot.{name}"), text).unwrap();
+            }
+            Self { schedule: Schedule::default(), config, own: status(0, 0), member_count: 3 }
+        }
+
+        /// The first decision of a few steps at this time.
+        fn decide(&mut self, seconds: i64, followers: &[&Status]) -> Option<Decision> {
+            let facts = Facts {
+                now: Nanos::from_secs(seconds),
+                log_time: Nanos::from_secs(seconds),
+                snapshot_time: None,
+                own: &self.own,
+                followers,
+                member_count: self.member_count,
+                quorum: self.member_count / 2 + 1,
+                is_neutral: true,
+                is_requested: false,
+                request_position: Some(Position(1_000)),
+                result_by_all: None,
+            };
+            (0..3).find_map(|_| self.schedule.step(&self.config, &facts))
+        }
+    }
+
+    const BY_FOLLOWER: &[(&str, &str)] = &[("log.length", "1000"), ("by", "follower")];
+
+    #[test]
+    fn a_snapshot_is_due_after_the_interval_only_if_the_log_has_grown() {
+        let mut leader = Leader::new(&[("interval", "1m")]);
+        assert_eq!([leader.decide(0, &[]), leader.decide(59, &[])], [None, None]);
+        assert_eq!(leader.decide(60, &[&status(1, 1_000)]), None);
+        assert_eq!(leader.decide(60, &[&status(1, 968)]), Some(Decision::AskAll));
+        assert_eq!(Leader::new(&[]).decide(1_000_000, &[]), None);
+    }
+
+    #[test]
+    fn a_snapshot_of_a_follower_succeeds_once_a_quorum_has_it() {
+        let mut leader = Leader::new(BY_FOLLOWER);
+        assert_eq!(leader.decide(0, &[&status(1, 0)]), Some(Decision::Ask(MemberId(1))));
+        assert_eq!(leader.decide(90, &[&Status { is_taking: true, ..status(1, 0) }]), None);
+        assert_eq!(leader.decide(91, &[&status(1, 1_000)]), None);
+        leader.own = status(0, 1_000);
+        let taken = Decision::Report(Some(Position(1_000)));
+        assert_eq!(leader.decide(92, &[&status(1, 1_000)]), Some(taken));
+    }
+
+    #[test]
+    fn all_members_take_the_snapshot_after_each_follower_has_failed() {
+        let (mut leader, one, two) = (Leader::new(BY_FOLLOWER), status(1, 0), status(2, 0));
+        assert_eq!(leader.decide(0, &[&one, &two]), Some(Decision::Ask(MemberId(2))));
+        assert_eq!(leader.decide(0, &[&one]), Some(Decision::Ask(MemberId(1))));
+        assert_eq!(leader.decide(0, &[&one, &two]), Some(Decision::FallBack));
+    }
+
+    #[test]
+    fn the_leader_waits_for_an_able_follower_unless_it_is_alone() {
+        let (mut leader, unable) =
+            (Leader::new(BY_FOLLOWER), Status { can_take: false, ..status(1, 0) });
+        assert_eq!(leader.decide(0, &[&unable]), None);
+        assert_eq!(leader.decide(3, &[&unable]), Some(Decision::FallBack));
+        let mut single = Leader { member_count: 1, ..Leader::new(BY_FOLLOWER) };
+        assert_eq!(single.decide(0, &[]), Some(Decision::FallBack));
+    }
+}

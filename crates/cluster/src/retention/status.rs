@@ -1,0 +1,195 @@
+//! The status that members send each other about their snapshots, and the last status of each.
+
+use std::collections::BTreeMap;
+
+use consensus::{LeadershipTermId, MemberId, RecordingId, SnapshotSet};
+use runtime::Nanos;
+use wire::bytes::EncodeError;
+use wire::cluster::retention::{SnapshotPeer, SnapshotStatus};
+use wire::message::Message as _;
+use wire::position::Position;
+
+/// A status counts for this long.
+const LIFETIME: Nanos = Nanos::from_secs(2);
+/// A member whose log has not grown for this long no longer delays purges.
+const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(10);
+/// Enough for a status with the highest number of services.
+const ENCODED_LENGTH_MAX: usize = 256;
+
+/// The fields of a [`SnapshotStatus`], in the types of the core.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Status {
+    pub(crate) member: MemberId,
+    /// `None` during an election.
+    pub(super) term: Option<LeadershipTermId>,
+    pub(super) applied: Position,
+    pub(super) recorded: Position,
+    /// The newest valid snapshot that is durable, with the position at which its term begins.
+    pub(super) newest: Option<(SnapshotSet, Position)>,
+    pub(super) wants_status: bool,
+    pub(super) can_take: bool,
+    pub(super) is_taking: bool,
+    pub(super) is_copying: bool,
+}
+
+impl Status {
+    /// The position of the newest snapshot; 0 without one.
+    pub(super) fn snapshot_position(&self) -> Position {
+        self.newest.as_ref().map_or(Position(0), |(set, _)| set.position)
+    }
+
+    pub(super) fn encode(&self, cluster_id: i32) -> Result<Vec<u8>, EncodeError> {
+        let set = self.newest.as_ref().map(|(set, _)| set);
+        let ids = set.into_iter().flat_map(|set| [&set.module].into_iter().chain(&set.services));
+        let recording_ids: Vec<u8> = ids.flat_map(|id| id.0.to_le_bytes()).collect();
+        let message = SnapshotStatus {
+            leadership_term_id: self.term.map_or(-1, |term| term.0),
+            log_position: self.applied.0,
+            append_position: self.recorded.0,
+            snapshot_term_id: set.map_or(-1, |set| set.term.0),
+            snapshot_term_base_position: self.newest.as_ref().map_or(-1, |(_, base)| base.0),
+            snapshot_position: set.map_or(-1, |set| set.position.0),
+            snapshot_timestamp: set.map_or(-1, |set| set.timestamp),
+            cluster_id,
+            member_id: self.member.0,
+            wants_status: self.wants_status,
+            can_take: self.can_take,
+            is_taking: self.is_taking,
+            is_copying: self.is_copying,
+            recording_ids: &recording_ids,
+        };
+        let mut bytes = vec![0; ENCODED_LENGTH_MAX];
+        let length = message.encode(&mut bytes)?;
+        bytes.truncate(length);
+        Ok(bytes)
+    }
+
+    /// `None` if the message is not a valid status of a member of this cluster.
+    pub(crate) fn decode(bytes: &[u8], cluster_id: i32) -> Option<Self> {
+        let SnapshotPeer::SnapshotStatus(message) = SnapshotPeer::decode(bytes).ok()??;
+        let ids = message.recording_ids.as_chunks().0.iter();
+        let mut ids = ids.map(|bytes| RecordingId(i64::from_le_bytes(*bytes)));
+        let set = ids.next().map(|module| SnapshotSet {
+            term: LeadershipTermId(message.snapshot_term_id),
+            position: Position(message.snapshot_position),
+            timestamp: message.snapshot_timestamp,
+            module,
+            services: ids.collect(),
+        });
+        let term_base = Position(message.snapshot_term_base_position);
+        let is_valid =
+            |set: &SnapshotSet| set.term.0 >= 0 && (0..=set.position.0).contains(&term_base.0);
+        if message.cluster_id != cluster_id || !set.as_ref().is_none_or(is_valid) {
+            return None;
+        }
+        Some(Self {
+            member: MemberId(message.member_id),
+            term: Some(LeadershipTermId(message.leadership_term_id)).filter(|term| term.0 >= 0),
+            applied: Position(message.log_position),
+            recorded: Position(message.append_position),
+            newest: set.map(|set| (set, term_base)),
+            wants_status: message.wants_status,
+            can_take: message.can_take,
+            is_taking: message.is_taking,
+            is_copying: message.is_copying,
+        })
+    }
+}
+
+/// The last status of each other member.
+#[derive(Debug, Default)]
+pub(super) struct Statuses {
+    members: BTreeMap<MemberId, Received>,
+}
+
+#[derive(Debug)]
+struct Received {
+    status: Status,
+    at: Nanos,
+    /// When the member last reported another position of its log than before.
+    progressed_at: Nanos,
+}
+
+impl Statuses {
+    pub(super) fn insert(&mut self, status: Status, now: Nanos) {
+        let positions = |status: &Status| (status.recorded, status.applied);
+        let earlier = self.members.get(&status.member);
+        let unchanged = earlier.filter(|it| positions(&it.status) == positions(&status));
+        let progressed_at = unchanged.map_or(now, |it| it.progressed_at);
+        self.members.insert(status.member, Received { status, at: now, progressed_at });
+    }
+
+    fn recent(&self, now: Nanos) -> impl Iterator<Item = &Received> {
+        self.members.values().filter(move |received| now < received.at + LIFETIME)
+    }
+
+    /// Whether another member has recently asked for this member's status.
+    pub(super) fn is_wanted(&self, now: Nanos) -> bool {
+        self.recent(now).any(|received| received.status.wants_status)
+    }
+
+    /// The members that are in service in `term`. Only their snapshots are known to belong to the
+    /// log of that term.
+    pub(super) fn in_service(&self, term: LeadershipTermId, now: Nanos) -> Vec<&Status> {
+        let statuses = self.recent(now).map(|received| &received.status);
+        statuses.filter(|status| status.term == Some(term)).collect()
+    }
+
+    /// The lowest position from which another member is about to copy the log. Leaves out members
+    /// that make no progress, and members whose log ends before `log_start`: these need a snapshot.
+    pub(super) fn lowest_needed(&self, log_start: Position, now: Nanos) -> Option<Position> {
+        let progressing = self.recent(now).filter(|it| now < it.progressed_at + PROGRESS_TIMEOUT);
+        progressing.map(|it| it.status.recorded).filter(|&end| end >= log_start).min()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// A member in service in term 1, at position 1000, whose newest snapshot is at `snapshot`.
+    pub(crate) fn status(member: i32, snapshot: i64) -> Status {
+        let set = SnapshotSet {
+            term: LeadershipTermId(1),
+            position: Position(snapshot),
+            timestamp: 0,
+            module: RecordingId(8),
+            services: vec![RecordingId(7)],
+        };
+        Status {
+            member: MemberId(member),
+            term: Some(LeadershipTermId(1)),
+            applied: Position(1_000),
+            recorded: Position(1_000),
+            newest: (snapshot > 0).then_some((set, Position(0))),
+            wants_status: false,
+            can_take: true,
+            is_taking: false,
+            is_copying: false,
+        }
+    }
+
+    #[test]
+    fn a_status_is_decoded_only_if_it_is_complete_valid_and_of_this_cluster() {
+        for status in [status(2, 0), status(2, 64)] {
+            let bytes = status.encode(5).unwrap();
+            assert_eq!(Status::decode(&bytes, 5), Some(status));
+            assert_eq!(Status::decode(&bytes, 6), None);
+            assert_eq!(Status::decode(&bytes[..bytes.len() - 1], 5), None);
+        }
+        let mut before_its_term = status(2, 64);
+        before_its_term.newest.as_mut().unwrap().1 = Position(96);
+        assert_eq!(Status::decode(&before_its_term.encode(5).unwrap(), 5), None);
+    }
+
+    #[test]
+    fn a_member_delays_purges_only_while_it_makes_progress_and_can_use_the_log() {
+        let (mut statuses, at) = (Statuses::default(), Nanos::from_secs);
+        statuses.insert(status(1, 0), at(0));
+        assert_eq!(statuses.lowest_needed(Position(0), at(1)), Some(Position(1_000)));
+        assert_eq!(statuses.lowest_needed(Position(1_024), at(1)), None);
+        assert_eq!(statuses.lowest_needed(Position(0), at(3)), None, "silent");
+        statuses.insert(status(1, 0), at(10));
+        assert_eq!(statuses.lowest_needed(Position(0), at(10)), None, "no progress");
+    }
+}
