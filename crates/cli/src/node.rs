@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use coracle::cluster::config::Clock;
+use coracle::cluster::retention::config::{Interval, SnapshotBy};
 use coracle::cluster_service::ClusteredService;
 use coracle::node::{EchoService, Idle, Profile, Threads};
 use coracle::runtime::config::Setting as _;
@@ -66,6 +67,20 @@ pub(crate) struct Arguments {
     /// File with the secret that clients of cluster and archive must send. All members need it.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
+    /// Take a snapshot when the last one is this old, such as 10m [default: never].
+    #[arg(long, value_name = "DURATION", value_parser = Interval::parse)]
+    snapshot_interval: Option<Interval>,
+    /// Take a snapshot when the log has grown by this much, such as 1g [default: never].
+    #[arg(long, value_name = "SIZE", value_parser = u64::parse)]
+    snapshot_log_length: Option<u64>,
+    /// Which members take these snapshots: all, or one follower while the others serve [default:
+    /// all].
+    #[arg(long, value_name = "all|follower", value_parser = SnapshotBy::parse)]
+    snapshot_by: Option<SnapshotBy>,
+    /// Keep this many snapshots. Remove older ones, and the log before the oldest kept one
+    /// [default: keep everything].
+    #[arg(long, value_name = "COUNT", value_parser = u32::parse)]
+    keep_snapshots: Option<u32>,
     /// Replace the machine of this member, which has ended. The other members learn this machine's
     /// endpoints from it: see docs/membership.md.
     #[arg(long)]
@@ -192,6 +207,10 @@ fn flags(arguments: &Arguments) -> NodeOptions {
     flags.time_unit = arguments.time_unit.map(|clock| clock.0);
     flags.services = Some(arguments.services.clone()).filter(|names| !names.is_empty());
     flags.secret_file.clone_from(&arguments.secret_file);
+    flags.snapshot_interval = arguments.snapshot_interval;
+    flags.snapshot_log_length = arguments.snapshot_log_length;
+    flags.snapshot_by = arguments.snapshot_by;
+    flags.keep_snapshots = arguments.keep_snapshots;
     flags
 }
 

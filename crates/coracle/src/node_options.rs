@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use cluster::config::{CLOCK, Clock};
+use cluster::retention::config::{self as retention, Interval, SnapshotBy};
 use consensus::TimeUnit;
 use node::config::check_renamed;
 use node::settings::BASE_PORT;
@@ -107,7 +108,7 @@ pub struct NodeOptions {
     #[serde(deserialize_with = "word")]
     pub idle: Option<Idle>,
     /// Term length of all streams, such as 64k.
-    #[serde(deserialize_with = "size")]
+    #[serde(deserialize_with = "setting")]
     pub term_length: Option<i32>,
     /// Unit of the time in the log: `ms`, `us` or `ns`.
     #[serde(deserialize_with = "time_unit")]
@@ -120,6 +121,18 @@ pub struct NodeOptions {
     /// File with the secret that clients of cluster and archive must send. The members also send it
     /// to each other's archives.
     pub secret_file: Option<PathBuf>,
+    /// The leader requests a snapshot when the last one is this old, such as 10m.
+    #[serde(deserialize_with = "setting")]
+    pub snapshot_interval: Option<Interval>,
+    /// The leader requests a snapshot when the log has grown by this many bytes, such as 1g.
+    #[serde(deserialize_with = "setting")]
+    pub snapshot_log_length: Option<u64>,
+    /// Which members take these snapshots: `all` or `follower`.
+    #[serde(deserialize_with = "setting")]
+    pub snapshot_by: Option<SnapshotBy>,
+    /// Number of snapshots to keep. Older ones and the log before them are removed.
+    #[serde(deserialize_with = "setting")]
+    pub keep_snapshots: Option<u32>,
     /// Options of driver, archive, consensus module and service, by property name.
     #[serde(deserialize_with = "properties")]
     pub properties: Vec<(String, String)>,
@@ -132,10 +145,10 @@ fn word<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(
     String::deserialize(from)?.parse().map(Some).map_err(D::Error::custom)
 }
 
-/// Deserializes a number of bytes, which is a number or a text such as `64k`.
-fn size<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i32>, D::Error> {
+/// Deserializes a value that is written like that of a property: a number, or a text such as `64k`.
+fn setting<'de, D: Deserializer<'de>, T: Setting>(from: D) -> Result<Option<T>, D::Error> {
     let text = text_of(&toml::Value::deserialize(from)?).map_err(D::Error::custom)?;
-    Setting::parse(&text).map(Some).map_err(D::Error::custom)
+    T::parse(&text).map(Some).map_err(|cause| D::Error::custom(format!("{text}: {cause}")))
 }
 
 fn time_unit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<TimeUnit>, D::Error> {
@@ -292,6 +305,10 @@ impl NodeOptions {
             service,
             services,
             secret_file,
+            snapshot_interval,
+            snapshot_log_length,
+            snapshot_by,
+            keep_snapshots,
             properties,
         } = other;
         fn take<T>(target: &mut Option<T>, source: Option<T>) {
@@ -314,6 +331,10 @@ impl NodeOptions {
         take(&mut self.service, service);
         take(&mut self.services, services);
         take(&mut self.secret_file, secret_file);
+        take(&mut self.snapshot_interval, snapshot_interval);
+        take(&mut self.snapshot_log_length, snapshot_log_length);
+        take(&mut self.snapshot_by, snapshot_by);
+        take(&mut self.keep_snapshots, keep_snapshots);
         self.properties.extend(properties);
     }
 
@@ -464,6 +485,10 @@ impl NodeOptions {
             properties.extend(SECRET_FILE_PROPERTIES.map(|name| (name, path.show())));
         }
         properties.extend(self.time_unit.map(|unit| (CLOCK, Clock(unit).show())));
+        properties.extend(self.snapshot_interval.map(|it| (retention::INTERVAL, it.show())));
+        properties.extend(self.snapshot_log_length.map(|it| (retention::LOG_LENGTH, it.show())));
+        properties.extend(self.snapshot_by.map(|it| (retention::BY, it.show())));
+        properties.extend(self.keep_snapshots.map(|it| (retention::KEEP, it.show())));
         properties.into_iter().map(|(name, text)| (name.to_string(), text)).collect()
     }
 }

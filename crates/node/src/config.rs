@@ -165,6 +165,7 @@ impl Config {
             cluster.member.values(),
             cluster.channels.values(),
             cluster.timeouts.values(),
+            cluster.snapshots.values(),
             self.cluster_access.values(),
             vec![(CLOCK, Clock(cluster.time_unit).show())],
         ];

@@ -1,5 +1,7 @@
 //! Which properties follow from each key of a node, and which environment variables a node ignores.
 
+use cluster::retention::config as retention;
+
 use crate::node_options::NodeOptions;
 
 /// A key of the configuration file, which is also a flag.
@@ -21,7 +23,7 @@ pub(super) const OF_MEMBERS: &[&str] = &[
 ];
 
 /// If two keys determine a property, the later one in this list overrides the earlier one.
-pub(super) static KEYS: [Key; 13] = [
+pub(super) static KEYS: [Key; 17] = [
     Key {
         name: "directory",
         is_in: |keys| keys.directory.is_some(),
@@ -75,6 +77,26 @@ pub(super) static KEYS: [Key; 13] = [
         name: "time_unit",
         is_in: |keys| keys.time_unit.is_some(),
         properties: &["aeron.cluster.clock"],
+    },
+    Key {
+        name: "snapshot_interval",
+        is_in: |keys| keys.snapshot_interval.is_some(),
+        properties: &[retention::INTERVAL],
+    },
+    Key {
+        name: "snapshot_log_length",
+        is_in: |keys| keys.snapshot_log_length.is_some(),
+        properties: &[retention::LOG_LENGTH],
+    },
+    Key {
+        name: "snapshot_by",
+        is_in: |keys| keys.snapshot_by.is_some(),
+        properties: &[retention::BY],
+    },
+    Key {
+        name: "keep_snapshots",
+        is_in: |keys| keys.keep_snapshots.is_some(),
+        properties: &[retention::KEEP],
     },
     Key {
         name: "secret_file",
