@@ -36,8 +36,8 @@ pub use observer::Observer;
 pub use options::{EventFormat, ListenAddress, MonitorOptions};
 pub use place::Place;
 pub use status::{
-    ArchiveStatus, CommitLatency, ConsensusStatus, DriverStatus, Follower, MemberStatus, Phase,
-    ServiceStatus, Status,
+    ArchiveStatus, CommitLatency, ConsensusStatus, DriverStatus, Follower, Join, MemberStatus,
+    Phase, ServiceStatus, Status,
 };
 pub use streams::{Stream, StreamKind, Subscriber, streams};
 

@@ -1,5 +1,7 @@
 //! [`EventDetector`]: compares one [`Status`] with the next, and describes what has happened.
 
+mod maintenance;
+
 use std::collections::BTreeSet;
 
 use consensus::ModuleState;
@@ -9,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::status::{ConsensusStatus, Phase, Status};
 use crate::cluster_control::state_name;
+use maintenance::JoinReporter;
 
 /// The monitor reports a missing quorum if the member knows no leader for this many milliseconds.
 const NO_QUORUM_MS: i64 = 3_000;
@@ -75,6 +78,7 @@ pub(super) struct EventDetector {
     process: (Option<i64>, Option<i64>),
     /// `None` while no member runs.
     member: Option<MemberHistory>,
+    joins: JoinReporter,
 }
 
 /// What the detector remembers about one run of a member.
@@ -110,6 +114,9 @@ impl EventDetector {
             self.member = None;
         }
         if let Some(present) = status.consensus() {
+            if let Some(join) = &present.join {
+                self.joins.on_join(join, status.time_ms, &mut changes);
+            }
             self.member.get_or_insert_default().advance(present, status.time_ms, &mut changes);
         }
         changes
@@ -138,6 +145,7 @@ impl MemberHistory {
         self.find_leader_changes(present, changes);
         if let Some(previous) = &previous {
             find_request_results(previous, present, changes);
+            maintenance::find_changes(previous, present, changes);
         }
         self.find_refused_clients(present, now_ms, changes);
     }

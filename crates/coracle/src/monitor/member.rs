@@ -4,18 +4,20 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use cluster::counters::{Gauge, SESSION_TYPE};
-use cluster::statistics;
+use cluster::retention::counters::SnapshotCounter;
+use cluster::{statistics, transfer};
 use consensus::ElectionState;
 use memory::counters::CounterRecord;
 use runtime::Now;
 use wire::bytes::Reader;
 use wire::cluster::Role;
 use wire::cluster::recording_log::{Entry, EntryKind};
+use wire::cluster::snapshot_join::{self, JoinPhase};
 use wire::counters::CounterTypeId;
 
 use super::counters::{Counters, key_i32};
 use super::peers::Peers;
-use super::status::{CommitLatency, ConsensusStatus, Phase, ServiceStatus};
+use super::status::{CommitLatency, ConsensusStatus, Join, Phase, ServiceStatus};
 use crate::cluster_control::{election_name, role_name, state_name};
 
 /// Type of the counter with the errors of a service. Each service has one.
@@ -68,6 +70,17 @@ impl<'a> MemberCounters<'a> {
         })
     }
 
+    fn join(&self) -> Option<Join> {
+        let phase = JoinPhase::from_value(self.value_of_type(snapshot_join::PHASE_TYPE)?)?;
+        Some(Join {
+            phase: phase.name().to_string(),
+            position: self.value_of_type(snapshot_join::POSITION_TYPE)?,
+            source_member_id: self.value_of_type(snapshot_join::SOURCE_TYPE)?,
+            copied_bytes: self.value_of_type(snapshot_join::BYTES_COPIED_TYPE)?,
+            total_bytes: self.value_of_type(snapshot_join::BYTES_TOTAL_TYPE)?,
+        })
+    }
+
     /// The state of the member with the id `member_id`. Does not set `snapshot_position`.
     pub(super) fn status(
         &self,
@@ -108,6 +121,13 @@ impl<'a> MemberCounters<'a> {
             timed_out_client_count: value(Gauge::TimedOutClients),
             session_over_limit_count: count(statistics::SESSIONS_OVER_LIMIT_TYPE),
             commit_latency: self.commit_latency(),
+            log_start_position: self.value_of_type(SnapshotCounter::LogStart.type_id()),
+            purge_count: count(SnapshotCounter::Purges.type_id()),
+            removed_snapshot_count: count(SnapshotCounter::Removed.type_id()),
+            follower_snapshot_count: count(SnapshotCounter::TakenAlone.type_id()),
+            copied_snapshot_count: count(SnapshotCounter::Copied.type_id()),
+            transfer_count: count(transfer::COUNT_TYPE),
+            join: self.join(),
             error_count: value(Gauge::Errors),
             services: self.services(commit_position),
             followers: if is_leader { peers.followers(log_end, now) } else { Vec::new() },

@@ -10,6 +10,7 @@ use consensus::ModuleState;
 use os::files::OsFiles;
 use runtime::Now;
 use runtime::files::Files as _;
+use wire::cluster::snapshot_join::JoinPhase;
 use wire::counters::{CounterTypeId, SystemCounter};
 
 use super::counters::{Counters, key_i64};
@@ -270,6 +271,12 @@ impl Observer {
 fn why_not_ready(member: &MemberStatus) -> Option<String> {
     let consensus = member.consensus.as_ref()?;
     let is_in = |state: ModuleState| consensus.module_state == state_name(state as i64);
+    if let Some(join) = consensus.join.as_ref().filter(|it| it.phase == JoinPhase::Copying.name()) {
+        let (source, copied, total) = (join.source_member_id, join.copied_bytes, join.total_bytes);
+        return Some(format!(
+            "the member copies a snapshot from member {source}: {copied} of {total} bytes"
+        ));
+    }
     let text = match consensus.phase {
         _ if is_in(ModuleState::Init) => "the member starts, or waits for its services",
         Phase::Voting => "the member knows no leader",

@@ -134,10 +134,41 @@ pub struct ConsensusStatus {
     pub session_over_limit_count: i64,
     /// `None` for a member of Aeron.
     pub commit_latency: Option<CommitLatency>,
+    /// Position at which this member's log begins; `None` for a member of Aeron.
+    pub log_start_position: Option<i64>,
+    #[serde(default)]
+    pub purge_count: i64,
+    #[serde(default)]
+    pub removed_snapshot_count: i64,
+    /// Number of snapshots that this member has taken alone, as a follower.
+    #[serde(default)]
+    pub follower_snapshot_count: i64,
+    /// Number of snapshots that this member has copied from the follower that took them.
+    #[serde(default)]
+    pub copied_snapshot_count: i64,
+    /// How often this member has transferred its leadership to another one.
+    #[serde(default)]
+    pub transfer_count: i64,
+    /// The last join from a snapshot; `None` if there was none since the member started.
+    pub join: Option<Join>,
     pub error_count: i64,
     pub services: Vec<ServiceStatus>,
     /// On the leader, the other members from which it has received messages. Empty elsewhere.
     pub followers: Vec<Follower>,
+}
+
+/// How far a member has come when it joins from the snapshot of another member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Join {
+    /// `idle`, `searching`, `copying`, `restarting`, `installing` or `installed`.
+    pub phase: String,
+    /// Log position of the snapshot.
+    pub position: i64,
+    /// The member that provides the snapshot; -1 until it is known.
+    pub source_member_id: i64,
+    pub copied_bytes: i64,
+    pub total_bytes: i64,
 }
 
 /// The time from the append of a message to its commit. The member measures it while it leads, for

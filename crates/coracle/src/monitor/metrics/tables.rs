@@ -1,7 +1,9 @@
 //! The metrics that each have the value of one counter. docs/counters.md describes the counters.
 
 use cluster::counters::Gauge;
-use cluster::statistics;
+use cluster::retention::counters::SnapshotCounter as Snapshots;
+use cluster::{statistics, transfer};
+use wire::cluster::snapshot_join;
 use wire::counters::{CounterTypeId as Type, SystemCounter as System};
 
 /// A counter, the name of its metric without the prefix `coracle_`, and the help text. If the name
@@ -100,6 +102,13 @@ pub(super) const CORACLE_MEMBER: &[Row<Type>] = &[
         "member_sessions_over_limit_total",
         "Clients refused because of aeron.cluster.max.sessions.",
     ),
+    (Snapshots::LogStart.type_id(), "member_log_start_position_bytes", "Start of the log."),
+    (Snapshots::Removed.type_id(), "member_removed_snapshots_total", "Old snapshots removed."),
+    (Snapshots::TakenAlone.type_id(), "member_follower_snapshots_total", "Snapshots taken alone."),
+    (Snapshots::Copied.type_id(), "member_copied_snapshots_total", "Snapshots of others copied."),
+    (transfer::COUNT_TYPE, "member_leadership_transfers_total", "Leaderships handed over."),
+    (snapshot_join::BYTES_COPIED_TYPE, "member_join_copied_bytes", "Copied part of a snapshot."),
+    (snapshot_join::BYTES_TOTAL_TYPE, "member_join_snapshot_bytes", "Length of that snapshot."),
 ];
 
 pub(super) const SERVICE: &[Row<Type>] = &[

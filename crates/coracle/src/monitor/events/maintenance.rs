@@ -1,0 +1,108 @@
+//! Finds the events that only members of Coracle have: purges, snapshots by one follower, transfers
+//! of leadership, and joins from a snapshot.
+
+use wire::cluster::snapshot_join::JoinPhase;
+
+use super::{Change, Level};
+use crate::monitor::status::{ConsensusStatus, Join};
+
+/// A copy that takes long is reported once in this many milliseconds.
+const PROGRESS_INTERVAL_MS: i64 = 5_000;
+
+/// Compares two statuses of the same run of a member.
+pub(super) fn find_changes(
+    previous: &ConsensusStatus,
+    present: &ConsensusStatus,
+    changes: &mut Vec<Change>,
+) {
+    let snapshot = present.snapshot_position.map(|it| format!(" at log position {it}"));
+    let snapshot = snapshot.unwrap_or_default();
+    if present.follower_snapshot_count > previous.follower_snapshot_count {
+        changes.push((Level::Info, "FOLLOWER_SNAPSHOT", format!("taken by this member{snapshot}")));
+    }
+    if present.copied_snapshot_count > previous.copied_snapshot_count {
+        changes.push((
+            Level::Info,
+            "SNAPSHOT_COPIED",
+            format!("taken by another member{snapshot}"),
+        ));
+    }
+    let removed = present.removed_snapshot_count - previous.removed_snapshot_count;
+    if removed > 0 || present.purge_count > previous.purge_count {
+        let start = present.log_start_position.unwrap_or(0);
+        let text = format!("the log begins at position {start}; snapshots removed: {removed}");
+        changes.push((Level::Info, "PURGE", text));
+    }
+    if present.transfer_count > previous.transfer_count {
+        let text = format!("this member gave up term {}", previous.leadership_term_id);
+        changes.push((Level::Info, "LEADERSHIP_TRANSFERRED", text));
+    }
+}
+
+/// Reports the steps of joins. It must outlive a run of the member, because a join restarts the
+/// consensus module.
+#[derive(Default)]
+pub(super) struct JoinReporter {
+    /// When the join that is under way was last reported; `None` if there is none.
+    report_ms: Option<i64>,
+    /// The position of the last snapshot that was reported as installed.
+    installed_position: i64,
+}
+
+impl JoinReporter {
+    pub(super) fn on_join(&mut self, join: &Join, now_ms: i64, changes: &mut Vec<Change>) {
+        let Join { position, source_member_id: source, copied_bytes, total_bytes, .. } = *join;
+        if join.phase == JoinPhase::Installed.name() {
+            self.report_ms = None;
+            if std::mem::replace(&mut self.installed_position, position) != position {
+                let text = format!("installed the snapshot at log position {position}");
+                changes.push((Level::Info, "JOIN_ENDED", text));
+            }
+        } else if join.phase == JoinPhase::Copying.name() {
+            if self.report_ms.is_some_and(|ms| (now_ms - ms).abs() < PROGRESS_INTERVAL_MS) {
+                return;
+            }
+            let is_first = self.report_ms.replace(now_ms).is_none();
+            let text = format!(
+                "copying the snapshot at log position {position} from member {source}: \
+                 {copied_bytes} of {total_bytes} bytes"
+            );
+            changes.push((
+                Level::Info,
+                if is_first { "JOIN_STARTED" } else { "JOIN_PROGRESS" },
+                text,
+            ));
+        } else if join.phase == JoinPhase::Idle.name() {
+            self.report_ms = None;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_join_is_reported_at_its_start_every_five_seconds_and_at_its_end() {
+        let (mut reporter, mut changes) = (JoinReporter::default(), Vec::new());
+        let steps = [("copying", 0), ("copying", 4_999), ("copying", 5_000), ("installing", 5_001)];
+        for (phase, now_ms) in steps.into_iter().chain([("installed", 5_002); 2]) {
+            let join = Join { phase: phase.into(), position: 64, ..Join::default() };
+            reporter.on_join(&join, now_ms, &mut changes);
+        }
+        let names: Vec<_> = changes.iter().map(|(_, name, _)| *name).collect();
+        assert_eq!(names, ["JOIN_STARTED", "JOIN_PROGRESS", "JOIN_ENDED"]);
+    }
+
+    #[test]
+    fn a_purge_names_the_start_of_the_log_and_the_removed_snapshots() {
+        let previous = ConsensusStatus { removed_snapshot_count: 3, ..ConsensusStatus::default() };
+        let (log_start_position, mut changes) = (Some(4096), Vec::new());
+        let present =
+            ConsensusStatus { removed_snapshot_count: 4, log_start_position, ..previous.clone() };
+        find_changes(&previous, &present, &mut changes);
+        find_changes(&present, &present, &mut changes);
+        let text = "the log begins at position 4096; snapshots removed: 1".to_string();
+        assert_eq!(changes, [(Level::Info, "PURGE", text)]);
+    }
+}
