@@ -34,6 +34,14 @@ enum FaultKind {
     DropRandom,
     /// The leader is asked for a snapshot. This is no fault, but changes what a restart has to do.
     Snapshot,
+    /// The leader is asked for a snapshot that one follower takes.
+    FollowerSnapshot,
+    /// The leader is asked to transfer its leadership.
+    Transfer,
+    /// SIGTERM to a member, which must end in order. It is started again some time later.
+    Terminate,
+    /// SIGKILL to a member, which is started again some time later with an empty disk.
+    ReplaceDisk,
     /// The disk of a member is full.
     FillDisk,
     /// The shared memory of a member is full.
@@ -47,7 +55,7 @@ enum FaultKind {
 }
 
 /// The kinds of faults, each with its relative frequency.
-const KINDS: [(FaultKind, u64); 15] = [
+const KINDS: [(FaultKind, u64); 19] = [
     (FaultKind::Kill, 5),
     (FaultKind::KillAll, 1),
     (FaultKind::Freeze, 3),
@@ -58,6 +66,10 @@ const KINDS: [(FaultKind, u64); 15] = [
     (FaultKind::CutFromOne, 2),
     (FaultKind::DropRandom, 2),
     (FaultKind::Snapshot, 2),
+    (FaultKind::FollowerSnapshot, 2),
+    (FaultKind::Transfer, 3),
+    (FaultKind::Terminate, 3),
+    (FaultKind::ReplaceDisk, 2),
     (FaultKind::FillDisk, 2),
     (FaultKind::FillMemory, 2),
     (FaultKind::EmptyMemory, 1),
@@ -84,7 +96,11 @@ impl fmt::Display for Totals {
         count(", from one member", FaultKind::DropIncomingFromOne)?;
         count(", from and to one member", FaultKind::CutFromOne)?;
         count(", random at all members", FaultKind::DropRandom)?;
-        count("; snapshots", FaultKind::Snapshot)?;
+        count("\n  requests: snapshots", FaultKind::Snapshot)?;
+        count(", by a follower", FaultKind::FollowerSnapshot)?;
+        count(", transfers", FaultKind::Transfer)?;
+        count("; SIGTERM", FaultKind::Terminate)?;
+        count(", disks replaced", FaultKind::ReplaceDisk)?;
         count("\n  disks full", FaultKind::FillDisk)?;
         count(", shared memory full", FaultKind::FillMemory)?;
         count(", shared memory emptied", FaultKind::EmptyMemory)?;
@@ -128,6 +144,9 @@ pub(crate) fn inject(world: &mut World, seed: u64, span: Nanos) -> Result<Totals
             let kind = not_injected.pop().unwrap_or_else(|| draw_kind(&kinds, &mut rng));
             faults.push(draw_fault(kind, world, &mut rng));
         }
+        // A cluster of three survives the loss of only one disk at a time.
+        faults.dedup_by(|a, b| a.kind == FaultKind::ReplaceDisk && b.kind == a.kind);
+        let replaces_disk = faults.iter().any(|fault| fault.kind == FaultKind::ReplaceDisk);
         for fault in &faults {
             *totals.0.entry(fault.kind).or_insert(0) += 1;
             let result = begin(fault, world).map_err(|cause| format!("{:?}: {cause}", fault.kind));
@@ -146,7 +165,7 @@ pub(crate) fn inject(world: &mut World, seed: u64, span: Nanos) -> Result<Totals
         let pause = Nanos::from_millis(rng.below(2_500).cast_signed());
         let result = world.run_for(pause).and_then(|()| world.wait_for_answer());
         result.map_err(|cause| format!("after {injected:?}: {cause}"))?;
-        if rng.chance(0.3) {
+        if rng.chance(0.3) || replaces_disk {
             world
                 .wait_until_in_service()
                 .map_err(|cause| format!("after {injected:?}: {cause}"))?;
@@ -193,7 +212,9 @@ fn draw_kind(kinds: &[(FaultKind, u64)], rng: &mut Rng) -> FaultKind {
 /// the cases, because faults of the leader have the greatest effect.
 fn draw_fault(kind: FaultKind, world: &World, rng: &mut Rng) -> Fault {
     let random_member = usize::try_from(rng.below(MEMBERS as u64)).unwrap_or(0);
-    let targets_leader = rng.chance(0.6) || kind == FaultKind::Snapshot;
+    let is_request =
+        matches!(kind, FaultKind::Snapshot | FaultKind::FollowerSnapshot | FaultKind::Transfer);
+    let targets_leader = rng.chance(0.6) || is_request;
     let id = world.leader().filter(|_| targets_leader).unwrap_or(random_member);
     // One of the two other members.
     let other = (id + 1 + usize::from(rng.chance(0.5))) % MEMBERS;
@@ -222,11 +243,11 @@ fn begin(fault: &Fault, world: &mut World) -> Result<(), String> {
         FaultKind::DropRandom => {
             (0..MEMBERS).try_for_each(|id| world.network.drop_random(id, percent))
         }
-        FaultKind::Snapshot => {
-            // The member may have lost its leadership meanwhile.
-            let _ = world.nodes.ask_for_snapshot(id);
-            Ok(())
-        }
+        FaultKind::Snapshot => world.nodes.request(id, &["snapshot"]),
+        FaultKind::FollowerSnapshot => world.nodes.request(id, &["snapshot", "--follower"]),
+        FaultKind::Transfer => world.nodes.request(id, &["cluster", "transfer-leadership"]),
+        FaultKind::Terminate => world.nodes.terminate(id),
+        FaultKind::ReplaceDisk => world.nodes.replace_disk(id),
         FaultKind::FillDisk => world.nodes.machine(id).fill_disk(),
         FaultKind::FillMemory => world.nodes.machine(id).fill_memory(),
         FaultKind::EmptyMemory => world.nodes.machine(id).empty_memory(),
@@ -237,7 +258,10 @@ fn begin(fault: &Fault, world: &mut World) -> Result<(), String> {
 
 fn heal(fault: &Fault, world: &mut World) -> Result<(), String> {
     match fault.kind {
-        FaultKind::Kill | FaultKind::KillAll => world.nodes.start_missing(),
+        FaultKind::Kill | FaultKind::KillAll | FaultKind::ReplaceDisk => {
+            world.nodes.start_missing()
+        }
+        FaultKind::Terminate => world.wait_for_termination(fault.id),
         FaultKind::FillDisk | FaultKind::FillMemory => {
             world.nodes.machine(fault.id).free_space();
             // The member may end a little later, because of a write that failed before.
@@ -254,7 +278,8 @@ fn heal(fault: &Fault, world: &mut World) -> Result<(), String> {
         FaultKind::Freeze => world.nodes.freeze(fault.id, false),
         FaultKind::DropRandom => (0..MEMBERS).try_for_each(|id| world.network.heal(id)),
         // A clock stays wrong until it is set again.
-        FaultKind::Snapshot | FaultKind::SetClock => Ok(()),
+        FaultKind::SetClock => Ok(()),
+        FaultKind::Snapshot | FaultKind::FollowerSnapshot | FaultKind::Transfer => Ok(()),
         _ => world.network.heal(fault.id),
     }
 }

@@ -23,6 +23,7 @@ mod load;
 mod machine;
 mod network;
 mod nodes;
+mod operator;
 mod orders;
 mod world;
 

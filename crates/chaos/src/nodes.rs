@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use coracle::cluster::counters::Gauge;
-use coracle::cluster_control::ClusterControl;
-use coracle::consensus::{ElectionState, ModuleState, Role, Toggle};
+use coracle::consensus::{ElectionState, ModuleState, Role};
 use coracle::directory::DriverDirectory;
 use coracle::node::echo;
 use coracle::os::clock;
@@ -17,6 +16,7 @@ use order_book::service::{GAUGE_TYPE, GAUGES};
 
 use crate::machine::Machine;
 use crate::network::{MEMBERS, Network, run};
+use crate::operator::Operator;
 
 /// Ports of a member: ingress, consensus, log, archive.
 const PORTS: [u16; 4] = [20_110, 20_220, 20_330, 20_440];
@@ -36,6 +36,15 @@ impl Service {
         match self {
             Self::OrderBook => "order-book",
             Self::Echo => "echo",
+        }
+    }
+
+    /// The value of `--snapshot-log-length`: the log of a few seconds. So a member that was away
+    /// for some seconds may find that the others have purged the log that it needs.
+    const fn snapshot_log_length(self) -> &'static str {
+        match self {
+            Self::OrderBook => "1m",
+            Self::Echo => "16m",
         }
     }
 }
@@ -108,6 +117,8 @@ struct Node {
     starts: usize,
     /// Until this time the process may end by itself, because of a fault.
     exit_allowed_until: Nanos,
+    /// Whether the process has received SIGTERM, and has not ended yet.
+    is_terminating: bool,
     /// `None` while the node does not run.
     child: Option<Child>,
     /// Driver directory of the last process.
@@ -120,7 +131,7 @@ impl Node {
     /// Removes the driver directory of the last process, which has ended. This frees space in the
     /// member's limited shared memory: the next process uses a new directory.
     fn remove_driver(&mut self) {
-        self.counters = None;
+        (self.counters, self.is_terminating) = (None, false);
         // The process may have ended before it created the directory.
         let _ = std::fs::remove_dir_all(&self.driver);
     }
@@ -137,6 +148,7 @@ pub(crate) struct Nodes {
     namespaces: Vec<String>,
     disk: PathBuf,
     nodes: Vec<Node>,
+    operator: Operator,
     /// How many times a node ended by itself because of a fault.
     pub(crate) fault_exits: u64,
 }
@@ -166,7 +178,15 @@ impl Nodes {
             let name = format!("member-{id}");
             let machine = Machine::make(disk.join(&name), memory.join(name), keep)?;
             let (driver, exit_allowed_until) = (PathBuf::new(), Nanos(0));
-            Ok(Node { machine, starts: 0, exit_allowed_until, child: None, driver, counters: None })
+            Ok(Node {
+                machine,
+                starts: 0,
+                exit_allowed_until,
+                is_terminating: false,
+                child: None,
+                driver,
+                counters: None,
+            })
         };
         Ok(Self {
             program,
@@ -175,6 +195,7 @@ impl Nodes {
             namespaces: (0..MEMBERS).map(|id| network.namespace(id)).collect(),
             disk: disk.to_path_buf(),
             nodes: (0..MEMBERS).map(node).collect::<Result<_, String>>()?,
+            operator: Operator::default(),
             fault_exits: 0,
         })
     }
@@ -221,6 +242,8 @@ impl Nodes {
         command.args(["node", "--service", self.service.name(), "--members", &self.members]);
         command.args(["--term-length", "1m", "--member-id", &id.to_string(), "--directory"]);
         command.arg(node.machine.disk.join("node"));
+        command.args(["--keep-snapshots", "2", "--snapshot-by", "follower"]);
+        command.args(["--snapshot-log-length", self.service.snapshot_log_length()]);
         command.arg("--aeron-directory").arg(&node.driver);
         command.stdin(Stdio::null()).stdout(output).stderr(errors);
         node.machine.use_clock(&mut command);
@@ -239,6 +262,34 @@ impl Nodes {
         child.kill().and_then(|()| child.wait()).map_err(|error| error.to_string())?;
         node.remove_driver();
         Ok(())
+    }
+
+    /// Sends SIGTERM to a node that has started, if it has not received one yet.
+    ///
+    /// # Errors
+    /// The signal cannot be sent.
+    pub(crate) fn terminate(&mut self, id: usize) -> Result<(), String> {
+        let node = &mut self.nodes[id];
+        // A node that has no counters yet may not have installed its signal handler either.
+        let child = node.child.as_ref().filter(|_| node.counters.is_some() && !node.is_terminating);
+        let Some(child) = child else { return Ok(()) };
+        node.is_terminating = true;
+        run(&["kill", "-TERM", &child.id().to_string()])
+    }
+
+    /// Whether a node has received SIGTERM, and has not ended yet.
+    pub(crate) fn is_terminating(&self, id: usize) -> bool {
+        self.nodes[id].is_terminating
+    }
+
+    /// Kills a node, and removes all of its durable files.
+    ///
+    /// # Errors
+    /// The process cannot be killed, or a file cannot be removed.
+    pub(crate) fn replace_disk(&mut self, id: usize) -> Result<(), String> {
+        self.kill(id)?;
+        let directory = self.nodes[id].machine.disk.join("node");
+        std::fs::remove_dir_all(directory).map_err(|error| error.to_string())
     }
 
     /// Sends SIGSTOP to a node if `is_frozen` is set, otherwise SIGCONT. Does nothing if the node
@@ -274,15 +325,21 @@ impl Nodes {
         node.counters.as_ref().map(Status::read)
     }
 
-    /// Asks a member for a snapshot. Returns whether it has accepted the request; only the leader
-    /// does.
-    pub(crate) fn ask_for_snapshot(&self, id: usize) -> bool {
-        let cluster_id = 0;
-        let control = ClusterControl::open(&self.nodes[id].driver, cluster_id);
-        control.and_then(|control| control.ask(Toggle::Snapshot, clock::now())).is_ok()
+    /// Starts a command of `coracle` for a member, and does not wait for it.
+    ///
+    /// # Errors
+    /// The process cannot be created.
+    pub(crate) fn request(&mut self, id: usize, arguments: &[&str]) -> Result<(), String> {
+        self.operator.run(&self.program, arguments, &self.nodes[id].driver)
     }
 
-    /// Checks that no node has ended by itself, except because of a fault.
+    /// Everything that the nodes have printed.
+    pub(crate) fn output(&self) -> String {
+        let read = |id| std::fs::read(self.disk.join(format!("member-{id}.txt")));
+        String::from_utf8_lossy(&(0..MEMBERS).flat_map(read).flatten().collect::<Vec<_>>()).into()
+    }
+
+    /// Checks that no node has ended by itself, except because of a fault or after SIGTERM.
     ///
     /// # Errors
     /// A node was ended by a signal, ended without an error message, or ended although no recent
@@ -292,6 +349,10 @@ impl Nodes {
             let Some(child) = &mut node.child else { continue };
             if let Ok(Some(status)) = child.try_wait() {
                 node.child = None;
+                if node.is_terminating && status.success() {
+                    node.remove_driver();
+                    continue;
+                }
                 let path = self.disk.join(format!("member-{id}.txt"));
                 let output = std::fs::read(path).unwrap_or_default();
                 let output = String::from_utf8_lossy(&output);
@@ -342,6 +403,7 @@ mod tests {
             machine,
             starts: 1,
             exit_allowed_until: Nanos(i64::MAX),
+            is_terminating: false,
             child: Some(child),
             driver: driver.clone(),
             counters: None,
@@ -353,6 +415,7 @@ mod tests {
             namespaces: Vec::new(),
             disk: base.clone(),
             nodes: vec![node],
+            operator: Operator::default(),
             fault_exits: 0,
         };
         nodes.check().unwrap();

@@ -11,6 +11,7 @@ use coracle::runtime::{Nanos, Ports};
 use crate::load::Load;
 use crate::network::{MEMBERS, Network};
 use crate::nodes::{Nodes, Service, Status};
+use crate::operator::count_events;
 
 /// Interval at which the members' state is read.
 const STATUS_INTERVAL: Nanos = Nanos::from_millis(20);
@@ -205,6 +206,17 @@ impl World {
         Ok(())
     }
 
+    /// Waits until a member has ended after SIGTERM, and starts it again.
+    ///
+    /// # Errors
+    /// The member does not end in time, or an error of [`World::run_for`].
+    pub(crate) fn wait_for_termination(&mut self, id: usize) -> Result<(), String> {
+        // A member that another fault has frozen cannot end.
+        self.nodes.freeze(id, false)?;
+        self.wait_for("a member to end after SIGTERM", |world| !world.nodes.is_terminating(id))?;
+        self.nodes.start_missing()
+    }
+
     /// Waits until a client gets an answer. Call this only while there is no fault.
     ///
     /// # Errors
@@ -258,11 +270,12 @@ impl World {
             return Err(format!("{executed_twice} commands were executed twice"));
         }
         Ok(format!(
-            "  members that ended because of a fault {}\n  \
+            "  {}\n  members that ended because of a fault {}\n  \
              acknowledged {acknowledged}, none lost, none executed twice\n  \
              failovers {}, sessions lost {}, longest time without an answer {} ms, longest \
              recovery {} ms\n  \
              equal states at {}: hash {:016x}, term {}",
+            count_events(&self.nodes.output()),
             self.nodes.fault_exits,
             self.failovers,
             self.load.sessions_lost(),

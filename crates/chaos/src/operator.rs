@@ -1,0 +1,78 @@
+//! The commands that an operator runs during the faults, and the events that the nodes report.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+/// Events in the output of the nodes that the report counts, each with its text in the report.
+const COUNTED_EVENTS: [(&str, &str); 5] = [
+    ("LEADERSHIP_TRANSFERRED", "transfers of leadership"),
+    ("FOLLOWER_SNAPSHOT", "snapshots by a follower"),
+    ("SNAPSHOT_COPIED", "copies of them"),
+    ("PURGE", "purges"),
+    ("JOIN_ENDED", "joins from a snapshot"),
+];
+
+/// Commands of `coracle` that run in the background. Dropping this kills them.
+#[derive(Default)]
+pub(crate) struct Operator {
+    commands: Vec<Child>,
+}
+
+impl Operator {
+    /// Starts `program arguments... place`. The result of the command is ignored, because the
+    /// member may have lost its leadership meanwhile, or may be frozen.
+    ///
+    /// # Errors
+    /// The process cannot be created.
+    pub(crate) fn run(
+        &mut self,
+        program: &Path,
+        arguments: &[&str],
+        place: &Path,
+    ) -> Result<(), String> {
+        self.commands.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
+        let mut command = Command::new(program);
+        command.args(arguments).arg(place).args(["--timeout", "5"]);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        self.commands.push(command.spawn().map_err(|error| error.to_string())?);
+        Ok(())
+    }
+}
+
+impl Drop for Operator {
+    fn drop(&mut self) {
+        for child in &mut self.commands {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
+/// A line for the report: how often each of [`COUNTED_EVENTS`] occurs in the output of the nodes.
+pub(crate) fn count_events(output: &str) -> String {
+    let mut counts = BTreeMap::new();
+    for line in output.lines() {
+        let name = line.split_once(" monitor ").and_then(|(_, event)| event.split(':').next());
+        *counts.entry(name).or_insert(0_u64) += 1;
+    }
+    let mut text = String::new();
+    for (name, description) in COUNTED_EVENTS {
+        let separator = if text.is_empty() { "" } else { ", " };
+        let _ = write!(text, "{separator}{description} {}", counts.get(&Some(name)).unwrap_or(&0));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_are_counted_by_their_name_and_not_by_their_text() {
+        let output =
+            "12:00 monitor PURGE: a\n12:01 monitor ERROR: PURGE: b\n12:02 monitor PURGE: c";
+        assert!(count_events(output).ends_with("purges 2, joins from a snapshot 0"));
+    }
+}
