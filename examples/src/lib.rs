@@ -5,6 +5,7 @@
 //! | `echo` | runs a node with the smallest service |
 //! | `counter` | runs a node with a service that has a timer and snapshots |
 //! | `order_book` | runs a node with an order book, places orders and prints the results |
+//! | `large_state` | runs a node with a state of any size, or a client that measures its pauses |
 //! | `client` | sends messages to a cluster and prints the answers |
 //!
 //! `echo` and `counter` need a configuration file, such as `examples/node.toml`. `docs/node.md`

@@ -21,6 +21,15 @@ pub(crate) struct Arguments {
     timeout: u32,
 }
 
+#[derive(clap::Args)]
+pub(crate) struct SnapshotArguments {
+    #[command(flatten)]
+    request: Arguments,
+    /// Let one follower take the snapshot while the others serve. They copy it afterwards.
+    #[arg(long)]
+    follower: bool,
+}
+
 /// Progress of a request. `Done` and `Failed` contain the text to print.
 enum Outcome {
     Waiting,
@@ -51,6 +60,21 @@ fn snapshot_errors(member: &Member, request: Toggle, start: Now) -> Result<Strin
 
 pub(crate) fn run(arguments: &Arguments, request: Toggle) -> Result<(), Failure> {
     output::print(format_args!("{}\n", execute(arguments, request)?))
+}
+
+pub(crate) fn snapshot(arguments: &SnapshotArguments) -> Result<(), Failure> {
+    let SnapshotArguments { request, follower } = arguments;
+    if !follower {
+        return run(request, Toggle::Snapshot);
+    }
+    let member = request.member.find()?;
+    let control = ClusterControl::open(&member.aeron_directory, member.cluster_id)?;
+    let position = control.snapshot_by_follower(Nanos::from_secs(request.timeout.into()))?.0;
+    let taken_by = match control.value(Gauge::SnapshotResult) == Some(position) {
+        true => "all members, because no follower could take it alone",
+        false => "a follower, and copied to a quorum",
+    };
+    output::print(format_args!("snapshot at {position} taken by {taken_by}\n"))
 }
 
 /// Sends a request to the leader and waits until it is done. Returns a text about the result.

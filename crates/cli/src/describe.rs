@@ -245,7 +245,14 @@ fn recording_log(directory: &Path) -> Result<String, Failure> {
 
 fn entries(bytes: &[u8]) -> String {
     let mut text = format!("{FILE_NAME}\n");
-    for slot in slots(bytes) {
+    let mut slots: Vec<_> = slots(bytes).collect();
+    // New snapshots take the places of removed ones, so the file is not in the order of the log.
+    slots.sort_by_key(|slot| match slot {
+        Slot::Entry(it) if it.kind == EntryKind::Term => (it.leadership_term_id, -1, 0),
+        Slot::Entry(it) => (it.leadership_term_id, it.log_position, -it.service_id.max(-1)),
+        Slot::Removed | Slot::Torn | Slot::Corrupt(_) => (i64::MAX, 0, 0),
+    });
+    for slot in slots {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "  {slot}");
     }

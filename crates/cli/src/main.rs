@@ -64,7 +64,7 @@ enum Command {
     /// Print the state of a member, an archive or a driver: role, leader, positions and errors.
     Describe(describe::Arguments),
     /// Ask the leader to take a snapshot. Run this on the leader's host.
-    Snapshot(control::Arguments),
+    Snapshot(control::SnapshotArguments),
     /// Ask the leader to stop taking messages from clients. Run this on the leader's host.
     Suspend(control::Arguments),
     /// Ask the leader to resume a suspended cluster. Run this on the leader's host.
@@ -136,7 +136,7 @@ fn main() -> ExitCode {
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Standby(arguments) => node::run_standby(*arguments),
         Command::Describe(arguments) => describe::run(&arguments),
-        Command::Snapshot(arguments) => control::run(&arguments, Toggle::Snapshot),
+        Command::Snapshot(arguments) => control::snapshot(&arguments),
         Command::Suspend(arguments) => control::run(&arguments, Toggle::Suspend),
         Command::Resume(arguments) => control::run(&arguments, Toggle::Resume),
         Command::Shutdown(arguments) => control::run(&arguments, Toggle::Shutdown),

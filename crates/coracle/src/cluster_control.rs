@@ -1,5 +1,6 @@
 //! [`ClusterControl`]: reads the counters of a member, and sends an operator's requests to it.
 
+mod follower_snapshot;
 mod transfer;
 
 use std::path::{Path, PathBuf};
@@ -11,6 +12,7 @@ use runtime::Now;
 use wire::cluster::Role;
 use wire::counters::CounterTypeId;
 
+pub use follower_snapshot::FollowerSnapshotError;
 pub use transfer::TransferRequestError;
 
 use crate::directory::{DirectoryError, DriverDirectory};
