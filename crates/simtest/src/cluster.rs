@@ -43,6 +43,7 @@ mod plan;
 mod processes;
 mod records;
 mod recovery;
+mod retention;
 mod scenario;
 mod second_service;
 mod service;
@@ -89,6 +90,10 @@ pub enum InjectedBug {
     VoteNotSaved,
     /// Leaders commit messages that their own archive has not recorded.
     CommitBeyondRecorded,
+    /// Members purge their log because of a snapshot that no quorum has.
+    PurgeWithoutQuorum,
+    /// Members enter a copied snapshot with the recording ids of the member that took it.
+    CopyWithForeignIds,
     /// Leaders hand over their leadership before their whole log is committed.
     HandOverUndrained,
     /// A member that joins from a snapshot does not record the terms before that of the snapshot.
@@ -102,6 +107,8 @@ impl InjectedBug {
             Self::None | Self::JoinWithoutOlderTerms => {}
             Self::VoteNotSaved => rules.vote_saved = false,
             Self::CommitBeyondRecorded => rules.commit_within_recorded = false,
+            Self::PurgeWithoutQuorum => rules.purge_within_quorum = false,
+            Self::CopyWithForeignIds => rules.copy_has_own_recording_ids = false,
             Self::HandOverUndrained => rules.drain_before_hand_over = false,
         }
         rules

@@ -58,6 +58,20 @@ fn a_vote_that_is_not_saved_is_found() {
     assert!(violation.starts_with("I-12") || violation.starts_with("I-1:"), "{violation}");
 }
 
+/// A purge that the snapshots of a quorum do not cover violates I-30.
+#[test]
+fn a_purge_without_a_quorum_is_found() {
+    let violation = first_violation(InjectedBug::PurgeWithoutQuorum, 10);
+    assert!(violation.starts_with("I-30"), "{violation}");
+}
+
+/// The recording ids of another archive name other snapshots here (I-15), or none (I-17).
+#[test]
+fn a_copied_snapshot_with_foreign_recording_ids_is_found() {
+    let violation = first_violation(InjectedBug::CopyWithForeignIds, 5);
+    assert!(violation.starts_with("I-15") || violation.starts_with("I-17"), "{violation}");
+}
+
 /// A leader that commits more than it has recorded violates I-5 or I-6: a committed entry must be
 /// on most disks, and no member may commit beyond its recorded log.
 #[test]

@@ -12,6 +12,7 @@ use super::frames::Disk;
 use super::node::{CoreView, leader_timeout};
 use super::oracle::Oracle;
 use super::recovery::RecoveryTimes;
+use super::retention;
 use super::votes::Votes;
 use crate::lock;
 
@@ -153,6 +154,10 @@ impl MemberChecker {
         oracle.totals.truncations += truncations;
         oracle.totals.replications += replications;
         oracle.totals.catchups += catchups;
+        // Before the module runs, the counters in the driver may be those of an earlier process.
+        if self.members[member].last.is_recovered {
+            retention::add_counts(self.members[member].disk.ports(), &mut oracle.totals);
+        }
         oracle.reset(member);
         drop(oracle);
         let record = &mut self.members[member];

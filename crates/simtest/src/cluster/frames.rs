@@ -60,6 +60,11 @@ impl Disk {
         self.start = records::log_start(&self.ports).unwrap_or(0);
     }
 
+    /// The ports through which the test reads the files.
+    pub(super) const fn ports(&self) -> &Ports {
+        &self.ports
+    }
+
     /// Checks that leadership terms follow each other without a gap in one recording, and that no
     /// snapshot of a service has two entries for the same position (I-17).
     pub(super) fn check_records(&mut self) -> Result<(), String> {

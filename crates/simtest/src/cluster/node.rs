@@ -302,6 +302,7 @@ fn module_config(plan: &Plan, member: usize) -> cluster::config::Config {
     let address = Plan::address(member);
     config.channels.replication_channel = format!("aeron:udp?endpoint={address}:0");
     config.limits.max_sessions = 64;
+    config.snapshots = plan.snapshots.clone();
     config.timeouts.session_timeout = Nanos::from_secs(5);
     config
 }

@@ -5,6 +5,7 @@
 use std::net::IpAddr;
 
 use archive::config::SyncLevel;
+use cluster::retention::config::SnapshotConfig;
 use runtime::point::Point;
 use runtime::random::Rng;
 
@@ -214,6 +215,8 @@ pub struct Plan {
     pub(super) kills_voters: bool,
     /// Mean time between two snapshots in milliseconds; 0: no snapshots.
     pub(super) snapshot_pause: u64,
+    /// The options of members for automatic snapshots and for purges.
+    pub(super) snapshots: SnapshotConfig,
     /// The enabled failpoints, each with its chance of firing in thousandths.
     pub(super) failpoints: Vec<(Point, u64)>,
     /// Whether a member joins from a snapshot if the leader has purged the log that it needs.
@@ -257,6 +260,7 @@ impl Plan {
             tears_blocks: checksums && rng.chance(0.7),
             kills_voters: rng.chance(0.6),
             snapshot_pause: 2_000 + rng.below(12_000),
+            snapshots: SnapshotConfig::default(),
             failpoints,
             joins: false,
             joins_without_older_terms: false,

@@ -12,6 +12,7 @@ use super::client_process::{ClientIds, ClientProcess};
 use super::memory_faults::MemoryFaults;
 use super::node::{self, DRIVER_DIRECTORY};
 use super::plan::Plan;
+use super::retention::PurgeRecord;
 use super::simulation::SimulationRun;
 use super::{Failure, FaultKind};
 use crate::lock;
@@ -62,6 +63,7 @@ pub(super) struct Member {
     /// The options with which it starts, if they differ from the plan of the run.
     pub(super) options: Option<Plan>,
     pub(super) memory_faults: MemoryFaults,
+    pub(super) purges: PurgeRecord,
 }
 
 /// Why a member refuses to start.
@@ -87,6 +89,7 @@ impl Member {
             has_lost_disk: false,
             options: None,
             memory_faults: MemoryFaults::default(),
+            purges: PurgeRecord::default(),
         }
     }
 

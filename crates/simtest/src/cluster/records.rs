@@ -95,6 +95,13 @@ fn recording_log(ports: &Ports) -> Vec<u8> {
     content(ports, &Path::new(CLUSTER_DIRECTORY).join("recording.log")).unwrap_or_default()
 }
 
+/// Position of the newest valid snapshot of the consensus module; 0 if there is none.
+pub(super) fn newest_snapshot(ports: &Ports) -> i64 {
+    let bytes = recording_log(ports);
+    let is_module = |it: &Entry<'_>| it.kind == EntryKind::Snapshot && it.service_id == MODULE;
+    valid_entries(&bytes).filter(is_module).map(|entry| entry.log_position).max().unwrap_or(0)
+}
+
 /// Recording id of the log, from the first term entry of `recording.log` that has one. An entry
 /// without a recording id was written before the recording began.
 pub(super) fn log_recording(ports: &Ports) -> Option<i64> {

@@ -11,11 +11,13 @@ use std::fmt;
 use std::str::FromStr;
 
 use archive::config::SyncLevel;
+use cluster::retention::config::SnapshotConfig;
 use runtime::Nanos;
 use runtime::point::Point;
 use runtime::random::Rng;
 
 use super::plan::{FaultKind, Plan, RECEIVER_WINDOWS, draw_index};
+use super::retention;
 
 /// Time until which faults are injected, in milliseconds.
 const FAULTS_END_MS: u64 = 40_000;
@@ -63,6 +65,8 @@ impl Scenario {
     #[must_use]
     pub fn draw_with(seed: u64, requested: &[FaultKind]) -> Self {
         let mut scenario = Self::draw_environment(seed);
+        scenario.plan.snapshots = retention::draw(seed);
+        scenario.plan.joins = scenario.plan.snapshots.keep > 0;
         for kind in FaultKind::USER_EVENTS {
             scenario.fault_events.extend(draw_events(seed, *kind, requested.contains(kind)));
         }
@@ -102,7 +106,8 @@ impl Scenario {
     }
 
     /// The settings of a seed, with an empty schedule. No failpoint fires, no member is killed
-    /// after a vote, the member list names all members, and no datagram arrives with flipped bits.
+    /// after a vote, the member list names all members, no datagram arrives with flipped bits, and
+    /// members neither take snapshots by themselves nor purge.
     #[must_use]
     pub fn calm(seed: u64) -> Self {
         let mut scenario = Self::draw(seed);
@@ -111,6 +116,7 @@ impl Scenario {
         scenario.plan.failpoints.clear();
         scenario.plan.listed_member_count = None;
         scenario.plan.is_hostile = false;
+        (scenario.plan.snapshots, scenario.plan.joins) = (SnapshotConfig::default(), false);
         scenario
     }
 
@@ -125,10 +131,11 @@ impl Scenario {
         Nanos::from_millis(self.end.cast_signed())
     }
 
-    /// The settings of a seed, with an empty schedule. Unlike [`Scenario::calm`], this changes no
-    /// setting.
+    /// The settings of a seed, with an empty schedule. Unlike [`Scenario::calm`], this changes only
+    /// the options for snapshots, which the text of a scenario names if they are not the defaults.
     fn with_empty_schedule(seed: u64) -> Self {
-        let scenario = Self::draw(seed);
+        let mut scenario = Self::draw(seed);
+        (scenario.plan.snapshots, scenario.plan.joins) = (SnapshotConfig::default(), false);
         Self { fault_events: Vec::new(), ..scenario }
     }
 
@@ -165,6 +172,7 @@ impl Scenario {
             }
             "receiver-window" => plan.receiver_window = value.parse().ok()?,
             "snapshots" => plan.snapshot_pause = value.parse().ok()?,
+            "snapshot-option" => plan.snapshots.set(value, words.next()?).ok()?,
             "points" if value == "none" => plan.failpoints.clear(),
             "point" => {
                 let name = words.collect::<Vec<_>>().join(" ");
@@ -207,6 +215,10 @@ impl fmt::Display for Scenario {
             writeln!(f, "log-channel-of {member} {channel}")?;
         }
         writeln!(f, "receiver-window {}", plan.receiver_window)?;
+        let defaults = SnapshotConfig::default().values();
+        for (name, text) in plan.snapshots.values().iter().filter(|it| !defaults.contains(it)) {
+            writeln!(f, "snapshot-option {name} {text}")?;
+        }
         // When the text is read, `points none` removes the failpoints that the seed has drawn.
         writeln!(f, "snapshots {}\npoints none", plan.snapshot_pause)?;
         for (point, chance) in &plan.failpoints {

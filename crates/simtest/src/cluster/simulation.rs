@@ -461,6 +461,7 @@ impl SimulationRun {
         let _ = world.run_until(has_failed, span);
         self.note_snapshot_faults();
         self.checker.check(self.world.elapsed());
+        self.check_purges();
         self.check()?;
         self.remove_dead()
     }

@@ -43,6 +43,14 @@ totals! {
     regains: "logs recovered after a loss",
     /// Snapshots that members recorded.
     snapshots: "snapshots",
+    /// Snapshots that one follower took alone.
+    follower_snapshots: "snapshots by a follower",
+    /// Snapshots that members copied from another member while they were in service.
+    copied_snapshots: "snapshots copied",
+    /// Old snapshots that members removed.
+    removed_snapshots: "snapshots removed",
+    /// How often a member removed segments from the start of its log.
+    purges: "purges",
     /// Starts of members from a snapshot.
     snapshot_restarts: "restarts from a snapshot",
     /// Snapshots of other members that members have installed.

@@ -121,6 +121,10 @@ enum ClusterBug {
     VoteNotSaved,
     /// Leaders commit messages that their own archive has not recorded.
     CommitBeyondRecorded,
+    /// Members purge their log because of a snapshot that no quorum has.
+    PurgeWithoutQuorum,
+    /// Members enter a copied snapshot with the recording ids of the member that took it.
+    CopyWithForeignIds,
     /// Leaders hand over their leadership before their whole log is committed.
     HandOverUndrained,
     /// Members that join from a snapshot do not record the terms before that of the snapshot.
@@ -160,6 +164,8 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
     let injected = test.inject.map_or(cluster::InjectedBug::None, |bug| match bug {
         ClusterBug::VoteNotSaved => cluster::InjectedBug::VoteNotSaved,
         ClusterBug::CommitBeyondRecorded => cluster::InjectedBug::CommitBeyondRecorded,
+        ClusterBug::PurgeWithoutQuorum => cluster::InjectedBug::PurgeWithoutQuorum,
+        ClusterBug::CopyWithForeignIds => cluster::InjectedBug::CopyWithForeignIds,
         ClusterBug::HandOverUndrained => cluster::InjectedBug::HandOverUndrained,
         ClusterBug::JoinWithoutOlderTerms => cluster::InjectedBug::JoinWithoutOlderTerms,
     });

@@ -1,0 +1,117 @@
+//! Automatic snapshots, snapshots by a follower, and purges in a run: their settings, their counts,
+//! and the check that no member purges too much.
+
+use std::path::Path;
+
+use cluster::retention::config::{SnapshotBy, SnapshotConfig};
+use cluster::retention::counters::SnapshotCounter;
+use runtime::random::Rng;
+use runtime::{Nanos, Ports};
+
+use super::fixture::Fixture;
+use super::node::{ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY, DRIVER_DIRECTORY};
+use super::records;
+use super::simulation::SimulationRun;
+use super::totals::Totals;
+use crate::{counters, lock};
+
+/// The options of the members in a seed. Half of the seeds have none of them.
+pub(super) fn draw(seed: u64) -> SnapshotConfig {
+    let (mut rng, mut config) = (Rng::new(seed, "retention"), SnapshotConfig::default());
+    if rng.chance(0.5) {
+        return config;
+    }
+    if rng.chance(0.5) {
+        config.interval.0 = Nanos::from_millis(1_000 + rng.below(5_000).cast_signed());
+    } else {
+        config.log_length = (16 << 10) + rng.below(128 << 10);
+    }
+    if rng.chance(0.7) {
+        config.by = SnapshotBy::Follower;
+    }
+    config.keep = [0, 1, 2, 2, 3][rng.below(5) as usize];
+    config
+}
+
+/// What the test has seen of a member's snapshots and of the start of its log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct PurgeRecord {
+    /// The position of the newest snapshot that the member has ever had.
+    snapshot_max: i64,
+    /// The member's start count and election count at the last check, and where its log began.
+    /// `None` if the member was not in service.
+    last: Option<((u64, u64), i64)>,
+}
+
+impl SimulationRun {
+    /// Checks the purges since the last call (I-30). A member may purge only the log before a
+    /// snapshot of its own, and only what the snapshots of a quorum cover. The start of a log also
+    /// moves when its member joins from a snapshot, which happens only in an election.
+    pub(super) fn check_purges(&mut self) {
+        if self.plan.snapshots.keep == 0 {
+            return;
+        }
+        let ports = |member: usize| self.world.ports(self.members[member].observer);
+        let disks: Vec<Ports> = (0..self.members.len()).map(ports).collect();
+        let newest: Vec<i64> = disks.iter().map(records::newest_snapshot).collect();
+        for (member, &position) in self.members.iter_mut().zip(&newest) {
+            member.purges.snapshot_max = member.purges.snapshot_max.max(position);
+        }
+        let mut maxima: Vec<i64> = self.members.iter().map(|it| it.purges.snapshot_max).collect();
+        maxima.sort_unstable_by(|left, right| right.cmp(left));
+        let covered = maxima[self.plan.listed_member_count() / 2];
+        for (member, view) in self.checker.views().into_iter().enumerate() {
+            let period = (self.members[member].start_count, view.counters.elections);
+            let is_checked = view.is_settled() && !self.checker.is_corrupt(member);
+            let start = is_checked.then(|| records::log_start(&disks[member])).flatten();
+            let last = &mut self.members[member].purges.last;
+            let earlier = std::mem::replace(last, start.map(|start| (period, start)));
+            let (Some(start), Some((earlier_period, earlier_start))) = (start, earlier) else {
+                continue;
+            };
+            let own = newest[member];
+            if period == earlier_period && start > earlier_start && start > own.min(covered) {
+                lock(&self.oracle).fail(format!(
+                    "I-30: member {member} has purged its log up to {start}, but its own snapshot \
+                     is at {own}, and those of a quorum cover {covered}"
+                ));
+            }
+        }
+    }
+}
+
+impl Fixture {
+    /// The value of a counter of a member that is up.
+    #[must_use]
+    pub fn snapshot_counter(&self, member: usize, counter: SnapshotCounter) -> u64 {
+        read_counter(&self.ports(member), counter)
+    }
+
+    /// The number of files in a member's directories, and the sum of their lengths.
+    #[must_use]
+    pub fn disk_use(&self, member: usize) -> (usize, u64) {
+        let files = self.ports(member).files;
+        let lists = [ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY].map(|it| files.list(Path::new(it)));
+        let entries = lists.into_iter().flatten().flatten();
+        entries.fold((0, 0), |(count, length), entry| (count + 1, length + entry.length))
+    }
+
+    fn ports(&self, member: usize) -> Ports {
+        self.simulation.world.ports(self.simulation.members[member].observer)
+    }
+}
+
+/// Adds the counters in the driver of a member to the totals.
+pub(super) fn add_counts(ports: &Ports, totals: &mut Totals) {
+    totals.purges += read_counter(ports, SnapshotCounter::Purges);
+    totals.removed_snapshots += read_counter(ports, SnapshotCounter::Removed);
+    totals.follower_snapshots += read_counter(ports, SnapshotCounter::TakenAlone);
+    totals.copied_snapshots += read_counter(ports, SnapshotCounter::Copied);
+}
+
+/// 0 if the driver does not have the counter.
+fn read_counter(ports: &Ports, counter: SnapshotCounter) -> u64 {
+    let Ok(counters) = counters::open(ports, DRIVER_DIRECTORY) else { return 0 };
+    let record = counters.records().find(|record| record.type_id == counter.type_id());
+    record.map_or(0, |record| record.value.cast_unsigned())
+}
