@@ -19,6 +19,9 @@ use crate::snapshot_join::{Fetch, FetchResult, JoinContext, JournalFile, Progres
 const STALL_TIME: Nanos = Nanos::from_millis(250);
 /// Time from the end of a fetch to the beginning of the next one.
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
+/// How long the answer of the leader's archive counts. Longer than the core's pauses between its
+/// attempts to copy the log.
+const CHECK_VALIDITY: Nanos = Nanos::from_secs(5);
 
 /// The state of joins in a running module.
 pub(crate) struct RunningJoin {
@@ -34,8 +37,9 @@ pub(crate) struct RunningJoin {
     failed_attempts: usize,
     /// No fetch begins before this time.
     next_fetch: Nanos,
-    /// Whether the last fetch has not shown that the leader lacks the log that this member needs.
-    may_copy_log: bool,
+    /// Until this time the leader's log may be copied into an empty recording: the last fetch has
+    /// not shown that the leader lacks a part of it.
+    checked_until: Nanos,
 }
 
 impl RunningJoin {
@@ -53,7 +57,7 @@ impl RunningJoin {
             fetch: None,
             failed_attempts: 0,
             next_fetch: Nanos(0),
-            may_copy_log: false,
+            checked_until: Nanos(0),
         }
     }
 
@@ -63,7 +67,7 @@ impl RunningJoin {
     /// A copy into an empty recording begins wherever the leader's recording does. So that copy
     /// waits until it is known that no part of the log would be missing before it.
     pub(super) fn delays(&self, action: &ArchiveAction, log: &LogArchive, now: Now) -> bool {
-        let is_checked = self.may_copy_log && now.mono < self.next_fetch;
+        let is_checked = now.mono < self.checked_until;
         matches!(action, ArchiveAction::Replicate { .. })
             && self.is_enabled
             && (self.fetch.as_ref().is_some_and(Fetch::is_needed) || is_empty(log) && !is_checked)
@@ -149,7 +153,8 @@ impl Module {
         };
         let named = || persister.recording_log().recording_ids();
         let Some(result) = fetch.poll(context, named, now) else { return };
-        (join.fetch, join.may_copy_log) = (None, !was_needed);
+        join.fetch = None;
+        join.checked_until = if was_needed { Nanos(0) } else { now.mono + CHECK_VALIDITY };
         join.next_fetch = now.mono + RETRY_INTERVAL;
         match result {
             FetchResult::Unnecessary => {}

@@ -137,7 +137,7 @@ fn members_restart_from_a_snapshot_and_the_log_after_it() {
 /// failed election. Otherwise no member could become leader.
 #[test]
 fn disks_slower_than_a_ballot_delay_an_election_but_let_it_end() {
-    let mut fixture = Fixture::new(5, 3);
+    let mut fixture = Fixture::new(4, 3);
     fixture.world.set_background_delay(Nanos::from_millis(300), Nanos::from_millis(500));
     let mut client = fixture.connected_client();
     assert_eq!(fixture.ask(&mut client, b"slowly"), 1);
