@@ -39,7 +39,11 @@ enum {
     CORACLE_ANSWER_TIMEOUT = -8,
     /* The service has forgotten the client: the message may or may not have been executed. */
     CORACLE_FORGOTTEN = -9,
-    CORACLE_CLOSED = -10
+    CORACLE_CLOSED = -10,
+    /* The service answers no queries, or has refused this one. */
+    CORACLE_QUERY_REFUSED = -11,
+    /* It is safe to repeat the query. */
+    CORACLE_QUERY_TIMEOUT = -12
 };
 
 /* Values of coracle_received.kind, each with the fields that it sets. Skip unknown kinds. */
@@ -55,7 +59,12 @@ enum {
     /* number: this message gets no answer, as with CORACLE_FORGOTTEN. */
     CORACLE_UNANSWERED = 5,
     /* count: so many messages and events were dropped, because 16 MiB of them were not received. */
-    CORACLE_DROPPED = 6
+    CORACLE_DROPPED = 6,
+    /* number, payload: the next report for the option `recipient`. The next coracle_receive or
+     * coracle_close acknowledges it. */
+    CORACLE_REPORT = 7,
+    /* count, number: the service has discarded so many reports, the last one with this number. */
+    CORACLE_REPORTS_LOST = 8
 };
 
 typedef struct coracle_connection coracle_connection;
@@ -64,7 +73,7 @@ typedef struct coracle_connection coracle_connection;
 typedef struct coracle_received {
     int32_t kind;
     int32_t leader_member_id;
-    /* The number that coracle_send gave the message. */
+    /* The number that coracle_send gave the message, or that of a report. */
     uint64_t number;
     /* The cluster's time, by default in milliseconds since 1970. */
     int64_t timestamp;
@@ -88,6 +97,10 @@ int coracle_connect(const char *members, const char *const *options,
 /* Sends a message, and waits for its answer. After an error, *answer is all zeros. */
 int coracle_request(coracle_connection *connection, const void *message, size_t length,
                     coracle_received *answer);
+
+/* Reads the service's state without a message in the log. After an error, *answer is all zeros. */
+int coracle_query(coracle_connection *connection, const void *query, size_t length,
+                  coracle_received *answer);
 
 /* Sends a message, whose answer arrives through coracle_receive. `number` may be NULL. */
 int coracle_send(coracle_connection *connection, const void *message, size_t length,

@@ -59,7 +59,28 @@ pub unsafe extern "C" fn coracle_request(
         let answer = required(answer, "answer")?.write(CReceived::EMPTY);
         let connection = required(connection, "connection")?;
         // SAFETY: the caller passes null or `length` bytes.
-        let payload = connection.request(unsafe { read_message(connection, message, length) }?)?;
+        let payload = connection.request(unsafe { read_message(message, length) }?)?;
+        *answer = Received::Answer { number: 0, payload }.into();
+        Ok(OK)
+    })
+}
+
+/// Reads the service's state without a message in the log.
+///
+/// # Safety
+/// `query` is null or points to `length` bytes.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn coracle_query(
+    connection: Option<&ClusterConnection>,
+    query: *const u8,
+    length: usize,
+    answer: Out<'_, CReceived>,
+) -> c_int {
+    guarded(|| {
+        let answer = required(answer, "answer")?.write(CReceived::EMPTY);
+        let connection = required(connection, "connection")?;
+        // SAFETY: the caller passes null or `length` bytes.
+        let payload = connection.query(unsafe { read_message(query, length) }?)?;
         *answer = Received::Answer { number: 0, payload }.into();
         Ok(OK)
     })
@@ -79,7 +100,7 @@ pub unsafe extern "C" fn coracle_send(
     guarded(|| {
         let connection = required(connection, "connection")?;
         // SAFETY: the caller passes null or `length` bytes.
-        let sent = connection.send(unsafe { read_message(connection, message, length) }?)?;
+        let sent = connection.send(unsafe { read_message(message, length) }?)?;
         if let Some(number) = number {
             number.write(sent);
         }
@@ -178,18 +199,11 @@ unsafe fn read_options(mut next: *const *const c_char) -> Result<ConnectOptions,
     Ok(options)
 }
 
-/// Checks the length first, so that a negative number that C has converted is only an error.
-///
 /// # Safety
 /// `message` is null or points to `length` bytes that live for `'a`.
-unsafe fn read_message<'a>(
-    connection: &ClusterConnection,
-    message: *const u8,
-    length: usize,
-) -> Result<&'a [u8], ConnectionError> {
-    let max = connection.longest_message();
-    if length > max {
-        return Err(ConnectionError::MessageTooLong { length, max });
+unsafe fn read_message<'a>(message: *const u8, length: usize) -> Result<&'a [u8], ConnectionError> {
+    if isize::try_from(length).is_err() {
+        return Err(ConnectionError::InvalidArgument("length is negative".to_string()));
     }
     if length == 0 {
         return Ok(&[]);

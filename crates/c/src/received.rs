@@ -11,6 +11,8 @@ const NEW_LEADER: i32 = 3;
 const NEW_SESSION: i32 = 4;
 const UNANSWERED: i32 = 5;
 const DROPPED: i32 = 6;
+const REPORT: i32 = 7;
+const REPORTS_LOST: i32 = 8;
 
 /// A [`Received`] for C, with the fields of all kinds.
 #[repr(C)]
@@ -73,6 +75,12 @@ impl From<Received> for CReceived {
             Received::NewSession { session_id } => Self { kind: NEW_SESSION, session_id, ..empty },
             Received::Unanswered { number } => Self { kind: UNANSWERED, number, ..empty },
             Received::Dropped { count } => Self { kind: DROPPED, count, ..empty },
+            Received::Report { number, payload } => {
+                Self { kind: REPORT, number, ..Self::with_payload(payload) }
+            }
+            Received::ReportsLost { count, last } => {
+                Self { kind: REPORTS_LOST, count, number: last, ..empty }
+            }
             _ => empty,
         }
     }

@@ -18,6 +18,8 @@ const SEND_TIMEOUT: c_int = -7;
 const ANSWER_TIMEOUT: c_int = -8;
 const FORGOTTEN: c_int = -9;
 const CLOSED: c_int = -10;
+const QUERY_REFUSED: c_int = -11;
+const QUERY_TIMEOUT: c_int = -12;
 
 thread_local! {
     static LAST_ERROR: RefCell<CString> = RefCell::default();
@@ -54,6 +56,8 @@ const fn code_of(error: &ConnectionError) -> c_int {
         ConnectionError::AnswerTimeout { .. } => ANSWER_TIMEOUT,
         ConnectionError::Forgotten => FORGOTTEN,
         ConnectionError::Closed => CLOSED,
+        ConnectionError::QueriesUnsupported | ConnectionError::QueryRefused { .. } => QUERY_REFUSED,
+        ConnectionError::QueryTimeout { .. } => QUERY_TIMEOUT,
         _ => FAILED,
     }
 }
@@ -75,12 +79,16 @@ mod tests {
         let sources = [include_str!("result.rs"), include_str!("received.rs")].concat();
         let header = include_str!("../include/coracle_client.h");
         let constants = header.lines().filter_map(|line| line.strip_prefix("    CORACLE_"));
+        let is_constant = |line: &&str| {
+            let is_number = line.contains(": c_int = ") || line.contains(": i32 = ");
+            is_number && (line.starts_with("const ") || line.starts_with("pub(crate) const "))
+        };
         let mut count = 0;
         for (name, value) in constants.filter_map(|it| it.trim_end_matches(',').split_once(" = ")) {
             let is_declared = |kind| sources.contains(&format!("const {name}: {kind} = {value};"));
             assert!(is_declared("c_int") || is_declared("i32"), "{name} = {value}");
             count += 1;
         }
-        assert_eq!(count, 18);
+        assert_eq!(count, sources.lines().filter(is_constant).count());
     }
 }

@@ -35,7 +35,11 @@ static void check_invalid_calls(coracle_connection *cluster) {
     coracle_received received;
     CHECK(coracle_send(NULL, "a", 1, NULL) == CORACLE_INVALID_ARGUMENT);
     CHECK(coracle_send(cluster, NULL, 1, NULL) == CORACLE_INVALID_ARGUMENT);
-    CHECK(coracle_send(cluster, "a", (size_t)-1, NULL) == CORACLE_MESSAGE_TOO_LONG);
+    CHECK(coracle_send(cluster, "a", (size_t)-1, NULL) == CORACLE_INVALID_ARGUMENT);
+    size_t too_long = coracle_longest_message(cluster) + 1;
+    void *zeros = calloc(too_long, 1);
+    CHECK(coracle_send(cluster, zeros, too_long, NULL) == CORACLE_MESSAGE_TOO_LONG);
+    free(zeros);
     CHECK(coracle_request(cluster, "a", 1, NULL) == CORACLE_INVALID_ARGUMENT);
     CHECK(coracle_receive(cluster, 0, &received) == CORACLE_NOTHING && received.payload == NULL);
     CHECK(coracle_longest_message(cluster) > 0 && coracle_longest_message(NULL) == 0);
@@ -87,6 +91,10 @@ int main(int argc, char **argv) {
     uint64_t sent = send_across_election(cluster);
     CHECK(coracle_request(cluster, NULL, 0, &answer) == CORACLE_OK);
     CHECK(answer.length == 0 && answer.payload[0] == 0);
+    coracle_received_free(&answer);
+
+    CHECK(coracle_query(cluster, "state", 5, &answer) == CORACLE_OK);
+    CHECK(strcmp((const char *)answer.payload, "state") == 0);
     coracle_received_free(&answer);
 
     CHECK(coracle_close(cluster) == CORACLE_OK);

@@ -206,6 +206,12 @@ impl ClusterConnection {
         flushed
     }
 
+    /// Closes the connection for all clones, as dropping the last one does. It neither waits for
+    /// answers nor acknowledges the report that `receive` returned last.
+    pub fn abort(&self) {
+        self.worker.stop();
+    }
+
     /// A clone whose blocking methods have another time limit.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {

@@ -52,6 +52,8 @@ pub(crate) fn to_object(py: Python<'_>, received: Received) -> PyResult<Bound<'_
         Received::NewSession { session_id } => classes.call_method1("NewSession", (session_id,)),
         Received::Unanswered { number } => classes.call_method1("Unanswered", (number,)),
         Received::Dropped { count } => classes.call_method1("Dropped", (count,)),
+        Received::Report { number, payload } => classes.call_method1("Report", (number, payload)),
+        Received::ReportsLost { count, last } => classes.call_method1("ReportsLost", (count, last)),
         other => Err(to_exception(ConnectionError::Failed(format!("no class for {other:?}")))),
     }
 }
@@ -70,6 +72,10 @@ pub(crate) fn to_exception(error: ConnectionError) -> PyErr {
         ConnectionError::AnswerTimeout { .. } => "AnswerTimeout",
         ConnectionError::Forgotten => "Forgotten",
         ConnectionError::Closed => "Closed",
+        ConnectionError::QueriesUnsupported | ConnectionError::QueryRefused { .. } => {
+            "QueryRefused"
+        }
+        ConnectionError::QueryTimeout { .. } => "QueryTimeout",
         _ => "Error",
     };
     Python::attach(|py| {

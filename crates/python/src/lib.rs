@@ -24,7 +24,7 @@ const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Connects to "host1,host2,host3", "host1:9002,..." or "0=host1:9002,...".
 ///
 /// Options: numbered, secret, secret_file, connect_timeout, timeout, window, base_port,
-/// local_address, term_length, driver, name. Times are in seconds.
+/// local_address, term_length, driver, name, recipient, reports_after. Times are in seconds.
 #[pyfunction]
 #[pyo3(signature = (members, **options))]
 fn connect(
@@ -69,6 +69,29 @@ impl Connection {
         })
     }
 
+    /// Reads the service's state without a message in the log. It is safe to repeat a query.
+    #[pyo3(signature = (query, timeout = None))]
+    fn query(
+        &self,
+        py: Python<'_>,
+        query: PyBackedBytes,
+        timeout: Option<f64>,
+    ) -> PyResult<Vec<u8>> {
+        let waited = self.timeout(timeout)?;
+        let impatient = self.cluster()?.with_timeout(Duration::ZERO);
+        let mut pending = impatient.start_query(&query).map_err(to_exception)?;
+        if let Some(answer) = wait(py, &mut pending, waited)? {
+            return Ok(answer);
+        }
+        // This returns at once, with an error that describes the state of each member.
+        pending.wait().map_err(|error| match error {
+            ConnectionError::QueryTimeout { cause, .. } => {
+                to_exception(ConnectionError::QueryTimeout { waited, cause })
+            }
+            other => to_exception(other),
+        })
+    }
+
     /// Sends a message, and returns its number. `receive` returns the answer with that number.
     #[pyo3(signature = (message, timeout = None))]
     fn send(&self, py: Python<'_>, message: PyBackedBytes, timeout: Option<f64>) -> PyResult<u64> {
@@ -96,7 +119,8 @@ impl Connection {
         let waited = self.timeout(timeout)?;
         let flushed = wait(py, self.cluster()?.flush_async(), waited)
             .and_then(|flushed| flushed.ok_or_else(|| self.answer_timeout(waited)));
-        self.close_at_once(py);
+        // The error would only repeat that answers are missing.
+        let _ = py.detach(|| self.cluster.with_timeout(Duration::ZERO).close());
         flushed
     }
 
@@ -116,7 +140,8 @@ impl Connection {
         this
     }
 
-    /// Closes the connection. After an exception it does not wait for answers.
+    /// Closes the connection. After an exception it neither waits for answers nor acknowledges the
+    /// last report.
     fn __exit__(
         &self,
         kind: &Bound<'_, PyAny>,
@@ -129,7 +154,7 @@ impl Connection {
         if kind.is_none() {
             return self.close(kind.py(), None);
         }
-        self.close_at_once(kind.py());
+        kind.py().detach(|| self.cluster.abort());
         Ok(())
     }
 }
@@ -150,11 +175,6 @@ impl Connection {
     /// The timeout of a call, or else that of the connection.
     fn timeout(&self, seconds: Option<f64>) -> PyResult<Duration> {
         seconds.map_or(Ok(self.cluster.timeout()), |seconds| to_duration("timeout", seconds))
-    }
-
-    fn close_at_once(&self, py: Python<'_>) {
-        // The error would only say that answers are missing.
-        let _ = py.detach(|| self.cluster.with_timeout(Duration::ZERO).close());
     }
 
     fn send_timeout(&self, waited: Duration) -> PyErr {

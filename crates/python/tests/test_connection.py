@@ -88,6 +88,11 @@ class ConnectionTest(unittest.TestCase):
             assert isinstance(echo, coracle.Message)
             self.assertEqual(echo.payload, b"b")
 
+    def test_a_query_is_answered_or_times_out(self) -> None:
+        with coracle.connect(MEMBERS) as cluster:
+            self.assertRaises(coracle.QueryTimeout, cluster.query, b"state", 0)
+            self.assertEqual(cluster.query(b"state"), b"state")
+
     def test_invalid_arguments_are_named(self) -> None:
         for name, value in [("window", 0), ("timeout", -1), ("colour", "red")]:
             with self.assertRaisesRegex(ValueError, f"^{name}={value}: "):

@@ -14,12 +14,24 @@ from ._errors import (
     Forgotten,
     InvalidArgument,
     MessageTooLong,
+    QueryRefused,
+    QueryTimeout,
     Rejected,
     SendTimeout,
     ServiceNotNumbered,
 )
 from ._native import Connection, connect
-from ._received import Answer, Dropped, Message, NewLeader, NewSession, Received, Unanswered
+from ._received import (
+    Answer,
+    Dropped,
+    Message,
+    NewLeader,
+    NewSession,
+    Received,
+    Report,
+    ReportsLost,
+    Unanswered,
+)
 
 __all__ = [
     "Answer",
@@ -35,8 +47,12 @@ __all__ = [
     "MessageTooLong",
     "NewLeader",
     "NewSession",
+    "QueryRefused",
+    "QueryTimeout",
     "Received",
     "Rejected",
+    "Report",
+    "ReportsLost",
     "SendTimeout",
     "ServiceNotNumbered",
     "Unanswered",

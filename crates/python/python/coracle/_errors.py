@@ -37,5 +37,13 @@ class Forgotten(Error):
     """The service has forgotten the client: the message may or may not have been executed."""
 
 
+class QueryRefused(Error):
+    """The service answers no queries, or has refused this one."""
+
+
+class QueryTimeout(Error, TimeoutError):
+    """No member answered in time. It is safe to repeat the query."""
+
+
 class Closed(Error):
     """The connection was closed."""

@@ -48,4 +48,20 @@ class Dropped:
     count: int
 
 
-Received = Union[Answer, Message, NewLeader, NewSession, Unanswered, Dropped]
+@dataclass(frozen=True)
+class Report:
+    """The next report for the option `recipient`. The next `receive` or `close` acknowledges it."""
+
+    number: int
+    payload: bytes
+
+
+@dataclass(frozen=True)
+class ReportsLost:
+    """The service has discarded the next `count` reports, which end with the number `last`."""
+
+    count: int
+    last: int
+
+
+Received = Union[Answer, Message, NewLeader, NewSession, Unanswered, Dropped, Report, ReportsLost]
