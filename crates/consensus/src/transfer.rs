@@ -187,9 +187,10 @@ impl Transfers {
                 // The successor may have fallen behind since the search.
                 self.find_successor(ctx, attempt)?.map_or(Step::Search, Step::Pause)
             }
-            Step::Pause(to) if self.clients.have_paused(waited) || waited >= PAUSE_TIMEOUT => {
+            Step::Pause(to) if self.clients.have_paused(ctx.log.published, waited) => {
                 Step::Drain(to)
             }
+            Step::Pause(to) if waited >= PAUSE_TIMEOUT => Step::Drain(to),
             // Only tests switch off the rule.
             Step::Drain(to) if !ctx.config.rules.drain_before_hand_over => Step::Election(to),
             Step::Drain(to) if self.is_drained(ctx, to, waited) => Step::Election(to),

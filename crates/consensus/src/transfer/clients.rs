@@ -10,6 +10,7 @@
 use alloc::collections::BTreeMap;
 
 use wire::cluster::transfer::{NoticeKind, TransferAck, TransferNotice};
+use wire::position::Position;
 use wire::time::Nanos;
 
 use crate::Consensus;
@@ -17,8 +18,9 @@ use crate::action::Outcome;
 use crate::id::{ClusterSessionId, LeadershipTermId};
 use crate::session::{Sessions, Stage};
 
-/// How long the leader accepts messages after the pause began, if some clients may stop sending
-/// without an acknowledgement: diverted clients, and those that connected after the announcement.
+/// How long the leader waits for further messages if some clients stop sending without an
+/// acknowledgement. For clients that connected after the announcement, the wait begins with the
+/// pause. For diverted clients it begins again with each message.
 const UNACKNOWLEDGED_WAIT: Nanos = Nanos::from_millis(10);
 
 /// A message that the agent has to send to a client during a transfer of leadership.
@@ -44,6 +46,8 @@ pub(super) struct Clients {
     is_pausing: bool,
     /// Whether the pause lasts for at least [`UNACKNOWLEDGED_WAIT`].
     has_minimum_wait: bool,
+    /// The end of the log during the pause, and how long after the start of the pause it last grew.
+    last_growth: (Position, Nanos),
     clients: BTreeMap<ClusterSessionId, Client>,
 }
 
@@ -86,6 +90,7 @@ impl Clients {
     pub(super) fn pause(&mut self, sessions: &Sessions) {
         self.notice_id += 1;
         (self.is_pausing, self.has_minimum_wait) = (true, false);
+        self.last_growth = (Position(0), Nanos(0));
         self.clients.retain(|&id, _| sessions.is_open(id));
         for id in open_sessions(sessions) {
             let announced = self.clients.get(&id);
@@ -125,8 +130,12 @@ impl Clients {
     }
 
     /// Whether the leader may stop reading the ingress, `waited` after the pause began.
-    pub(super) fn have_paused(&self, waited: Nanos) -> bool {
-        self.have_acknowledged() && (!self.has_minimum_wait || waited >= UNACKNOWLEDGED_WAIT)
+    pub(super) fn have_paused(&mut self, log_end: Position, waited: Nanos) -> bool {
+        if self.diverts && log_end > self.last_growth.0 {
+            self.last_growth = (log_end, waited);
+        }
+        let is_wait_over = waited >= self.last_growth.1 + UNACKNOWLEDGED_WAIT;
+        self.have_acknowledged() && (!self.has_minimum_wait || is_wait_over)
     }
 }
 
