@@ -74,6 +74,10 @@ impl NodeConfiguration {
             let cause = "coracle.cluster.access is set too: give only one of them";
             return Err(option.error(&format!("{}={}: {cause}", option.name, option.value)));
         }
+        // An unset variable in a script must not turn a standby into a member.
+        if let (None, Some(option)) = (&run.standby_of, merged.given.last("coracle.standby.of")) {
+            return Err(option.error(&format!("{} is empty: expected host:port,...", option.name)));
+        }
         merged.given.warnings.extend(port_warning(&config));
         merged.given.warnings.extend(own_name_warning(&config));
         Ok(Self { config, run, merged })

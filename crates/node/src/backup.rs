@@ -64,6 +64,7 @@ pub fn agent_options(config: &Config) -> Result<cluster_backup::Config, ConfigEr
         catchup_endpoint: own.log,
         archive_stream_id: config.archive.control.stream_id,
         directory: config.cluster.member.directory.clone(),
+        keep_snapshots: config.cluster.snapshots.keep,
         ..cluster_backup::Config::default()
     })
 }

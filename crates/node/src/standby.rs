@@ -24,6 +24,9 @@ pub enum StandbyLaunchError {
     )]
     #[allow(missing_docs)]
     Services { given: usize, configured: i32 },
+    /// An entry of the members' endpoints is invalid.
+    #[error("member endpoint '{0}': expected host:port, the consensus endpoint of a member")]
+    Endpoint(String),
     /// Driver, archive or the agent that makes the copies could not be launched.
     #[error(transparent)]
     Backup(#[from] BackupLaunchError),
@@ -51,6 +54,10 @@ pub fn launch(
     let (given, configured) = (services.len(), config.cluster.member.service_count);
     if given != config.services.len() || usize::try_from(configured) != Ok(given) {
         return Err(StandbyLaunchError::Services { given, configured });
+    }
+    let has_port = |it: &str| it.rsplit_once(':').is_some_and(|it| it.1.parse::<u16>().is_ok());
+    if let Some(invalid) = endpoints.split(',').map(str::trim).find(|it| !has_port(it)) {
+        return Err(StandbyLaunchError::Endpoint(invalid.to_string()));
     }
     let channels = &config.cluster.channels;
     let options = cluster_backup::Config {

@@ -192,6 +192,7 @@ fn errors_name_the_line_and_the_cause() {
         ("aeron.cluster.members=0,a:1", "members: member '0,a:1' has 2 fields"),
         ("aeron.cluster.id=x", "aeron.cluster.id=x: expected a whole number"),
         ("aeron.threading.mode=FAST", "aeron.threading.mode=FAST: "),
+        ("coracle.standby.of=", "coracle.standby.of is empty"),
         ("aeron.cluster.service.count=99", "aeron.cluster.service.count=99: expected 0 to 10"),
         ("aeron.archive.file.sync.level=1", "aeron.archive.catalog.file.sync.level must not be"),
         ("aeron.mtu.length=1400", "aeron.mtu.length=1400: expected"),
