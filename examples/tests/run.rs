@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 
+use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 
@@ -20,6 +21,10 @@ impl Drop for Node {
 }
 
 fn node(program: &str, port: u16) -> Node {
+    start(&mut Command::new(program), port)
+}
+
+fn start(command: &mut Command, port: u16) -> Node {
     let name = format!("coracle-example-{}-{port}", std::process::id());
     let directory = std::env::temp_dir().join(name);
     std::fs::create_dir_all(&directory).unwrap();
@@ -31,7 +36,7 @@ fn node(program: &str, port: u16) -> Node {
     );
     let file = directory.join("node.toml");
     std::fs::write(&file, options).unwrap();
-    let child = Command::new(program).arg(file).spawn().unwrap();
+    let child = command.arg(file).spawn().unwrap();
     Node { child, directory }
 }
 
@@ -81,6 +86,20 @@ fn the_count_includes_messages_of_earlier_sessions() {
     assert!(lines(&output)[1].starts_with("1 messages at "), "{output:?}");
     let output = client(port, &["three"]);
     assert!(lines(&output)[1].starts_with("3 messages at "), "{output:?}");
+}
+
+#[test]
+fn a_program_reads_the_state_of_its_service_on_a_standby() {
+    let (program, port) = (env!("CARGO_BIN_EXE_standby"), free_ports(24_900));
+    let _member = node(program, port);
+    client(port, &["one", "two", "three"]);
+    let mut command = Command::new(program);
+    command.args(["--standby", &format!("127.0.0.1:{}", port + 3)]).stdout(Stdio::piped());
+    let mut standby = start(&mut command, free_ports(port + 10));
+    let lines = BufReader::new(standby.child.stdout.take().unwrap()).lines();
+    let (sender, found) = std::sync::mpsc::channel();
+    std::thread::spawn(move || sender.send(lines.map(Result::unwrap).any(|it| it == "3 messages")));
+    assert_eq!(found.recv_timeout(std::time::Duration::from_secs(60)), Ok(true));
 }
 
 #[test]

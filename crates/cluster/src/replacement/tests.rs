@@ -46,11 +46,12 @@ fn run(all: &mut [&mut Replacements], reach_old: &[i32]) -> String {
     texts
 }
 
-/// Member 0 of `abc`, after `x` has become member 2.
+/// Member 0 of `abc`, after `x` has become member 2. It has started again since, because each call
+/// of [`run`] begins at time 0.
 fn after_replacement() -> Replacements {
     let mut first = blank(0, "abc");
     run(&mut [&mut first, &mut blank(1, "abc"), &mut requester("abx")], &[]);
-    first
+    start(0, "abc", &first.machines, None)
 }
 
 #[test]
@@ -80,9 +81,11 @@ fn a_replacement_waits_for_a_majority() {
 
 #[test]
 fn an_announcement_does_not_displace_a_machine_that_answers() {
-    let mut second = blank(1, "abc");
-    run(&mut [&mut after_replacement(), &mut second], &[1]);
-    assert_eq!(second.members(), list("abc"));
+    for (reach_old, expected) in [(&[1][..], "abc"), (&[], "abx")] {
+        let mut second = blank(1, "abc");
+        run(&mut [&mut after_replacement(), &mut second], reach_old);
+        assert_eq!(second.members(), list(expected));
+    }
 }
 
 #[test]
