@@ -115,6 +115,7 @@ impl ClusteredService for Exchange {
     }
 
     fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {
+        writer.write(format!("{} arrivals", self.book.arrivals()).as_bytes());
         self.book.orders().for_each(|order| writer.write(format!("{order:?}").as_bytes()));
         Step::Done
     }
