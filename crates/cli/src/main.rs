@@ -19,6 +19,7 @@ mod log_end;
 mod loss;
 mod member;
 mod monitor;
+mod new;
 mod node;
 mod orders;
 mod output;
@@ -49,6 +50,8 @@ struct Arguments {
 enum Command {
     /// Run a cluster of three members, kill its leader under load, and check every answer.
     Demo(demo::Arguments),
+    /// Create a project with a service, its simulation tests, a client and three members.
+    New(new::Arguments),
     /// Run a media driver until SIGINT or SIGTERM.
     Driver(driver::Arguments),
     /// Run an archive until SIGINT or SIGTERM. It needs a running driver.
@@ -129,6 +132,7 @@ fn main() -> ExitCode {
         matches!(command, Command::Cluster(_) | Command::Recordings(_) | Command::Replay(_));
     let result = match command {
         Command::Demo(arguments) => demo::run(&arguments),
+        Command::New(arguments) => new::run(&arguments),
         Command::Driver(arguments) => driver::run(&arguments),
         Command::Archive(arguments) => archive::run(&arguments),
         Command::ArchivingDriver(arguments) => archiving_driver::run(&arguments),

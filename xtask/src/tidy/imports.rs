@@ -33,7 +33,7 @@ const LAYERS_0_TO_6: [&str; 14] = [
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 28] = [
+const CRATES: [Crate; 29] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -113,6 +113,7 @@ const CRATES: [Crate; 28] = [
     Crate { name: "simtest", layer: 8, imports: &LAYERS_0_TO_6 },
     Crate { name: "model", layer: 8, imports: &["wire", "consensus"] },
     Crate { name: "interop", layer: 8, imports: &["coracle", "sim"] },
+    Crate { name: "new-project", layer: 8, imports: &["coracle"] },
     Crate { name: "examples", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "compatibility", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "cli", layer: 8, imports: &["coracle", "order-book"] },

@@ -1,0 +1,104 @@
+//! `coracle new`: creates a project with a service, its tests, a client and the options of three
+//! members. The files come from the directory `template`, whose sources the crate `new-project`
+//! compiles and tests.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use crate::{Failure, output};
+
+/// Path in the project and content of each file, except the options of the members.
+const FILES: [(&str, &str); 10] = [
+    ("Cargo.toml", include_str!("../template/Cargo.toml.in")),
+    ("Dockerfile", include_str!("../template/Dockerfile.in")),
+    ("README.md", include_str!("../template/README.md.in")),
+    (".dockerignore", "data\ntarget\n"),
+    (".gitignore", "/data\n/target\n"),
+    ("src/service.rs", include_str!("../template/src/service.rs")),
+    ("src/bin/client.rs", include_str!("../template/src/bin/client.rs")),
+    ("src/bin/cluster.rs", include_str!("../template/src/bin/cluster.rs")),
+    ("src/bin/node.rs", include_str!("../template/src/bin/node.rs")),
+    ("tests/simulation.rs", include_str!("../template/tests/simulation.rs")),
+];
+const MEMBER_OPTIONS: &str = include_str!("../template/member.toml.in");
+
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// Directory of the project, which must not exist. Its last part names the package.
+    #[arg(value_name = "NAME")]
+    directory: PathBuf,
+    /// Take Coracle from this git repository.
+    #[arg(long, value_name = "URL", conflicts_with = "path")]
+    git: Option<String>,
+    /// Take Coracle from this copy of its repository [default: the copy from which this program was
+    /// built].
+    #[arg(long, value_name = "DIRECTORY")]
+    path: Option<PathBuf>,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let directory = &arguments.directory;
+    let (name, source) = (package_name(directory)?, source(arguments)?);
+    let shown = directory.display();
+    fs::create_dir(directory).map_err(|error| format!("cannot create {shown}: {error}"))?;
+    write_files(directory, name, &source).map_err(|error| format!("{shown}: {error}"))?;
+    output::print(format_args!(
+        "Created {shown}, with Coracle from {source}. Next:\n\n    cd {shown}\n    \
+         cargo test    # three simulated nodes under faults\n    \
+         cargo run     # three real members on this machine\n"
+    ))
+}
+
+/// The name must suit Cargo, and Docker as the name of an image.
+fn package_name(directory: &Path) -> Result<&str, String> {
+    let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let is_allowed = |letter| matches!(letter, 'a'..='z' | '0'..='9' | '-' | '_');
+    if !name.starts_with(|it: char| it.is_ascii_lowercase()) || !name.chars().all(is_allowed) {
+        let rule = "expected a lower-case letter, then lower-case letters, digits, - and _";
+        return Err(format!("name {}: {rule}", directory.display()));
+    }
+    if name == "coracle" {
+        return Err("name coracle: the project depends on a package of that name".to_string());
+    }
+    Ok(name)
+}
+
+/// The key and value in Cargo.toml that say where the crate `coracle` is.
+fn source(arguments: &Arguments) -> Result<String, Failure> {
+    // TOML accepts the strings of JSON.
+    if let Some(url) = &arguments.git {
+        if !url.contains("://") {
+            let examples = "https://host/coracle.git, ssh://git@host/coracle.git or file:///path";
+            return Err(format!("--git {url}: expected a URL such as {examples}").into());
+        }
+        return Ok(format!("git = {}", serde_json::to_string(url)?));
+    }
+    let built_from = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let manifest = arguments.path.as_ref().unwrap_or(&built_from).join("crates/coracle/Cargo.toml");
+    let mut path = manifest.canonicalize().map_err(|error| match &arguments.path {
+        Some(_) => {
+            format!("--path: expected Coracle's repository: {}: {error}", manifest.display())
+        }
+        None => "say where Coracle's source is, with --git URL or --path DIRECTORY".to_string(),
+    })?;
+    path.pop();
+    Ok(format!("path = {}", serde_json::to_string(&path)?))
+}
+
+fn write_files(directory: &Path, name: &str, source: &str) -> io::Result<()> {
+    fs::create_dir_all(directory.join("src/bin"))?;
+    fs::create_dir(directory.join("tests"))?;
+    for (path, content) in FILES {
+        let mut content = content.to_string();
+        // In Rust sources, such braces belong to format strings.
+        if !path.ends_with(".rs") {
+            let version = env!("CARGO_PKG_RUST_VERSION");
+            content = content.replace("{name}", name).replace("{rust_version}", version);
+            content = content.replace("{source}", source);
+        }
+        fs::write(directory.join(path), content)?;
+    }
+    ["0", "1", "2"].into_iter().try_for_each(|id| {
+        fs::write(directory.join(format!("member{id}.toml")), MEMBER_OPTIONS.replace("{id}", id))
+    })
+}

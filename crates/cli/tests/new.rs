@@ -1,0 +1,79 @@
+//! Runs `coracle new`. The crate `new-project` compiles and tests the sources that it writes.
+
+#![allow(clippy::unwrap_used)]
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use coracle::NodeOptions;
+
+/// Dropping this removes the directory.
+struct Directory(PathBuf);
+
+impl Directory {
+    fn new(test: &str) -> Self {
+        let path = std::env::temp_dir().join(format!("coracle-new-{test}-{}", std::process::id()));
+        std::fs::create_dir_all(&path).unwrap();
+        Self(path)
+    }
+
+    /// Runs `coracle new` here. The error is what the program has printed.
+    fn run(&self, arguments: &[&str]) -> Result<(), String> {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_coracle"));
+        let output = command.current_dir(&self.0).arg("new").args(arguments).output().unwrap();
+        output
+            .status
+            .success()
+            .then_some(())
+            .ok_or_else(|| String::from_utf8(output.stderr).unwrap())
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+#[test]
+fn a_new_project_has_the_tested_sources_a_valid_manifest_and_valid_options() {
+    let directory = Directory::new("valid");
+    directory.run(&["my-ledger"]).unwrap();
+    let project = directory.0.join("my-ledger");
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(&project).args(["metadata", "--no-deps", "--offline", "--format-version=1"]);
+    let metadata: serde_json::Value =
+        serde_json::from_slice(&cargo.output().unwrap().stdout).unwrap();
+    let package = &metadata["packages"][0];
+    assert_eq!(package["name"], "my-ledger");
+    assert!(Path::new(package["dependencies"][0]["path"].as_str().unwrap()).join("src").is_dir());
+    let targets = package["targets"].as_array().unwrap();
+    assert_eq!(targets.len(), 5);
+    for path in targets.iter().map(|target| Path::new(target["src_path"].as_str().unwrap())) {
+        let tested = Path::new("template").join(path.strip_prefix(&project).unwrap());
+        assert_eq!(std::fs::read(path).unwrap(), std::fs::read(tested).unwrap());
+    }
+    for id in 0..3 {
+        let options = NodeOptions::read(&project.join(format!("member{id}.toml"))).unwrap();
+        assert_eq!(options.settings().unwrap().config().unwrap().cluster.member.member_id, id);
+    }
+}
+
+#[test]
+fn invalid_arguments_create_nothing_and_an_existing_project_is_kept() {
+    let directory = Directory::new("invalid");
+    directory.run(&["ledger", "--git", "file:///coracle"]).unwrap();
+    for (arguments, error) in [
+        (&["ledger"][..], "cannot create ledger"),
+        (&["My Ledger"], "expected a lower-case letter"),
+        (&[".."], "expected a lower-case letter"),
+        (&["coracle"], "a package of that name"),
+        (&["other", "--git", "host:coracle"], "expected a URL"),
+        (&["other", "--path", "."], "expected Coracle's repository"),
+    ] {
+        assert!(directory.run(arguments).unwrap_err().contains(error), "{arguments:?}");
+    }
+    assert_eq!(std::fs::read_dir(&directory.0).unwrap().count(), 1);
+    let manifest = std::fs::read_to_string(directory.0.join("ledger/Cargo.toml")).unwrap();
+    assert!(manifest.contains("coracle = { git = \"file:///coracle\" }"));
+}
