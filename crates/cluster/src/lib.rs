@@ -42,6 +42,7 @@ pub mod session_counters;
 pub mod snapshot;
 pub mod snapshot_archive;
 mod snapshot_join;
+mod state_comparison;
 pub mod statistics;
 pub mod storage;
 #[cfg(test)]

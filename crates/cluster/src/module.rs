@@ -18,6 +18,7 @@ mod monitoring;
 mod replacement;
 mod retention;
 mod snapshot_join;
+mod state_hashes;
 mod transfer;
 mod validation;
 
@@ -54,6 +55,7 @@ use corruption::ReportTimer;
 use event_log::LoggedState;
 use heartbeats::HeartbeatWatch;
 pub(crate) use snapshot_join::RunningJoin;
+use state_hashes::StateHashes;
 use transfer::TransferState;
 use validation::SnapshotValidation;
 
@@ -123,6 +125,7 @@ pub(crate) struct State {
     /// Requests of backups and standbys that have no reply yet.
     backups: Backups,
     transfer: TransferState,
+    state_hashes: Option<StateHashes>,
     storage: StorageWatch,
     next_storage_check: Nanos,
     /// The message with which the member ends if its archive or storage is lost.
@@ -153,6 +156,7 @@ impl State {
             snapshot_validation: SnapshotValidation::default(),
             backups: Backups::default(),
             transfer: TransferState::default(),
+            state_hashes: None,
             storage: StorageWatch::default(),
             next_storage_check: Nanos(0),
             storage_failure: None,
@@ -210,6 +214,7 @@ impl Module {
             self.receive_transfer_events(is_full_pass, now)?;
             if is_full_pass {
                 self.receive_refusals(now);
+                self.compare_state_hashes(now);
                 self.advance_replacements(now)?;
                 self.advance_snapshot_join(now);
                 work = work.and(self.answer_backups(now));

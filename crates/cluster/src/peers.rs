@@ -15,6 +15,7 @@ mod proofs;
 mod reads;
 mod senders;
 mod snapshot_status;
+pub(crate) mod state_hash;
 mod transfer;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -29,6 +30,7 @@ use wire::bytes::{DecodeError, EncodeError, SemanticVersion};
 use wire::cluster::peer::Peer;
 use wire::cluster::proof::PROOF_LENGTH;
 use wire::cluster::query::MemberRead;
+use wire::cluster::state_hash::StateHash;
 use wire::cluster::transfer::MemberTransfer;
 use wire::position::StreamId;
 
@@ -117,6 +119,8 @@ pub struct Peers {
     snapshot_statuses: BTreeMap<MemberId, Status>,
     /// Messages for read positions that the caller has not taken yet.
     read_messages: VecDeque<MemberRead>,
+    /// State hashes of other members that the caller has not taken yet.
+    state_hashes: VecDeque<StateHash>,
     buffer: Vec<u8>,
 }
 
@@ -164,6 +168,7 @@ impl Peers {
             machines: MachineState::default(),
             from_backups: VecDeque::new(),
             transfer_messages: VecDeque::new(),
+            state_hashes: VecDeque::new(),
             snapshot_statuses: BTreeMap::new(),
             read_messages: VecDeque::new(),
             // Long enough for every message. Grows if an introduction needs more.
@@ -221,12 +226,9 @@ impl Peers {
         mut on_message: impl FnMut(Option<(MemberId, Introduction)>, PeerMessage),
         mut on_error: impl FnMut(PeerError),
     ) -> usize {
-        let Self { assembler, subscription, app_version, options, differences, .. } = self;
-        let (from_backups, proofs) = (&mut self.from_backups, &mut self.proofs);
-        let machines = &mut self.machines;
-        let transfer_messages = &mut self.transfer_messages;
-        let (statuses, links) = (&mut self.snapshot_statuses, &self.links);
-        let read_messages = &mut self.read_messages;
+        let Self { assembler, subscription, app_version, options, differences, links, .. } = self;
+        let Self { from_backups, proofs, machines, transfer_messages, read_messages, .. } = self;
+        let Self { snapshot_statuses: statuses, state_hashes, .. } = self;
         subscription.poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment(fragment, |message| {
                 let (bytes, session_id) = (message.payload(), message.session_id());
@@ -244,6 +246,11 @@ impl Peers {
                 if let Some(status) = Status::decode(bytes, cluster_id) {
                     let is_kept = links.contains_key(&status.member) && is_from(status.member);
                     return statuses.extend(is_kept.then_some((status.member, status)));
+                }
+                if let Some(hash) = state_hash::decode(bytes) {
+                    let has_room = state_hashes.len() < state_hash::RECEIVED_MAX;
+                    let is_kept = is_from(MemberId(hash.member_id)) && has_room;
+                    return state_hashes.extend(is_kept.then_some(hash));
                 }
                 if machines::is_notice(bytes) {
                     let report = |text| on_error(PeerError::Options(text));
@@ -274,10 +281,7 @@ impl Peers {
                         let is_other_cluster =
                             difference.as_ref().is_some_and(|it| it.is_other_cluster);
                         let text = difference.map(|it| it.text).unwrap_or_default();
-                        let before = differences.insert(from, text.clone()).unwrap_or_default();
-                        if !text.is_empty() && text != before {
-                            on_error(PeerError::Options(text));
-                        }
+                        report_if_new(differences, from, text, &mut on_error);
                         let report = |text| on_error(PeerError::Options(text));
                         if !is_other_cluster && machines.admit((from, session_id), bytes, report) {
                             on_message(Some((from, introduction)), message);
@@ -365,6 +369,19 @@ impl Peers {
                 _ => break,
             }
         }
+    }
+}
+
+/// Stores how the options of a member differ, and reports that unless it is empty or unchanged.
+fn report_if_new(
+    differences: &mut BTreeMap<MemberId, String>,
+    from: MemberId,
+    text: String,
+    on_error: impl FnOnce(PeerError),
+) {
+    let before = differences.insert(from, text.clone()).unwrap_or_default();
+    if !text.is_empty() && text != before {
+        on_error(PeerError::Options(text));
     }
 }
 

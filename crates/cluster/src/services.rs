@@ -3,6 +3,8 @@
 
 pub mod codec;
 
+use std::collections::VecDeque;
+
 use client::{
     Action, AddError, FragmentAssembler, Handle, OfferError, Pending, Publication, Subscription,
 };
@@ -10,6 +12,7 @@ use consensus::{Consensus, Outcome, ServiceAction, ServiceId, ServiceInput};
 use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError};
 use wire::cluster::retention::SnapshotCommand;
+use wire::cluster::state_hash::StateHash;
 use wire::counters::{CounterId, CounterTypeId};
 use wire::position::StreamId;
 
@@ -17,6 +20,7 @@ use codec::{FromService, LogSource};
 
 use crate::config::ChannelsConfig;
 use crate::members::ClusterMember;
+use crate::peers::state_hash;
 
 /// Maximum number of fragments that one pass reads.
 const FRAGMENT_LIMIT: usize = 25;
@@ -112,6 +116,8 @@ pub struct Services {
     containers: Vec<Container>,
     next_watch: Nanos,
     queries: Vec<MembersQuery>,
+    /// The hashes that the last call of [`Services::receive`] has read.
+    state_hashes: VecDeque<StateHash>,
     buffer: Vec<u8>,
 }
 
@@ -125,6 +131,7 @@ impl Services {
             containers: Vec::new(),
             next_watch: Nanos(0),
             queries: Vec::new(),
+            state_hashes: VecDeque::new(),
             buffer: Vec::new(),
         }
     }
@@ -137,7 +144,8 @@ impl Services {
         mut on_input: impl FnMut(ServiceInput<'_>),
         mut on_error: impl FnMut(ServicesError),
     ) -> usize {
-        let Self { assembler, containers, queries, .. } = self;
+        let Self { assembler, containers, queries, state_hashes, .. } = self;
+        state_hashes.clear();
         self.subscription.controlled_poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment_controlled(fragment, |message| {
                 match codec::decode(message.payload(), message.reserved_value()) {
@@ -150,12 +158,17 @@ impl Services {
                     Ok(Some(FromService::MembersQuery { correlation_id, is_extended })) => {
                         queries.push(MembersQuery { correlation_id, is_extended });
                     }
-                    Ok(None) => {}
+                    Ok(None) => state_hashes.extend(state_hash::decode(message.payload())),
                     Err(error) => on_error(error.into()),
                 }
                 Action::Continue
             })
         })
+    }
+
+    /// Removes and returns the oldest state hash that the last [`Services::receive`] has read.
+    pub(crate) fn next_state_hash(&mut self) -> Option<StateHash> {
+        self.state_hashes.pop_front()
     }
 
     /// Reports each container that has died: the heartbeat counter of its client is gone. Returns

@@ -32,20 +32,42 @@ pub(crate) struct Statistics {
     latency: CommitLatency,
 }
 
-enum Slot {
+/// A counter without which the member can run.
+pub(crate) enum Slot {
     Requested(Pending<Counter>),
     Created(Counter),
     /// The driver has no room for the counter. The member runs without it.
     Refused,
 }
 
+impl Slot {
+    pub(crate) fn request(
+        handle: &Handle,
+        (type_id, name): (CounterTypeId, &str),
+        cluster_id: i32,
+    ) -> Self {
+        let label = format!("{name} - clusterId={cluster_id}");
+        Self::Requested(handle.add_counter(type_id, &cluster_id.to_le_bytes(), &label))
+    }
+
+    /// Stores the value, if the driver has created the counter.
+    pub(crate) fn set(&mut self, value: i64) {
+        match self {
+            Self::Created(counter) => counter.set(value),
+            Self::Requested(pending) => match pending.poll() {
+                Ok(None) => {}
+                Ok(Some(counter)) => *self = Self::Created(counter),
+                Err(_) => *self = Self::Refused,
+            },
+            Self::Refused => {}
+        }
+    }
+}
+
 impl Statistics {
     /// Requests the counters from the driver.
     pub(crate) fn new(handle: &Handle, cluster_id: i32) -> Self {
-        let request = |(type_id, name)| {
-            let label = format!("{name} - clusterId={cluster_id}");
-            Slot::Requested(handle.add_counter(type_id, &cluster_id.to_le_bytes(), &label))
-        };
+        let request = |counter| Slot::request(handle, counter, cluster_id);
         Self { counters: COUNTERS.map(request), latency: CommitLatency::default() }
     }
 
@@ -63,15 +85,7 @@ impl Statistics {
         let over_limit = i64::try_from(core.sessions_over_limit()).unwrap_or(i64::MAX);
         let values = [self.latency.sum.0, self.latency.count, self.latency.peak(now).0, over_limit];
         for (slot, value) in self.counters.iter_mut().zip(values) {
-            match slot {
-                Slot::Created(counter) => counter.set(value),
-                Slot::Requested(pending) => match pending.poll() {
-                    Ok(None) => {}
-                    Ok(Some(counter)) => *slot = Slot::Created(counter),
-                    Err(_) => *slot = Slot::Refused,
-                },
-                Slot::Refused => {}
-            }
+            slot.set(value);
         }
     }
 }

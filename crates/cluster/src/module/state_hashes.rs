@@ -1,0 +1,69 @@
+//! Does the I/O for the comparison of state hashes between members.
+
+use std::collections::BTreeMap;
+
+use client::CounterTypeId;
+use runtime::{Nanos, Now};
+use wire::cluster::state_hash::StateHash;
+
+use super::Module;
+use crate::state_comparison::StateComparison;
+use crate::statistics::Slot;
+
+/// Types and labels, in the order of the values in [`Module::compare_state_hashes`].
+const COUNTERS: [(CounterTypeId, &str); 2] = [
+    (CounterTypeId(940), "Cluster state hash mismatch count"),
+    (CounterTypeId(941), "Cluster state hash comparison count"),
+];
+
+/// Minimum time between two hashes of a service that are sent. A service that replays a log reports
+/// many hashes in a second, and they must not displace the messages of an election.
+const SEND_INTERVAL: Nanos = Nanos::from_millis(100);
+
+/// What the module keeps between its passes, once a service has reported a hash.
+pub(super) struct StateHashes {
+    comparison: StateComparison,
+    counters: [Slot; COUNTERS.len()],
+    /// The newest hash of each service, by its id, until it is sent.
+    unsent: BTreeMap<i32, StateHash>,
+    next_send: Nanos,
+}
+
+impl Module {
+    /// Compares the hashes that have arrived from services and other members, and sends those of
+    /// the services to the other members. Call this in full passes.
+    pub(super) fn compare_state_hashes(&mut self, now: Now) {
+        let Self { client, services, peers, settings, state, .. } = self;
+        let (cluster_id, member_id) = (settings.cluster_id, settings.own.id.0);
+        while let Some(hash) = services.next_state_hash() {
+            let hashes = state.state_hashes.get_or_insert_with(|| StateHashes {
+                comparison: StateComparison::new(member_id),
+                counters: COUNTERS.map(|it| Slot::request(&client.handle(), it, cluster_id)),
+                unsent: BTreeMap::new(),
+                next_send: now.mono,
+            });
+            let hash = StateHash { member_id, cluster_id, ..hash };
+            hashes.comparison.add(&hash, &mut state.findings);
+            hashes.unsent.insert(hash.service_id, hash);
+        }
+        while let Some(hash) = peers.next_state_hash() {
+            if let Some(hashes) =
+                state.state_hashes.as_mut().filter(|_| hash.cluster_id == cluster_id)
+            {
+                hashes.comparison.add(&hash, &mut state.findings);
+            }
+        }
+        let Some(StateHashes { comparison, counters, unsent, next_send }) = &mut state.state_hashes
+        else {
+            return;
+        };
+        if now.mono >= *next_send {
+            while let Some((_, hash)) = unsent.pop_first() {
+                *next_send = now.mono + SEND_INTERVAL;
+                state.findings.extend(peers.send_state_hash(&hash).err().map(|it| it.to_string()));
+            }
+        }
+        let values = [comparison.mismatches, comparison.comparisons];
+        counters.iter_mut().zip(values).for_each(|(slot, value)| slot.set(value));
+    }
+}

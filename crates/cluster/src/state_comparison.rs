@@ -1,0 +1,122 @@
+//! [`StateComparison`]: compares the state hashes of this member's services with those of the other
+//! members (docs/state-hash.md). It does no I/O.
+//!
+//! Services hash their state only at committed log positions. So two hashes of the same service and
+//! position must be equal, whichever leadership term or role the members are in.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use wire::cluster::state_hash::StateHash;
+
+/// How many hashes are kept for each member and service. A member that is more than this many
+/// seconds behind another one is not compared with it.
+const HISTORY_MAX: usize = 256;
+/// Hashes of services with higher ids are ignored, which bounds the memory.
+const SERVICES_MAX: i32 = 256;
+
+/// Ids of a member and of one of its services.
+type Source = (i32, i32);
+
+pub(crate) struct StateComparison {
+    own_id: i32,
+    /// The newest log positions with their hashes, oldest first.
+    histories: BTreeMap<Source, VecDeque<(i64, i64)>>,
+    /// The other members' services whose hash differed in the last comparison.
+    differing: BTreeSet<Source>,
+    pub(crate) comparisons: i64,
+    pub(crate) mismatches: i64,
+}
+
+impl StateComparison {
+    pub(crate) fn new(own_id: i32) -> Self {
+        let (histories, differing) = (BTreeMap::new(), BTreeSet::new());
+        Self { own_id, histories, differing, comparisons: 0, mismatches: 0 }
+    }
+
+    /// Adds a hash of this member or another one. Appends a text to `errors` for each member that
+    /// differs now, and did not differ in the comparison before.
+    pub(crate) fn add(&mut self, new: &StateHash, errors: &mut Vec<String>) {
+        let StateHash { log_position, hash, service_id, member_id, .. } = *new;
+        if !(0..SERVICES_MAX).contains(&service_id) {
+            return;
+        }
+        let history = self.histories.entry((member_id, service_id)).or_default();
+        // A service that was restarted reads the log again, and may come to other states.
+        history.truncate(history.partition_point(|&(position, _)| position < log_position));
+        if history.len() == HISTORY_MAX {
+            history.pop_front();
+        }
+        history.push_back((log_position, hash));
+        let own_id = self.own_id;
+        let Some(own) = self.find((own_id, service_id), log_position) else { return };
+        let others = self.histories.keys().filter(|&&(member, service)| {
+            service == service_id
+                && member != own_id
+                && (member_id == own_id || member == member_id)
+        });
+        let hashes: Vec<_> =
+            others.filter_map(|&source| Some((source, self.find(source, log_position)?))).collect();
+        for (source, other) in hashes {
+            self.comparisons += 1;
+            self.mismatches += i64::from(other != own);
+            if other == own {
+                self.differing.remove(&source);
+            } else if self.differing.insert(source) {
+                errors.push(format!(
+                    "the state of service {service_id} differs between members at log position \
+                     {log_position}: member {own_id} has the hash {own:016x}, member {} has \
+                     {other:016x} (see docs/state-hash.md)",
+                    source.0
+                ));
+            }
+        }
+    }
+
+    fn find(&self, source: Source, log_position: i64) -> Option<i64> {
+        let history = self.histories.get(&source)?;
+        let index = history.binary_search_by_key(&log_position, |&(position, _)| position).ok()?;
+        Some(history[index].1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Adds hashes, given as member, service, position and hash, at member 0.
+    fn compare(hashes: impl IntoIterator<Item = (i32, i32, i64, i64)>) -> (i64, i64, Vec<String>) {
+        let (mut comparison, mut errors) = (StateComparison::new(0), Vec::new());
+        for (member_id, service_id, log_position, hash) in hashes {
+            let hash = StateHash { log_position, hash, service_id, member_id, cluster_id: 0 };
+            comparison.add(&hash, &mut errors);
+        }
+        (comparison.comparisons, comparison.mismatches, errors)
+    }
+
+    #[test]
+    fn hashes_are_compared_in_any_order_of_arrival_but_only_for_one_service_and_position() {
+        let hashes = [(1, 0, 64, 5), (0, 0, 64, 5), (2, 0, 64, 5), (1, 1, 64, 6), (2, 0, 96, 7)];
+        assert_eq!(compare(hashes), (2, 0, Vec::new()));
+    }
+
+    #[test]
+    fn each_mismatch_is_counted_and_the_first_one_is_an_error() {
+        let at =
+            |position, other| [(0, 0, position, 1), (1, 0, position, 1), (2, 0, position, other)];
+        let (comparisons, mismatches, errors) = compare([at(64, -1), at(96, 3)].concat());
+        let error = "the state of service 0 differs between members at log position 64: member 0 \
+                     has the hash 0000000000000001, member 2 has ffffffffffffffff (see \
+                     docs/state-hash.md)";
+        assert_eq!((comparisons, mismatches, errors), (4, 2, vec![error.to_string()]));
+        let (.., errors) = compare([at(64, 2), at(96, 1), at(128, 2)].concat());
+        assert_eq!(errors.len(), 2, "a member that agreed in between is reported again");
+    }
+
+    #[test]
+    fn a_restarted_member_is_compared_again_as_far_as_the_history_reaches() {
+        let own = (1..=300).map(|position| (0, 0, position, 1));
+        let other = [(1, 0, 300, 1), (1, 0, 44, 2), (1, 0, 45, 2)];
+        let (comparisons, mismatches, _) = compare(own.chain(other));
+        assert_eq!((comparisons, mismatches), (2, 1));
+    }
+}
