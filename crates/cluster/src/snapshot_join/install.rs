@@ -4,15 +4,19 @@
 //! it keep the old state valid. Votes, incarnation and memberships stay as they are.
 //!
 //! The snapshot's position is committed. If it lies beyond the end of the old log, the snapshot
-//! covers everything that the member has acknowledged and that can still be committed. Otherwise
-//! the member records a loss first, and so does not vote until it has that part of the log again
+//! covers everything that the member has acknowledged and that can still be committed. If the old
+//! log continues from the snapshot, the member keeps that log, and only adds the snapshot. In all
+//! other cases the member records a loss first, and so does not vote until it has its log again
 //! (rules H1 to H4 in docs/election.md).
 
 use std::io;
+use std::path::Path;
 
 use archive_client::Recording;
-use consensus::SnapshotEntry;
+use consensus::{LeadershipTermId, SnapshotEntry, TermTable};
 use runtime::Now;
+use runtime::files::{Entry, Files, SyncKind};
+use wire::archive::catalog;
 use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
 
@@ -57,8 +61,48 @@ pub(crate) fn install(
     let Some(bytes) = stored_length(&fetched, all, position) else { return Ok(false) };
     journal.replaced.extend(directory.recording_log.recording_ids());
     file.store(journal)?;
-    let end = log.and_then(|log| log.stop_position).filter(|&end| end > position);
-    if let Some(end) = end {
+    if let Some(storage) = &config.archive_storage {
+        sync_copies(file.files(), &storage.path, &fetched)?;
+    }
+    if let Some(term_base) = log.and_then(|log| base_in_own_log(directory, log, term, position)) {
+        directory.recording_log.append_snapshot(term_base, &fetched.snapshots)?;
+        directory.recording_log.settle()?;
+    } else {
+        prepare_new_log(directory, log, (term, position), now)?;
+        let older_terms = fetched.terms.len().saturating_sub(1);
+        let skipped = if config.joins_without_older_terms { older_terms } else { 0 };
+        let (terms, time) = (&fetched.terms[skipped..], now.epoch_millis());
+        directory.recording_log.begin_at_snapshot(fetched.log, terms, &fetched.snapshots, time)?;
+    }
+    (progress.phase, progress.source) = (JoinPhase::Installing, fetched.source);
+    (progress.position, progress.bytes_copied, progress.bytes_total) = (position, bytes, bytes);
+    Ok(true)
+}
+
+/// Where `term` begins, if this member's log is intact and continues from the snapshot at
+/// `position` in that term.
+fn base_in_own_log(
+    directory: &Directory,
+    log: &Recording,
+    term: LeadershipTermId,
+    position: Position,
+) -> Option<Position> {
+    let end = log.stop_position.filter(|_| directory.loss.is_none_or(|it| it.cut.is_none()))?;
+    let (terms, _) = TermTable::load(&directory.recording_log.terms(), end, true).ok()?;
+    let (base, term_end) = (terms.base_of(term)?, terms.end_of(term).unwrap_or(end));
+    (log.start_position <= position && base < position && position <= term_end).then_some(base)
+}
+
+/// Stores what must be on disk before the old log is given up for the snapshot at `position`.
+fn prepare_new_log(
+    directory: &mut Directory,
+    old_log: Option<&Recording>,
+    (term, position): (LeadershipTermId, Position),
+    now: Now,
+) -> io::Result<()> {
+    // A log that ends exactly at the snapshot may have the record of a later term, which the member
+    // has acknowledged like an entry.
+    if let Some(end) = old_log.and_then(|log| log.stop_position).filter(|&end| end >= position) {
         directory.record_loss(position, end)?;
     }
     // The corrupt part of the old log is not to be cut from the new one. If the member crashes
@@ -69,13 +113,21 @@ pub(crate) fn install(
         directory.node_state.store(term, position, now.epoch_millis())?;
         directory.node_state.settle()?;
     }
-    let older_terms = fetched.terms.len().saturating_sub(1);
-    let skipped = if config.joins_without_older_terms { older_terms } else { 0 };
-    let (terms, time) = (&fetched.terms[skipped..], now.epoch_millis());
-    directory.recording_log.begin_at_snapshot(fetched.log, terms, &fetched.snapshots, time)?;
-    (progress.phase, progress.source) = (JoinPhase::Installing, fetched.source);
-    (progress.position, progress.bytes_copied, progress.bytes_total) = (position, bytes, bytes);
-    Ok(true)
+    Ok(())
+}
+
+/// Syncs the new recordings and the catalog in the archive's directory, because the archive may be
+/// configured to sync nothing. After a power cut, recording.log must not name a missing log.
+fn sync_copies(files: &dyn Files, archive: &Path, fetched: &Fetched) -> io::Result<()> {
+    let ids = fetched.snapshots.iter().map(|entry| entry.recording_id).chain([fetched.log]);
+    let prefixes: Vec<String> = ids.map(|id| format!("{}-", id.0)).collect();
+    for Entry { name, .. } in files.list(archive)? {
+        let is_copy = name.ends_with(".rec") && prefixes.iter().any(|it| name.starts_with(it));
+        if is_copy || name == catalog::FILE_NAME {
+            files.open(&archive.join(name))?.sync(SyncKind::All)?;
+        }
+    }
+    files.sync_directory(archive)
 }
 
 /// The length of the snapshot in bytes; `None` if the archive lacks one of the new recordings. An

@@ -137,6 +137,10 @@ impl JournalFile {
         Self { files: Arc::clone(files), directory: directory.to_path_buf() }
     }
 
+    pub(super) fn files(&self) -> &dyn Files {
+        &*self.files
+    }
+
     /// Reads the journal; `None` if there is no file. A corrupt file counts as an empty journal:
     /// the member then installs nothing, and fetches the snapshot again.
     pub(crate) fn read(&self) -> io::Result<Option<Journal>> {
