@@ -2,8 +2,11 @@
 //! [`run_service`](crate::run_service) or [`run_service_container`](crate::run_service_container).
 
 use std::io::{self, Write as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
+
+use cluster_service::RESTART_NEEDED;
 
 use crate::properties::{GivenOptions, Sources};
 
@@ -99,15 +102,33 @@ impl ProgramArguments {
 }
 
 /// Runs a program. Writes its error to standard error, if there is one.
+///
+/// If a service has to start again from a snapshot of another member, replaces the process by a new
+/// run of the same program, with the same process id, arguments and environment.
 pub(crate) fn exit_code(
     program: impl FnOnce() -> Result<(), Box<dyn std::error::Error>>,
 ) -> ExitCode {
     match program() {
         Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.to_string().ends_with(RESTART_NEEDED) => {
+            print_to_stderr("starting again, from the snapshot of another member");
+            print_to_stderr(&format!("{error}: {}", execute_again()));
+            ExitCode::FAILURE
+        }
         Err(error) => {
             print_to_stderr(&error.to_string());
             ExitCode::FAILURE
         }
+    }
+}
+
+/// Executes the program of this process again. Returns only if that fails.
+fn execute_again() -> io::Error {
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    match std::env::current_exe() {
+        Ok(program) => Command::new(program).arg0(name).args(arguments).exec(),
+        Err(error) => error,
     }
 }
 
