@@ -80,6 +80,13 @@ fn a_commit_beyond_the_recording_is_found() {
     assert!(violation.starts_with("I-5") || violation.starts_with("I-6"), "{violation}");
 }
 
+/// A member that has joined from a snapshot must have the records of all terms (I-17).
+#[test]
+fn a_join_without_the_older_terms_is_found() {
+    let violation = first_violation(InjectedBug::JoinWithoutOlderTerms, 7);
+    assert!(violation.starts_with("I-17") && violation.contains("terms before"), "{violation}");
+}
+
 /// A leader that hands over before its whole log is committed violates I-35.
 #[test]
 fn a_hand_over_before_the_log_is_committed_is_found() {

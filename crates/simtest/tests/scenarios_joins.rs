@@ -210,12 +210,31 @@ fn a_member_joins_again_if_the_leader_purges_the_log_behind_the_snapshot() -> Te
 }
 
 #[test]
-fn a_member_with_a_purged_log_and_no_snapshot_joins_as_after_a_loss() -> TestResult {
-    let (mut fixture, leader, [joiner, other]) = three_members(8)?;
+fn a_member_without_a_snapshot_keeps_its_log_if_that_continues_from_the_copy() -> TestResult {
+    let (mut fixture, leader, [joiner, other]) = three_members(12)?;
     snapshot_and_purge(&mut fixture, &[leader, joiner, other])?;
     fixture.await_answers(20)?;
+    let append = fixture.members()[joiner].append;
     fixture.kill(joiner);
     assert!(fixture.invalidate_snapshot(joiner).is_some());
+    fixture.start(joiner);
+    assert!(fixture.wait(5_000, |it| it.members()[joiner].append > 0)?);
+    let state = fixture.members()[joiner];
+    assert!(state.append >= append && !state.is_lossy, "{state:?}");
+    await_service(&mut fixture, joiner)?;
+    let totals = fixture.finish()?.totals;
+    assert_eq!((totals.joins, totals.regains), (1, 0));
+    Ok(())
+}
+
+#[test]
+fn a_member_whose_log_begins_after_all_snapshots_joins_as_after_a_loss() -> TestResult {
+    let (mut fixture, leader, [joiner, other]) = three_members(8)?;
+    snapshot_and_purge(&mut fixture, &[leader, other])?;
+    let start = Position((fixture.committed() / SEGMENT + 1) * SEGMENT);
+    assert!(fixture.wait(30_000, |it| it.applied(joiner) > start.0)?);
+    fixture.ask_archive(joiner, move |archive| archive.purge_segments(0, start))?.unwrap();
+    fixture.kill(joiner);
     fixture.start(joiner);
     assert!(fixture.wait(5_000, |it| it.members()[joiner].is_lossy)?);
     await_service(&mut fixture, joiner)?;

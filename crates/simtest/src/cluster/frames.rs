@@ -92,6 +92,12 @@ impl Disk {
         }
         // A member that skipped a term may record it after newer terms.
         terms.sort_by_key(|term| term.leadership_term_id);
+        // Followers compare their terms with these, also if the log of the terms is purged. Without
+        // a snapshot, a crash while terms are removed may have left only later ones.
+        let first = terms.first().filter(|_| !snapshots.is_empty());
+        if let Some(first) = first.filter(|term| term.term_base_log_position > 0) {
+            return Err(format!("the terms before {first:?} are missing"));
+        }
         for pair in terms.windows(2) {
             let [earlier, later] = pair else { continue };
             // `log_position` is the end of a term, or -1 if the end was not recorded. Entries
