@@ -199,3 +199,32 @@ fn a_standby_is_promoted_to_the_place_of_a_lost_member() {
     machines.echo(1);
     machines.await_equal_services(1, 9);
 }
+
+#[test]
+fn a_copy_begins_no_second_cluster_without_the_checks_of_a_promotion() {
+    let (mut machines, old) = (Machines::new(24_650), [1, 2, 3]);
+    for number in old {
+        machines.start(number, &old, "");
+    }
+    machines.echo(1);
+    let own = "--term-length 64k --hosts 127.0.0.9 --member-id 0";
+    machines.spawn(9, &format!("standby {own} --of 127.0.0.1:{}", machines.base_port + 3));
+    machines.await_equal_services(1, 9);
+    machines.start(9, &[9], "");
+    machines.await_failure(9, "is the copy of another cluster");
+    // Too few members are left to consent, and the operator gives up the replacement.
+    machines.kill(1);
+    machines.kill(2);
+    machines.start(9, &[9, 2, 3], "--replace");
+    machines.await_output(9, "waiting to replace member 0");
+    machines.start(9, &[9], "");
+    machines.await_failure(9, "is the copy of another cluster");
+    machines.start(9, &[9], "--promote");
+    machines.await_failure(9, "the old cluster still answers: member 2");
+    machines.kill(3);
+    for flags in ["--promote", ""] {
+        machines.start(9, &[9], flags);
+        machines.await_output(9, "leads term");
+        machines.echo(9);
+    }
+}

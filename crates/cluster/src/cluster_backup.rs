@@ -47,6 +47,7 @@ use crate::log_archive::environment::{Cleanup, LOOK_INTERVAL};
 use crate::recording_log::{RecordingLog, RecordingLogError};
 use gauges::Gauges;
 use member_list::MemberList;
+pub(crate) use member_list::forget_members;
 pub use member_list::{MEMBERS_FILE_NAME, STOP_FILE_NAME, read_members};
 use plan::SourceError;
 use running::{Phase, Running};

@@ -146,7 +146,9 @@ impl NodeConfiguration {
         let standby_of = self.standby_of().map(str::to_string);
         let Self { mut config, run, .. } = self;
         config.read_secrets(&os::read_only::read)?;
-        promotion::prepare(&config, run.promotion, standby::report)?;
+        if standby_of.is_none() {
+            promotion::prepare(&config, run.promotion, standby::report)?;
+        }
         let authenticator = run.authorise(config.cluster_access.authenticator());
         let mut place = Place::of_node(&config);
         // A standby has no consensus module, and so no mark file in its cluster directory.

@@ -32,6 +32,16 @@ pub fn read_members(files: &dyn Files, directory: &Path) -> io::Result<Vec<Clust
     Ok(members::parse(&String::from_utf8_lossy(&bytes)).unwrap_or_default())
 }
 
+/// Removes the list of members, because the directory is now that of a member. Blocks.
+pub(crate) fn forget_members(files: &dyn Files, directory: &Path) -> io::Result<()> {
+    let path = directory.join(MEMBERS_FILE_NAME);
+    if files.entry(&path)?.is_none() {
+        return Ok(());
+    }
+    files.remove(&path)?;
+    files.sync_directory(directory)
+}
+
 /// Both files of a running backup.
 pub(super) struct MemberList {
     files: Arc<dyn Files>,

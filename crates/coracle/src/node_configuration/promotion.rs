@@ -9,7 +9,7 @@ use std::path::Path;
 use client::{AddError, Publication};
 use cluster::cluster_backup::{STOP_FILE_NAME, read_members};
 use cluster::directory::LOCK_FILE_NAME;
-use cluster::members::ClusterMember;
+use cluster::members::{self, ClusterMember};
 use cluster::recording_log::{self, RecordingLog};
 use node::Config;
 use os::files::OsFiles;
@@ -61,6 +61,7 @@ impl Setting for Promotion {
 
 /// If the node is to be promoted or to replace a member, and its directory is that of a standby:
 /// checks that the members in question are gone, and ends the standby. Blocks for a few seconds.
+/// Otherwise checks that the node would not begin a second cluster from a copy by mistake.
 ///
 /// # Errors
 /// An I/O error, or the reason why the promotion is refused.
@@ -70,15 +71,25 @@ pub(crate) fn prepare(
     report: impl Fn(&str),
 ) -> io::Result<()> {
     let member = &config.cluster.member;
+    let directory = member.directory.as_path();
+    // The consensus module removes this list once it is a member. So the list is still there after
+    // a replacement that was refused or interrupted.
+    let mut old = read_members(&OsFiles, directory)?;
     if promotion == Promotion::Off && !member.replace {
+        let is_alone = members::parse(&member.members).is_ok_and(|all| all.len() == 1);
+        if is_alone && old.len() > 1 {
+            let directory = directory.display();
+            return Err(io::Error::other(format!(
+                "{directory} is the copy of another cluster: give --promote to begin a new \
+                 cluster with it, or run it as a standby (coracle standby, or --standby)"
+            )));
+        }
         return Ok(());
     }
-    let directory = member.directory.as_path();
-    if OsFiles.entry(&directory.join(NODE_STATE_FILE))?.is_some() {
+    if old.is_empty() && OsFiles.entry(&directory.join(NODE_STATE_FILE))?.is_some() {
         return Ok(()); // The directory was promoted before.
     }
     let settings = config.cluster.check().map_err(io::Error::other)?;
-    let mut old = read_members(&OsFiles, directory)?;
     if promotion == Promotion::Off {
         if old.is_empty() {
             return Ok(());
