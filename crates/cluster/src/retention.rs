@@ -64,6 +64,9 @@ pub(crate) struct Retention {
     counters: SnapshotCounters,
     statuses: Statuses,
     schedule: Schedule,
+    /// The number of elections at the last step. An election drops the requests of a leader, and
+    /// may begin and end between two steps.
+    elections: u64,
     session: Session,
     copier: Copier,
     removal: Removal,
@@ -87,6 +90,7 @@ impl Retention {
             counters: SnapshotCounters::new(handle, cluster_id),
             statuses: Statuses::default(),
             schedule: Schedule::default(),
+            elections: 0,
             session: Session::new(archive, handle),
             copier: Copier::default(),
             removal: Removal::new(cluster_id),
@@ -143,8 +147,11 @@ impl Retention {
     /// Shows in the toggle whether this member leads. Returns whether an operator's request waits.
     fn update_toggle(&mut self, core: &Consensus) -> bool {
         let toggle = self.counters.get(SnapshotCounter::FollowerToggle);
-        if !core.is_leading() {
+        let elections = core.counters().elections;
+        if std::mem::replace(&mut self.elections, elections) != elections {
             self.schedule = Schedule::default();
+        }
+        if !core.is_leading() {
             self.counters.set(SnapshotCounter::FollowerResult, 0);
             self.counters.set(SnapshotCounter::FollowerToggle, TOGGLE_INACTIVE);
         } else if toggle != TOGGLE_NEUTRAL && toggle != TOGGLE_REQUESTED {
@@ -304,8 +311,10 @@ impl Retention {
         if let Some(source) =
             self.copier.choose(own, &others, (committed, parts.core.leader()), now.mono)
         {
-            self.session.open(now);
             self.copier.begin(source, parts.settings, parts.log.archive_stream(), self.config.rate);
+        }
+        if self.copier.is_copying() {
+            self.session.open(now);
         }
         let Some(archive) = self.session.archive() else { return Ok(()) };
         parts.findings.extend(self.copier.poll(archive, &self.handle, now));

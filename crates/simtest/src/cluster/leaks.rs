@@ -13,6 +13,9 @@ use crate::counters;
 /// counts as a leak. A change of role can add some: a follower that caught up receives the log from
 /// another source.
 const GROWTH_MAX: usize = 2;
+/// Further growth if members take or remove snapshots by themselves: a second session with the
+/// archive has two subscriber positions, and a follower that took a snapshot alone has one more.
+pub(super) const RETENTION_GROWTH: usize = 3;
 
 /// Counters and log buffers that a driver has at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,19 +67,19 @@ impl DriverResources {
     }
 
     /// Describes a leak in the driver of a member. From `self` to `later`, neither the number of
-    /// log buffers nor the number of counters of any type may grow by more than [`GROWTH_MAX`].
-    /// Returns `None` if there is no leak.
+    /// log buffers nor the number of counters of any type may grow by more than [`GROWTH_MAX`]
+    /// plus `allowance`. Returns `None` if there is no leak.
     ///
     /// `self` has the maxima of all members' drivers at the time when the members began to serve.
-    pub(super) fn growth_in(&self, later: &Self) -> Option<String> {
+    pub(super) fn growth_in(&self, later: &Self, allowance: usize) -> Option<String> {
         for (kind, labels) in &later.labels_by_type {
             let first = self.labels_by_type.get(kind).map_or(&[][..], Vec::as_slice);
-            if labels.len() > first.len() + GROWTH_MAX {
+            if labels.len() > first.len() + GROWTH_MAX + allowance {
                 return Some(format!("counters of type {kind}: {labels:?}, at first {first:?}"));
             }
         }
         let (then, now) = (self.logs.len(), later.logs.len());
-        (now > then + GROWTH_MAX)
+        (now > then + GROWTH_MAX + allowance)
             .then(|| format!("{now} buffers, at first {then}: {:?}", later.logs))
     }
 

@@ -4,6 +4,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use cluster::retention::config::SnapshotConfig;
 use consensus::{Rules, Toggle};
 use runtime::Nanos;
 use runtime::point;
@@ -12,7 +13,7 @@ use sim::{HostId, LinkFaults, ProcessId, Verdict, World};
 use wire::counters::CounterTypeId;
 
 use super::checker::MemberChecker;
-use super::leaks::DriverResources;
+use super::leaks::{DriverResources, RETENTION_GROWTH};
 use super::node::{CoreView, DRIVER_DIRECTORY, driver_config};
 use super::oracle::{Oracle, Phase};
 use super::plan::{FaultKind, Plan};
@@ -328,8 +329,10 @@ impl SimulationRun {
     /// began to serve. Returns `None` if there is no such member.
     fn find_member_leak(&self) -> Option<String> {
         let baseline = self.member_baseline.as_ref()?;
+        let has_retention = self.plan.snapshots != SnapshotConfig::default();
+        let allowance = if has_retention { RETENTION_GROWTH } else { 0 };
         (0..self.members.len()).find_map(|member| {
-            let leak = baseline.growth_in(&self.member_resources(member))?;
+            let leak = baseline.growth_in(&self.member_resources(member), allowance)?;
             Some(format!("member {member}: {leak}"))
         })
     }
