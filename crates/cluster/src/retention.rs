@@ -247,6 +247,10 @@ impl Retention {
                     self.schedule.on_follower_failed(follower, &facts);
                 }
             }
+            Some(Decision::GiveUp(follower)) => parts.findings.push(format!(
+                "member {} makes no progress with its snapshot: check whether its service hangs",
+                follower.0
+            )),
             Some(decision @ (Decision::AskAll | Decision::FallBack)) => {
                 if decision == Decision::FallBack && facts.member_count > 1 {
                     parts.findings.push(FALLBACK.to_string());

@@ -262,6 +262,21 @@ impl Config {
         check("coracle.cluster.access", restricted, &cluster.secret, file)
     }
 
+    /// Checks that the archive syncs if old snapshots are removed. Otherwise a power cut could lose
+    /// the newest snapshots after the older ones and the log were deleted for good.
+    pub(crate) fn check_retention(&self) -> Result<(), SettingError> {
+        let (keep, storage) = (self.cluster.snapshots.keep, &self.archive.storage);
+        let levels = [storage.file_sync_level, storage.catalog_file_sync_level];
+        if keep == 0 || levels.iter().all(|level| level.kind().is_some()) {
+            return Ok(());
+        }
+        let cause = "without syncs a power cut after a purge could lose the whole state: use the \
+                     profile safe, or set aeron.archive.file.sync.level and \
+                     aeron.archive.catalog.file.sync.level to 1";
+        let property = cluster::retention::config::KEEP;
+        Err(SettingError::Invalid { property, text: keep.to_string(), cause: cause.to_string() })
+    }
+
     /// Copies options that several parts need from one part to the others.
     pub(crate) fn copy_shared_options(&mut self) {
         self.client.directory.clone_from(&self.driver.directory.path);

@@ -267,6 +267,7 @@ impl Settings {
             config.set(property, text)?;
         }
         config.check_access()?;
+        config.check_retention()?;
         Ok(config)
     }
 

@@ -104,6 +104,8 @@ impl LogArchive {
         } else if matches!(&self.source, Some(Source::Replay(replay)) if replay.id() == id) {
             self.source = None;
             self.on_fault(error.into());
+        } else if self.own_replay.take_if(|replay| replay.id() == id).is_some() {
+            self.on_fault(error.into());
         } else if self.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_of(id)) {
             self.on_snapshot_fault(error.into(), now);
         } else {

@@ -195,6 +195,8 @@ impl Removal {
             let mut ids = old.iter().map(|entry| entry.recording_id);
             persister.edit_snapshots(|log| ids.try_for_each(|id| log.invalidate(id).map(drop)))?;
             let count = old.iter().filter(|entry| entry.service_id == -1).count();
+            // A recording that was searched may have lost its entry to a copy since then.
+            self.search_from = 0;
             return Ok(Some(Event::Removed(count)));
         }
         let invalid = recording_log.invalid_before(limits.snapshots);

@@ -17,6 +17,10 @@ use super::status::Status;
 
 /// How long the leader waits for a follower that can take the snapshot.
 const CHOICE_TIMEOUT: Nanos = Nanos::from_secs(3);
+/// How long the chosen follower may apply nothing of the log before it has reached the request.
+const READING_TIMEOUT: Nanos = Nanos::from_secs(10);
+/// How long the chosen follower may write its snapshot: about 112 GiB at the default rate.
+const WRITING_TIMEOUT: Nanos = Nanos::from_secs(30 * 60);
 /// A follower's snapshot has failed if no quorum has it, and no member has copied it for this long.
 const COPY_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// Shortest time from a failed snapshot to the next automatic one.
@@ -50,6 +54,8 @@ pub(super) enum Decision {
     /// Like `AskAll`, although a follower should have taken the snapshot.
     FallBack,
     Ask(MemberId),
+    /// The leader no longer waits for this follower, which makes no progress.
+    GiveUp(MemberId),
     /// The snapshot has ended: with its position if a quorum has it.
     Report(Option<Position>),
 }
@@ -61,7 +67,12 @@ enum Phase {
     Choosing {
         deadline: Nanos,
     },
-    Taking(MemberId),
+    /// The follower has been at the position `applied` since that time.
+    Taking {
+        follower: MemberId,
+        applied: Position,
+        since: Nanos,
+    },
     Copying {
         position: Position,
         deadline: Nanos,
@@ -93,7 +104,9 @@ impl Schedule {
         match self.phase {
             Phase::Idle => self.begin_if_due(config, facts),
             Phase::Choosing { deadline } => self.choose(deadline, facts),
-            Phase::Taking(follower) => self.watch_follower(follower, facts),
+            Phase::Taking { follower, applied, since } => {
+                self.watch_follower(follower, (applied, since), facts)
+            }
             Phase::Copying { position, deadline } => self.watch_copies(position, deadline, facts),
             Phase::ByAll { after } => {
                 let result = facts.result_by_all.filter(|result| result.position > after)?;
@@ -137,7 +150,8 @@ impl Schedule {
         let able = facts.followers.iter().filter(|it| it.can_take).map(|it| it.member);
         let untried = able.filter(|member| !self.failed.contains(member));
         if let Some(member) = untried.max_by_key(|&it| (Some(it) == self.last_follower, it)) {
-            self.phase = Phase::Taking(member);
+            self.phase =
+                Phase::Taking { follower: member, applied: Position(-1), since: facts.now };
             return Some(Decision::Ask(member));
         }
         let have_all_failed = self.failed.len() + 1 >= facts.member_count;
@@ -148,14 +162,28 @@ impl Schedule {
         Some(Decision::FallBack)
     }
 
-    fn watch_follower(&mut self, follower: MemberId, facts: &Facts<'_>) -> Option<Decision> {
+    fn watch_follower(
+        &mut self,
+        follower: MemberId,
+        (applied, since): (Position, Nanos),
+        facts: &Facts<'_>,
+    ) -> Option<Decision> {
         let position = facts.request_position?;
         match facts.followers.iter().find(|status| status.member == follower) {
             Some(status) if status.snapshot_position() >= position => {
                 self.last_follower = Some(follower);
                 self.phase = Phase::Copying { position, deadline: facts.now + COPY_TIMEOUT };
             }
-            Some(status) if status.applied < position || status.is_taking => {}
+            Some(status) if status.applied < position || status.is_taking => {
+                let timeout = if status.is_taking { WRITING_TIMEOUT } else { READING_TIMEOUT };
+                if status.applied != applied {
+                    self.phase =
+                        Phase::Taking { follower, applied: status.applied, since: facts.now };
+                } else if facts.now >= since + timeout {
+                    self.on_follower_failed(follower, facts);
+                    return Some(Decision::GiveUp(follower));
+                }
+            }
             // The follower has passed the request without a snapshot, or is out of service.
             _ => self.on_follower_failed(follower, facts),
         }
@@ -268,6 +296,19 @@ mod tests {
         leader.own = status(0, 1_000);
         let taken = Decision::Report(Some(Position(1_000)));
         assert_eq!(leader.decide(92, &[&status(1, 1_000)]), Some(taken));
+    }
+
+    #[test]
+    fn the_leader_gives_up_a_follower_that_hangs_before_or_in_its_snapshot() {
+        let reading = Status { applied: Position(968), ..status(2, 0) };
+        for (hung, timeout) in [(reading, 10), (Status { is_taking: true, ..status(2, 0) }, 1_800)]
+        {
+            let (mut leader, followers) = (Leader::new(BY_FOLLOWER), [&status(1, 0), &hung]);
+            assert_eq!(leader.decide(0, &followers), Some(Decision::Ask(MemberId(2))));
+            assert_eq!([0, timeout - 1].map(|at| leader.decide(at, &followers)), [None, None]);
+            assert_eq!(leader.decide(timeout, &followers), Some(Decision::GiveUp(MemberId(2))));
+            assert_eq!(leader.decide(timeout, &followers), Some(Decision::Ask(MemberId(1))));
+        }
     }
 
     #[test]

@@ -245,3 +245,14 @@ fn the_error_for_an_unknown_word_lists_the_valid_ones() {
     // A thread without sockets cannot wait for datagrams.
     assert_eq!(Idle::Wait.strategy(false), IdleStrategy::BACKOFF);
 }
+
+#[test]
+fn old_snapshots_are_removed_only_by_a_node_that_syncs() {
+    let members = Members::Hosts { hosts: vec!["a".to_string()], base_port: BASE_PORT };
+    let mut settings = Settings::new("/node", 0, members);
+    settings.properties.push(("coracle.cluster.keep.snapshots".to_string(), "2".to_string()));
+    assert!(settings.config().is_ok());
+    settings.profile = Profile::Reference;
+    let error = settings.config().unwrap_err().to_string();
+    assert!(error.starts_with("coracle.cluster.keep.snapshots=2: without syncs"), "{error}");
+}
