@@ -254,7 +254,11 @@ fn find_request_results(
     present: &ConsensusStatus,
     changes: &mut Vec<Change>,
 ) {
-    if present.snapshot_count > previous.snapshot_count {
+    // A snapshot that the member took alone has an event of its own.
+    let with_others = |it: &ConsensusStatus| it.snapshot_count - it.follower_snapshot_count;
+    if present.snapshot_count > previous.snapshot_count
+        && with_others(present) > with_others(previous)
+    {
         let position = present.snapshot_position.map(|it| format!(" at log position {it}"));
         changes.push((Level::Info, "SNAPSHOT", format!("taken{}", position.unwrap_or_default())));
     }

@@ -107,7 +107,8 @@ impl Observer {
         let Some((driver, _)) = &self.driver else { return Vec::new() };
         let gauges =
             [Gauge::ModuleState, Gauge::ElectionState, Gauge::ElectionCount, Gauge::SnapshotCount];
-        let (counters, types) = (driver.counters(), gauges.map(Gauge::type_id));
+        let types = [&gauges.map(Gauge::type_id)[..], &[cluster::transfer::COUNT_TYPE]].concat();
+        let counters = driver.counters();
         let ids =
             counters.ids().filter(|&id| counters.type_id(id).is_some_and(|it| types.contains(&it)));
         ids.filter_map(|id| Some(counters.reader(id).ok()?.get())).collect()
@@ -156,6 +157,9 @@ impl Observer {
         // A driver of Coracle holds this lock as long as its process lives.
         let is_unlocked = || os::read_only::is_unlocked(&directory.join(driver::LOCK_FILE_NAME));
         let problem = match driver.as_ref().map(|it| (it, it.heartbeat_age_ms(now))) {
+            Err(_) if directory.try_exists().is_ok_and(|exists| !exists) => {
+                format!("the driver is not running: there is no {}", directory.display())
+            }
             Err(error) => format!("the driver is not running, or cannot be read: {error}"),
             Ok((_, age)) if age.is_none() || is_unlocked() => "the driver is not running".into(),
             Ok((_, Some(age @ LIVENESS_MS..))) => {

@@ -47,6 +47,10 @@ struct Point {
     retransmit_count: Option<i64>,
     written_bytes: Option<i64>,
     write_time_ns: Option<i64>,
+    /// The committed log that has not been purged.
+    log_length_bytes: Option<i64>,
+    /// Free space for recordings.
+    free_bytes: Option<u64>,
 }
 
 impl Routes {
@@ -135,6 +139,9 @@ impl Point {
             retransmit_count: driver.map(|it| it.retransmit_count),
             written_bytes: archive.map(|it| it.written_bytes),
             write_time_ns: archive.map(|it| it.write_time_ns),
+            log_length_bytes: consensus
+                .and_then(|it| Some((it.commit_position - it.log_start_position?).max(0))),
+            free_bytes: archive.and_then(|it| it.free_bytes),
         }
     }
 }

@@ -30,7 +30,10 @@ pub(super) fn find_changes(
     let removed = present.removed_snapshot_count - previous.removed_snapshot_count;
     if removed > 0 || present.purge_count > previous.purge_count {
         let start = present.log_start_position.unwrap_or(0);
-        let text = format!("the log begins at position {start}; snapshots removed: {removed}");
+        let mut text = format!("the log begins at position {start}");
+        if removed > 0 {
+            text += &format!("; old snapshots removed: {removed}");
+        }
         changes.push((Level::Info, "PURGE", text));
     }
     if present.transfer_count > previous.transfer_count {
@@ -102,7 +105,7 @@ mod tests {
             ConsensusStatus { removed_snapshot_count: 4, log_start_position, ..previous.clone() };
         find_changes(&previous, &present, &mut changes);
         find_changes(&present, &present, &mut changes);
-        let text = "the log begins at position 4096; snapshots removed: 1".to_string();
+        let text = "the log begins at position 4096; old snapshots removed: 1".to_string();
         assert_eq!(changes, [(Level::Info, "PURGE", text)]);
     }
 }
