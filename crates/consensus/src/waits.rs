@@ -21,6 +21,8 @@ const COPY_PAUSE_MAX: Nanos = Nanos::from_secs(1);
 
 /// A follower keeps pace with the log if it is behind by no more than this time.
 const PACE_LAG: Nanos = Nanos::from_millis(50);
+/// A follower that is further behind than this does not keep pace. Slow disks need that long.
+const PACE_LAG_MAX: Nanos = Nanos::from_millis(500);
 
 /// A wait or interval of a member: [`Waits::length`] has its length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,15 +202,17 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Whether a follower at `position` has reached what was the `end` of the log about
-    /// [`PACE_LAG`] ago. Call this often: it compares once in that time, and is false in between.
+    /// Whether a follower at `position` has reached what was the `end` of the log between
+    /// [`PACE_LAG`] and [`PACE_LAG_MAX`] ago. Call this often: it is true at most once in
+    /// [`PACE_LAG`].
     pub(crate) fn is_kept(&mut self, position: Position, end: Position, now: Nanos) -> bool {
         let (marked_end, marked_at) = *self.mark.get_or_insert((end, now));
-        if now < marked_at + PACE_LAG {
+        let is_recent = now <= marked_at + PACE_LAG_MAX;
+        if now < marked_at + PACE_LAG || (position < marked_end && is_recent) {
             return false;
         }
         self.mark = Some((end, now));
-        position >= marked_end && now <= marked_at + PACE_LAG + PACE_LAG
+        is_recent
     }
 }
 
@@ -230,16 +234,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_follower_keeps_pace_if_it_has_what_the_log_had_50_ms_ago() {
+    fn a_follower_keeps_pace_if_it_has_what_the_log_had_50_to_500_ms_ago() {
         let mut pace = Pace::default();
         let mut is_kept = |position, end, ms| {
             pace.is_kept(Position(position), Position(end), Nanos::from_millis(ms))
         };
         assert!(!is_kept(0, 100, 0));
-        assert!(!is_kept(99, 200, 50), "behind");
-        assert!(!is_kept(200, 250, 60), "too early");
-        assert!(is_kept(200, 300, 100));
-        assert!(!is_kept(300, 900, 400), "the earlier end is too old");
+        assert!(!is_kept(100, 150, 49), "too early");
+        assert!(is_kept(100, 200, 50));
+        assert!(!is_kept(199, 250, 100), "behind");
+        assert!(is_kept(200, 300, 550), "a slow disk");
+        assert!(!is_kept(300, 900, 1_051), "the earlier end is too old");
     }
 
     #[test]

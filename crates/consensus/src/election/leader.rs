@@ -329,8 +329,9 @@ impl Leader {
         if member.catchup.is_none() && !report.is_catchup {
             return;
         }
-        // The live log can repeat what the follower lacks only if that is little.
-        let is_near = published.0 - report.log_position.0 <= ctx.config.live_add_window();
+        // The live log can repeat what the follower lacks only if that is little. Within half
+        // of the window, the follower has also had time to add the live log.
+        let is_near = published.0 - report.log_position.0 <= ctx.config.live_add_window() / 2;
         let pace = self.paces.entry(report.follower_member_id).or_default();
         let keeps_pace = pace.is_kept(report.log_position, published, now) && is_near;
         // The follower has caught up. If `StopCatchup` is lost, the follower's next reports have
