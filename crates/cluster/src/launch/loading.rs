@@ -64,7 +64,7 @@ impl ConsensusModule {
         }
         let core = Consensus::new(settings.consensus.clone(), &recovery, self.ports.seed, now);
         let Some(set) = set else {
-            self.run(joined, archive, recording, core, None);
+            self.run(joined, archive, recording, core, None, now);
             return Ok(Work::done(1));
         };
         let mut unread = set.services.iter().copied().collect();
@@ -111,7 +111,7 @@ impl ConsensusModule {
         match load.poll(archive, now, |item| core.restore(item)) {
             Ok(true) if load.recording_id() == set.module => {
                 let Loading { joined, archive, recording, core, set, .. } = *loading;
-                self.run(joined, archive, recording, core, Some(&set));
+                self.run(joined, archive, recording, core, Some(&set), now);
                 return Ok(Work::done(1));
             }
             Ok(true) => {

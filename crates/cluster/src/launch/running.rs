@@ -2,6 +2,7 @@
 
 use archive_client::{ArchiveClient, Recording};
 use consensus::{Consensus, SnapshotSet};
+use runtime::Now;
 use runtime::duty_cycle::StallTracker;
 use wire::position::StreamId;
 
@@ -29,6 +30,7 @@ impl ConsensusModule {
         recording: Option<Recording>,
         core: Consensus,
         snapshots: Option<&SnapshotSet>,
+        now: Now,
     ) {
         let Joined { client, startup, services, peers, gauges } = joined;
         let StartupContext {
@@ -54,7 +56,8 @@ impl ConsensusModule {
         // By default, the archives of all members receive requests on the same stream.
         let own_archive_stream = StreamId(archive_config.control_stream_id);
         let archive_stream = self.config.other_archives_stream.unwrap_or(own_archive_stream);
-        let run_id = self.ports.rng("read positions").next_i64();
+        // The seed alone would give the same id after a restart within the process.
+        let run_id = self.ports.rng("read positions").next_i64() ^ now.epoch.0;
         let (snapshot_options, cluster_id) = (&self.config.snapshots, settings.cluster_id);
         let retention =
             Retention::new(snapshot_options, cluster_id, archive_config.clone(), &handle);

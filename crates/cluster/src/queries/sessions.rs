@@ -24,9 +24,9 @@ const OPENING_TIMEOUT: Nanos = Nanos::from_secs(5);
 const REFUSALS_MAX: usize = 16;
 /// Answers are dropped while this many bytes wait for a slow client, which then asks again.
 const BACKLOG_BYTES_MAX: usize = 8 << 20;
-/// The authenticator sees query sessions with ids from here downwards. Ids of clients are positive,
-/// and those of backups begin at -1.
-const FIRST_AUTHENTICATOR_ID: i64 = -(1 << 62);
+/// The authenticator sees query sessions with ids from here upwards, far above those of other
+/// clients. They must be positive, because an authenticator takes negative ids for backups.
+const FIRST_AUTHENTICATOR_ID: i64 = 1 << 62;
 const CLIENT_REFUSED: &str = "refused a client of queries: its credentials were rejected";
 
 pub(super) struct QuerySessions {
@@ -138,7 +138,7 @@ impl QuerySessions {
             backlog: VecDeque::new(),
             backlog_bytes: 0,
         };
-        self.next_authenticator_id -= 1;
+        self.next_authenticator_id += 1;
         self.sessions.insert(request.session_id, session);
         Ok(())
     }
