@@ -72,6 +72,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The archive of {{ $labels.instance }} has a corrupt recording"
+      - alert: CoracleStatesDiffer
+        expr: coracle_member_state_mismatches_total > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The members of cluster {{ $labels.cluster_id }} have different states"
       - alert: CoracleSessionLimit
         expr: increase(coracle_member_sessions_over_limit_total[5m]) > 0
         labels: {severity: warning}

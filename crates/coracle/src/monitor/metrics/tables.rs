@@ -109,6 +109,8 @@ pub(super) const CORACLE_MEMBER: &[Row<Type>] = &[
     (transfer::COUNT_TYPE, "member_leadership_transfers_total", "Leaderships handed over."),
     (snapshot_join::BYTES_COPIED_TYPE, "member_join_copied_bytes", "Copied part of a snapshot."),
     (snapshot_join::BYTES_TOTAL_TYPE, "member_join_snapshot_bytes", "Length of that snapshot."),
+    (Type(940), "member_state_mismatches_total", "State hashes that differed between members."),
+    (Type(950), "member_answered_queries_total", "Queries that this member has answered."),
 ];
 
 pub(super) const SERVICE: &[Row<Type>] = &[
