@@ -455,6 +455,11 @@ impl NodeOptions {
         let member_id = member_id.ok_or(NodeOptionsError::Missing("member_id"))?;
         // The user's own properties come last, so that they override those of the keys.
         let mut properties = self.properties_of_keys(&directory);
+        // A driver's directory that comes from Aeron's options stays at the end, as in Aeron.
+        let is_aerons_default = self.directory.is_none() && self.aeron_directory.is_none();
+        if is_aerons_default || self.property("aeron.dir").is_some() {
+            properties.push(("aeron.dir.delete.on.shutdown".to_string(), "false".to_string()));
+        }
         let own = self.properties.iter().filter(|(name, text)| !is_outside_config(name, text));
         properties.extend(own.cloned());
         let shared_directory = self.directory.is_none().then(runtime::config::default_directory);
