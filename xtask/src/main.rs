@@ -39,7 +39,7 @@ enum Task {
     },
     /// Build the program as a static binary, and a Debian package with it, in target/dist.
     Dist {
-        /// The maintainer that the package names, as in "Name <address>".
+        /// The maintainer that the package names: a name and a mail address.
         #[arg(long, default_value = "unknown")]
         maintainer: String,
     },
