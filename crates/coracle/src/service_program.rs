@@ -32,7 +32,7 @@ const NODE_FLAGS_HELP: &str = "
 Options for a lost machine or site:
   --replace              Take the place of a member whose machine is lost
   --standby ENDPOINTS    Run as a standby of the cluster with these members
-  --promote [--force]    Make this standby a member
+  --promote [--force]    Begin a new cluster from this copy
 ";
 
 /// A program that runs services, with the name and version that `--version` and its first log line

@@ -1,4 +1,4 @@
-//! Launches a standby: a [backup](crate::backup) that also runs the services of the cluster behind
+//! Launches a standby: a [`backup`] that also runs the services of the cluster behind
 //! its copy of the log. docs/backup.md describes its use.
 
 use cluster::cluster_backup::{self, Report};
