@@ -56,7 +56,8 @@ impl Java {
         Ok(Self { class_path: format!("{}:{}", self.class_path, path_text(classes)) })
     }
 
-    /// The command `java` with the options that Aeron needs. Its process ends with this one.
+    /// The command `java` with the options that Aeron needs. The Java process ends when this
+    /// process ends.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new("java");
         os::process::bind_to_parent(&mut command);

@@ -44,7 +44,8 @@ fn numbered_client(context: &TestContext) -> Result<String, String> {
     let mut client = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
     let mut input = client.0.stdin.take().ok_or("java has no input")?;
     let mut answers = BufReader::new(client.0.stdout.take().ok_or("java has no output")?).lines();
-    // The client always has lines to send when the leader is killed.
+    // The second half of the lines is written only after the leader was killed, so that the client
+    // cannot finish before that.
     (1..=COUNT / 2).try_for_each(|number| writeln!(input, "{number}")).map_err(text)?;
     for number in 1..=COUNT {
         let answer = answers.next().transpose().map_err(text)?;
@@ -143,7 +144,7 @@ impl Node {
     }
 }
 
-/// Dropping it kills the process.
+/// A child process that is killed when this value is dropped.
 struct Process(Child);
 
 impl Process {

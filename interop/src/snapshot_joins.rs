@@ -32,7 +32,7 @@ const LEADER: usize = 0;
 const JOINER: usize = 2;
 
 /// A member of Coracle joins with an empty directory. Aeron's tools read its files, and then a
-/// member of Aeron continues with them.
+/// member of Aeron starts from these files.
 fn join(context: &TestContext) -> Result<String, String> {
     let plan = Plan::new(&context.work, 3)
         .with("aeron.cluster.session.timeout", SESSION_TIMEOUT)

@@ -88,7 +88,7 @@ impl Client {
     }
 }
 
-/// Dropping it kills the process.
+/// A child process that is killed when this value is dropped.
 struct Process(Child);
 
 impl Process {
@@ -104,7 +104,8 @@ impl Drop for Process {
     }
 }
 
-/// Runs a program to its end, and returns its standard output. The error contains its messages.
+/// Runs a program to its end, and returns its standard output. If the program fails, the error
+/// contains its standard error output.
 fn output_of(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|error| format!("{}: {error}", program_of(command)))?;
     if !output.status.success() {

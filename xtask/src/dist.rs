@@ -17,8 +17,8 @@ const FILES: [(&str, &str); 7] = [
     ("docs/monitoring/grafana-dashboard.json", "usr/share/doc/coracle/examples"),
 ];
 
-/// Builds both for this machine's architecture. Returns their paths, which are in `target/dist`.
-/// `maintainer` is the field of that name in the package.
+/// Builds the binary and the package for this machine's architecture. Returns their paths, which
+/// are in `target/dist`. `maintainer` is the field of that name in the package.
 pub(crate) fn run(root: &Path, maintainer: &str) -> Result<[PathBuf; 2], String> {
     let architecture = std::env::consts::ARCH;
     let control = control_file(architecture, maintainer)?;

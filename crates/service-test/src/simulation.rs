@@ -35,7 +35,7 @@ pub struct Simulation<S> {
 }
 
 impl<S: ClusteredService + 'static> Simulation<S> {
-    /// `service` creates the service as it is before its first event. It is called for every start
+    /// `service` creates the service in its initial state. The function is called for every start
     /// of a member, and must return instances that share no state.
     pub fn new(service: impl Fn() -> S + Send + Sync + 'static) -> Self {
         let setup = Setup {
@@ -59,7 +59,7 @@ impl<S: ClusteredService + 'static> Simulation<S> {
     /// `next` returns the next message that a client sends. Required.
     ///
     /// Each seed gets its own clone of `next`, which may therefore have state, such as a counter
-    /// for ids. It must use no other random numbers than those of its argument.
+    /// for ids. `next` must take all random numbers from its argument.
     pub fn messages<M: Into<Vec<u8>>>(
         mut self,
         next: impl FnMut(&mut Rng) -> M + Clone + Send + Sync + 'static,
@@ -142,15 +142,16 @@ impl<S: ClusteredService + 'static> Simulation<S> {
         self
     }
 
-    /// How long the cluster runs on after the last message, in simulated time; 100 ms by default.
-    /// Raise it to let timers with late deadlines expire.
+    /// How long the cluster keeps running after the last message, in simulated time; 100 ms by
+    /// default. Raise it to let timers with late deadlines expire.
     pub fn idle_time(mut self, span: Nanos) -> Self {
         self.setup.idle_time = span;
         self
     }
 
-    /// The term length of all streams in bytes, a power of two from 64 KiB to 1 GiB. A message has
-    /// at most an eighth of it, less 32 bytes. The default of 256 KiB allows 32,736 bytes.
+    /// The term buffer length of all streams in bytes, a power of two from 64 KiB to 1 GiB. The
+    /// limit for a message is an eighth of that length or 16 MiB, whichever is lower, less 32
+    /// bytes. The default of 256 KiB allows 32,736 bytes.
     pub fn term_length(mut self, length_bytes: i32) -> Self {
         self.setup.term_length = length_bytes;
         self
@@ -162,8 +163,9 @@ impl<S: ClusteredService + 'static> Simulation<S> {
         self
     }
 
-    /// Runs the seeds on all cores, and prints a summary. With the environment variables
-    /// `CORACLE_SEED` and `CORACLE_STEPS`, repeats one run instead.
+    /// Runs the seeds on all cores, and prints a summary. If the environment variable
+    /// `CORACLE_SEED` is set, repeats the run of that seed instead. `CORACLE_STEPS` then selects
+    /// its steps.
     ///
     /// # Panics
     /// If a check fails. The message is the text of the [`Failure`].

@@ -42,7 +42,7 @@ impl State {
         }
     }
 
-    /// Lines for people with the parts of this state that `other` does not have.
+    /// Lines for a failure report that show the parts of this state that `other` does not have.
     pub(crate) fn lines_not_in(&self, other: &Self, service: &dyn ClusteredService) -> Vec<String> {
         let mut lines = match (self, other) {
             (Self::Value(value), Self::Value(other)) => value_lines(&**value, &**other),
@@ -96,7 +96,7 @@ fn value_lines(value: &dyn StateValue, other: &dyn StateValue) -> Vec<String> {
     differing.into_iter().map(text).collect()
 }
 
-/// The items, sorted, without one occurrence for each item of `removed`.
+/// Returns `items` sorted. Each item of `removed` removes one equal item from the result.
 fn without<'a, T: Ord>(items: &'a [T], removed: &[T]) -> Vec<&'a T> {
     let (mut items, mut removed) = (Vec::from_iter(items), Vec::from_iter(removed));
     items.sort_unstable();

@@ -26,7 +26,7 @@ const CLIENTS_MAX: usize = 26;
 /// Which runs to make.
 pub(crate) struct Selection {
     seeds: RangeInclusive<u64>,
-    /// Numbers of the steps to run; `None` for all. Such a run is not minimised again.
+    /// Numbers of the steps to run; `None` for all. A failure is minimised only with `None`.
     steps: Option<Vec<RangeInclusive<usize>>>,
 }
 
@@ -98,8 +98,9 @@ pub(crate) fn run(setup: &Arc<Setup>, selection: &Selection) -> Result<Summary, 
     }
     if selection.steps.is_none() {
         if problem.kind == FailureKind::Nondeterministic && !problem.needs_later_clock {
-            // The wall clock may have reached its next second by chance. Shorter plans then fail
-            // only if they wait for the clock, which this run finds out.
+            // The failure may have occurred only because the wall clock happened to reach its next
+            // second. Shorter plans would then have to wait for the next second to fail too. This
+            // run waits, and sets `needs_later_clock` if the wait causes a failure.
             problem = run::run(setup, seed, &plan, true).err().unwrap_or(problem);
         }
         let deadline = os::clock::now().mono + MINIMISING_TIME;
@@ -137,7 +138,8 @@ fn run_seeds(setup: &Arc<Setup>, selection: &Selection) -> Result<Summary, (u64,
     };
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
-        // One more thread than cores, because the first seed may sleep.
+        // One more thread than cores, because the first seed sleeps until the wall clock reaches
+        // its next second.
         for _ in (first..last).take(cores) {
             scope.spawn(work);
         }

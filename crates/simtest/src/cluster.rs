@@ -92,18 +92,20 @@ pub enum InjectedBug {
     CommitBeyondRecorded,
     /// Members purge their log because of a snapshot that no quorum has.
     PurgeWithoutQuorum,
-    /// Members enter a copied snapshot with the recording ids of the member that took it.
+    /// Members list a copied snapshot under the recording ids of the member that took it.
     CopyWithForeignIds,
     /// Leaders hand over their leadership before their whole log is committed.
     HandOverUndrained,
-    /// A member that joins from a snapshot does not record the terms before that of the snapshot.
+    /// A member that joins from a snapshot does not record the leadership terms before the
+    /// snapshot's term.
     JoinWithoutOlderTerms,
 }
 
 impl InjectedBug {
     const fn apply_to(self, mut rules: Rules) -> Rules {
         match self {
-            // The second bug is not one of the core: see `Plan::joins_without_older_terms`.
+            // `JoinWithoutOlderTerms` is outside the consensus core: see
+            // `Plan::joins_without_older_terms`.
             Self::None | Self::JoinWithoutOlderTerms => {}
             Self::VoteNotSaved => rules.vote_saved = false,
             Self::CommitBeyondRecorded => rules.commit_within_recorded = false,

@@ -65,7 +65,8 @@ fn a_purge_without_a_quorum_is_found() {
     assert!(violation.starts_with("I-30"), "{violation}");
 }
 
-/// The recording ids of another archive name other snapshots here (I-15), or none (I-17).
+/// In the member's own archive, the recording ids of another archive name other snapshots (I-15) or
+/// no recording (I-17).
 #[test]
 fn a_copied_snapshot_with_foreign_recording_ids_is_found() {
     let violation = first_violation(InjectedBug::CopyWithForeignIds, 5);

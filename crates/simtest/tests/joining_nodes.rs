@@ -1,5 +1,5 @@
-//! Three whole nodes with a secret, which purge their logs. One of them is cut off for a while, and
-//! then joins from a snapshot. The tests differ in how its service starts again.
+//! Three complete nodes that share a secret and purge their logs. One node is cut off for a while,
+//! and then joins from a snapshot. The tests differ in how its service starts again.
 
 #![allow(clippy::unwrap_used)]
 
@@ -24,7 +24,7 @@ const JOINER: usize = 2;
 #[derive(Clone, Default)]
 struct Filler {
     count: i64,
-    /// The count, for the test.
+    /// A copy of `count` that the test reads.
     shown: Arc<AtomicI64>,
     has_new_instance: bool,
 }
@@ -131,7 +131,7 @@ impl Fixture {
         self.members[member].1.shown.load(Ordering::Relaxed)
     }
 
-    /// Cuts [`JOINER`] off until the others have purged the log that it needs.
+    /// Cuts [`JOINER`] off until the other members have purged the log that it needs.
     fn fall_behind(&mut self) {
         self.world.run_for(Nanos::from_secs(3));
         assert!(self.count(JOINER) > 0, "the cluster does not serve");
@@ -185,7 +185,7 @@ fn a_service_in_another_process_is_replaced_by_its_new_instance() {
     assert!(processes.iter().all(|&process| fixture.world.halts(process).is_empty()));
 }
 
-/// The service starts again so late that the log behind the installed snapshot is purged too.
+/// The service starts again so late that the log after the installed snapshot is purged too.
 #[test]
 fn a_node_waits_for_a_service_in_another_process_that_has_to_be_started_again() {
     let mut fixture = Fixture::new(4, false);

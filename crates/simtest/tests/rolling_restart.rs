@@ -76,7 +76,8 @@ impl Agent for PlainClient {
 struct Member {
     host: HostId,
     settings: Settings,
-    /// The running node, its handle, and a client of its driver that reads the counters.
+    /// The node's process, the handle for its shutdown, and a client of its driver that reads the
+    /// counters.
     running: Option<(ProcessId, CloseHandle, client::Client)>,
 }
 
@@ -339,7 +340,8 @@ fn a_transfer_waits_for_the_end_of_a_snapshot() {
     cluster.finish();
 }
 
-/// Requests a transfer, and blocks the successor as soon as the client has stopped sending.
+/// Requests a transfer, and pauses the successor's process as soon as the client has stopped
+/// sending.
 fn block_successor_during_pause(cluster: &mut TestCluster) -> Result<MemberId, TransferError> {
     let (leader, successor) = (cluster.leader(), cluster.follower(1));
     cluster.request_transfer(leader, Some(successor));
@@ -363,7 +365,8 @@ fn clients_continue_with_the_old_leader_if_the_successor_fails_before_the_hand_o
     assert_eq!(cluster.traffic().new_leader_events, 0);
 }
 
-/// A client that does not poll when the transfer is announced looks like a client of Aeron.
+/// A client that does not poll does not acknowledge the announcement of the transfer. So the leader
+/// treats it like a client of Aeron.
 #[test]
 fn a_diverted_client_keeps_its_session_and_loses_nothing() {
     let diverting = [("coracle.cluster.transfer.divert.clients", "true")];

@@ -113,8 +113,8 @@ fn a_member_that_was_cut_off_starts_its_services_again_within_its_process() -> T
     Ok(())
 }
 
-/// The member that joins second has only the first term. It compares that term with the records of
-/// the first joiner, which has no log of it.
+/// The member that joins second has only the first leadership term. It compares that term with the
+/// `recording.log` of the member that joined first, whose log begins after that term.
 #[test]
 fn a_member_that_has_joined_leads_and_lets_another_one_join() -> TestResult {
     let (mut fixture, leader, [first, second]) = three_members(3)?;
@@ -149,7 +149,7 @@ fn a_member_that_has_joined_leads_and_lets_another_one_join() -> TestResult {
     Ok(())
 }
 
-/// The leader cannot come into service before the joiner has its log.
+/// The new leader cannot come into service before the joiner has copied the leader's log.
 #[test]
 fn a_member_joins_a_leader_that_needs_it_for_the_quorum() -> TestResult {
     let (mut fixture, leader, [joiner, other]) = three_members(4)?;
@@ -261,7 +261,8 @@ fn a_member_reports_that_no_other_member_has_a_snapshot() -> TestResult {
     fixture.finish().map(drop)
 }
 
-/// What a kill, and a power cut, leave of a member's files after each change of a join.
+/// The states in which a kill or a power cut can leave a member's files, after each change that a
+/// join makes to them.
 fn crash_images(events: &[Event]) -> Vec<Image> {
     let (mut disk, mut rng) = (Disk::default(), Rng::new(1, "cuts"));
     let (mut images, mut seen, mut is_joining) = (Vec::new(), BTreeSet::new(), false);

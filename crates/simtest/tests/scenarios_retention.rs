@@ -67,8 +67,9 @@ fn only_one_follower_writes_snapshots_and_the_others_start_from_their_copies() -
     Ok(())
 }
 
-/// The quorum needs this follower. If its paused service still read the live log, flow control
-/// would stop the follower's recording.
+/// One follower is killed, so the quorum needs the follower that takes snapshots. If that
+/// follower's paused service were still subscribed to the live log, flow control would stop the
+/// follower's recording.
 #[test]
 fn a_follower_acknowledges_the_log_while_its_service_does_not_read() -> TestResult {
     for seed in 1.. {

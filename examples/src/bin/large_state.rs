@@ -20,11 +20,11 @@ use coracle::{ClusterConnection, ConnectOptions};
 const PAGE_LENGTH: usize = 4096;
 const SEND_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Writes each message into the next page of its state, and sends it back.
+/// Writes each message into the next page of the state, and sends the message back.
 struct LargeState {
     pages: Vec<[u8; PAGE_LENGTH]>,
     messages: u64,
-    /// The number of messages of a snapshot that were written or loaded so far.
+    /// The number of pages of the current snapshot that were written or loaded so far.
     cursor: usize,
 }
 
@@ -82,7 +82,7 @@ impl ClusteredService for LargeState {
     }
 }
 
-/// Prints the longest time between two answers: of each second, and at the end of the whole run.
+/// Prints the longest time between two answers, for each second and then for the whole run.
 fn measure_gaps(members: &str, seconds: &str) -> Result<(), Box<dyn Error>> {
     let seconds: u64 =
         seconds.parse().map_err(|_| format!("{seconds}: expected a number of seconds"))?;

@@ -1,4 +1,4 @@
-//! The second version of a ledger, which takes over from the first one without a pause
+//! Version 2 of a ledger, which replaces version 1 while the cluster keeps serving
 //! (docs/service-versions.md). It also sends reports that must arrive (docs/reports.md).
 //!
 //! | | version 1 | version 2 |
@@ -118,7 +118,8 @@ impl ClusteredService for Ledger {
         };
     }
 
-    /// Until the upgrade, the old program can read the snapshots, so that members can go back.
+    /// Until the upgrade, the old program can read the snapshots, so that a member can be rolled
+    /// back to version 1.
     fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {
         if self.is_upgraded {
             writer.record(UPGRADED, &[]);
@@ -133,7 +134,7 @@ impl ClusteredService for Ledger {
         writer.step()
     }
 
-    /// Until the upgrade, the hash is that of the old program too.
+    /// Until the upgrade, this program computes the same hash as the old program.
     fn state_hash(&self) -> Option<u64> {
         let balances = self.accounts.iter().flat_map(|(&id, account)| [id, account.balance]);
         let mut hasher = StateHasher::new().words(balances).hash(self.answers.state_hash());

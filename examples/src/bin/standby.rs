@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use coracle::service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
 
-/// Only the service changes the count. Readers need no other data with it, so all accesses are
+/// Only the service changes the count. The count publishes no other data, so all accesses are
 /// relaxed. A larger state would be behind a lock that readers hold only briefly.
 struct Tally(Arc<AtomicU64>);
 

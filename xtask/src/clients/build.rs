@@ -1,6 +1,6 @@
 //! Builds the programs of `check clients` in `target/clients`.
 //!
-//! Both libraries reuse the crates that were compiled for the program `coracle`.
+//! The libraries for C and Python reuse the crates that were compiled for the program `coracle`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::process::Command;
 use super::output_of;
 use crate::tidy::root;
 
-/// The same versions as in the package's `pyproject.toml`.
+/// The same range of versions as in the Python package's `pyproject.toml`.
 const MATURIN: &str = "maturin>=1.9.4,<2";
 
 pub(super) struct Programs {

@@ -50,7 +50,8 @@ impl Cluster {
         (0..MEMBERS).map(endpoint).collect::<Vec<_>>().join(",")
     }
 
-    /// A command for a client. It finds no running driver, so it starts an embedded one.
+    /// A command for a client. `AERON_DIR` names a directory without a driver, so the client starts
+    /// an embedded driver.
     pub(super) fn client(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command.env("AERON_DIR", self.directory.join("no-driver"));
@@ -134,7 +135,8 @@ impl Drop for Cluster {
     }
 }
 
-/// Member `n` uses the four ports after `base_port` + 100 `n`.
+/// Finds a base port for which the ports of all members are free. Member `n` uses the four ports
+/// after `base_port + 100 * n`.
 fn free_base_port() -> Result<u16, String> {
     let ports_of =
         |base| (0..MEMBERS).flat_map(move |id| (1..=4).map(move |n| base + 100 * id + n));

@@ -1,7 +1,8 @@
-//! Tests the test kit with services of users: each bug must be found and explained, and no correct
-//! service may be blamed. With `--nocapture` the tests print the reports of docs/testing.md.
+//! Tests the test kit with services such as users write: each bug must be found and explained, and
+//! each correct service must pass. With `--nocapture` the tests print the reports of
+//! docs/testing.md.
 
-// The bugs use what services must not use.
+// The variants with bugs use clocks, threads and hash maps, which services must not use.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 #![allow(clippy::print_stdout)]
 

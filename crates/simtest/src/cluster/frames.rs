@@ -92,8 +92,9 @@ impl Disk {
         }
         // A member that skipped a term may record it after newer terms.
         terms.sort_by_key(|term| term.leadership_term_id);
-        // Followers compare their terms with these, also if the log of the terms is purged. Without
-        // a snapshot, a crash while terms are removed may have left only later ones.
+        // A member must have entries for all terms, even if it has purged their log, because
+        // followers compare their own terms with these entries. A member without a snapshot is
+        // exempt: a crash while it removed its terms may have left only the later ones.
         let first = terms.first().filter(|_| !snapshots.is_empty());
         if let Some(first) = first.filter(|term| term.term_base_log_position > 0) {
             return Err(format!("the terms before {first:?} are missing"));
@@ -145,8 +146,8 @@ impl Disk {
 
     fn read_kept(&self, from: i64, to: i64) -> (i64, Option<Vec<u8>>) {
         let mut first = from.max(self.start);
-        // If the member has joined from a snapshot, its log begins with a padding frame without
-        // content, which other members do not have.
+        // If the member has joined from a snapshot, its log begins with an empty padding frame.
+        // Other members do not have that frame, so it is skipped.
         if first == self.start && first > 0 {
             let after = first + DATA_HEADER_LENGTH as i64;
             let is_padding =

@@ -14,7 +14,7 @@ use super::node::DRIVER_DIRECTORY;
 use super::oracle::Oracle;
 use crate::{counters, lock};
 
-/// Counts the joins of one process. Its module may start several times.
+/// Counts the joins of one process, whose consensus module may start several times.
 #[derive(Default)]
 pub(super) struct JoinCounter {
     is_running: bool,
@@ -58,7 +58,7 @@ impl Fixture {
         lock(&self.simulation.oracle).contents.long_snapshots_until = Nanos::MAX;
     }
 
-    /// Records all changes to the files that a member creates from now on.
+    /// Records all changes to those files of a member that are created from now on.
     pub fn watch_files(&mut self, member: usize) -> Journal {
         let host = self.host(member);
         self.simulation.world.watch(host, Path::new("/"))

@@ -13,8 +13,9 @@ use crate::counters;
 /// counts as a leak. A change of role can add some: a follower that caught up receives the log from
 /// another source.
 const GROWTH_MAX: usize = 2;
-/// Further growth if members take or remove snapshots by themselves: a second session with the
-/// archive has two subscriber positions, and a follower that took a snapshot alone has one more.
+/// Growth that is allowed in addition if members take or remove snapshots automatically: a second
+/// session with the archive has two subscriber positions, and a follower that took a snapshot alone
+/// has one more.
 pub(super) const RETENTION_GROWTH: usize = 3;
 
 /// Counters and log buffers that a driver has at one time.

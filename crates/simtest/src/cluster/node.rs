@@ -29,7 +29,7 @@ pub(super) const DRIVER_DIRECTORY: &str = "/dev/shm/driver";
 pub(super) const ARCHIVE_DIRECTORY: &str = "/archive";
 /// Directory of the consensus module and the services.
 pub(super) const CLUSTER_DIRECTORY: &str = "/cluster";
-/// Term length of the log and of all other streams, in bytes.
+/// Term buffer length of the log and of all other streams, in bytes.
 pub(super) const TERM_LENGTH: i32 = 64 << 10;
 /// Length of a segment file, in bytes.
 pub(super) const SEGMENT_LENGTH: i32 = 128 << 10;

@@ -147,9 +147,10 @@ named! {
         /// The files of a running member in shared memory are removed. systemd does this when the
         /// user of the process logs out.
         RemoveMemory: "remove-memory",
-        /// An operator asks the leader to transfer its leadership, three times.
+        /// An operator asks the leader three times to transfer its leadership.
         TransferLeadership: "transfer-leadership",
-        /// Three times, a member ends as after SIGTERM: a leader hands over first.
+        /// Three times, a member shuts down as after SIGTERM. A leader first transfers its
+        /// leadership.
         Sigterm: "sigterm",
     }
 }
@@ -219,7 +220,8 @@ pub struct Plan {
     pub(super) snapshots: SnapshotConfig,
     /// The enabled failpoints, each with its chance of firing in thousandths.
     pub(super) failpoints: Vec<(Point, u64)>,
-    /// Whether a member joins from a snapshot if the leader has purged the log that it needs.
+    /// Whether a member joins from a snapshot if the leader has purged a part of the log that the
+    /// member needs.
     pub(super) joins: bool,
     /// The injected bug [`JoinWithoutOlderTerms`](super::InjectedBug::JoinWithoutOlderTerms).
     pub(super) joins_without_older_terms: bool,

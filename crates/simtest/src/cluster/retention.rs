@@ -15,7 +15,8 @@ use super::simulation::SimulationRun;
 use super::totals::Totals;
 use crate::{counters, lock};
 
-/// The options of the members in a seed. Half of the seeds have none of them.
+/// Draws the members' snapshot options for a seed. Half of the seeds keep the defaults: no
+/// automatic snapshots and no purges.
 pub(super) fn draw(seed: u64) -> SnapshotConfig {
     let (mut rng, mut config) = (Rng::new(seed, "retention"), SnapshotConfig::default());
     if rng.chance(0.5) {
@@ -45,8 +46,9 @@ pub(super) struct PurgeRecord {
 
 impl SimulationRun {
     /// Checks the purges since the last call (I-30). A member may purge only the log before a
-    /// snapshot of its own, and only what the snapshots of a quorum cover. The start of a log also
-    /// moves when its member joins from a snapshot, which happens only in an election.
+    /// snapshot of its own, and only if a quorum of members has had snapshots at or after the new
+    /// start. The start of a log also moves when its member joins from a snapshot. That happens
+    /// only in an election, so the check ignores moves across an election or a restart.
     pub(super) fn check_purges(&mut self) {
         if self.plan.snapshots.keep == 0 {
             return;

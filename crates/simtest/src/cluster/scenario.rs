@@ -131,8 +131,9 @@ impl Scenario {
         Nanos::from_millis(self.end.cast_signed())
     }
 
-    /// The settings of a seed, with an empty schedule. Unlike [`Scenario::calm`], this changes only
-    /// the options for snapshots, which the text of a scenario names if they are not the defaults.
+    /// The settings of a seed, with an empty schedule. Unlike [`Scenario::calm`], this resets only
+    /// the options for snapshots and joins. The text of a scenario omits snapshot options that have
+    /// their default values, so parsing must begin with the defaults.
     fn with_empty_schedule(seed: u64) -> Self {
         let mut scenario = Self::draw(seed);
         (scenario.plan.snapshots, scenario.plan.joins) = (SnapshotConfig::default(), false);

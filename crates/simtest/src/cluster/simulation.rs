@@ -72,7 +72,7 @@ pub(super) struct SimulationRun {
     pub(super) fault_counts: Vec<u64>,
     /// Draws the times of snapshots.
     snapshot_rng: Rng,
-    /// Draws which voters are killed.
+    /// Draws which members are killed right after they voted.
     pub(super) voter_rng: Rng,
 }
 

@@ -23,9 +23,9 @@ totals! {
     committed: "bytes committed",
     /// Leadership terms that had a leader in service.
     leaders: "leaders",
-    /// Hand-overs of leaders on an operator's request.
+    /// Transfers of leadership that an operator requested.
     requested_transfers: "transfers of leadership on request",
-    /// Hand-overs of leaders before their orderly end.
+    /// Transfers of leadership by a leader that was shutting down.
     closing_transfers: "transfers of leadership before an orderly end",
     /// Elections that members entered.
     elections: "elections entered",
@@ -55,7 +55,7 @@ totals! {
     snapshot_restarts: "restarts from a snapshot",
     /// Snapshots of other members that members have installed.
     joins: "joins from a snapshot",
-    /// Those of them after which services that had already started began again.
+    /// Joins from a snapshot that restarted services which were already running.
     running_joins: "joins of running members",
     /// Starts of members that had a log on their disk.
     restarts: "restarts with a log",

@@ -1,7 +1,8 @@
-//! Transfers of leadership: on an operator's request, and when a member ends in order.
+//! Transfers of leadership: on an operator's request, and when a member shuts down.
 //!
 //! A leader may hand over only when its whole log is committed (I-35 in docs/simulation.md).
-//! Otherwise the next leader may lack messages that clients sent before they were paused.
+//! Otherwise the next leader may lack messages that clients sent before the old leader asked them
+//! to pause.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use super::plan::{FaultKind, draw_index};
 use super::simulation::SimulationRun;
 use crate::{counters, lock};
 
-/// Longest time in milliseconds until a member starts again after its orderly end.
+/// Longest time in milliseconds until a member starts again after its shutdown.
 const DOWN_TIME_MAX_MS: u64 = 1_000;
 
 /// What the test knows about the transfers of each member since its last start.
@@ -26,7 +27,7 @@ pub(super) struct Transfers(BTreeMap<usize, MemberTransfers>);
 #[derive(Default)]
 struct MemberTransfers {
     close_handle: CloseHandle,
-    /// Whether the member was asked to prepare its end.
+    /// Whether the member was asked to prepare its shutdown.
     is_closing: bool,
     count: u64,
     /// The commit position at the last hand-over, until the member has closed its log.
@@ -82,7 +83,7 @@ impl SimulationRun {
         }
     }
 
-    /// Asks a member, usually the leader, to prepare its end, as SIGTERM does.
+    /// Asks a member, usually the leader, to prepare its shutdown, as SIGTERM does.
     pub(super) fn begin_closing(&mut self, member: usize, rng: &mut Rng) {
         let member = self.checker.leader().filter(|_| rng.chance(0.5)).unwrap_or(member);
         if self.members[member].id.is_none() {
@@ -96,8 +97,8 @@ impl SimulationRun {
         self.count_fault(FaultKind::Sigterm);
     }
 
-    /// Stops the members that have prepared their end. With `is_final`, also stops those that are
-    /// still preparing, because faults end.
+    /// Stops the members that have prepared their shutdown. `is_final` is true when faults end:
+    /// then this also stops the members that are still preparing.
     pub(super) fn stop_closing_members(&mut self, is_final: bool) {
         for member in 0..self.members.len() {
             let is_due =

@@ -101,7 +101,8 @@ impl Fixture {
         });
     }
 
-    /// Starts a process with a driver on a machine. Kills the process that runs there.
+    /// Starts a process on a machine, after killing the machine's previous process. The agent that
+    /// `launch` returns must include a driver.
     pub(crate) fn spawn(&mut self, number: u8, launch: impl FnOnce(&Ports, Now) -> Box<dyn Agent>) {
         let host = match self.machines.get(&number) {
             Some(machine) => {

@@ -26,7 +26,8 @@ fn assert_serves_without(fixture: &mut Fixture, lost: u8) {
 fn the_others_use_the_new_machine_also_after_restarts_with_old_or_updated_options() {
     let mut fixture = replaced(Fixture::new(1).with_cluster(OLD));
     assert!(fixture.errors(1).contains("member 2 has a new machine"));
-    // No machine can pass on the endpoints, so machine 1 must have stored them.
+    // Machine 1 restarts while all other machines are down, so it can know the new endpoints only
+    // from its own disk.
     NEW.iter().for_each(|&number| fixture.cut_power(number));
     fixture.start(1, OLD);
     fixture.until("a report", |it| it.errors(1).contains("the machine of member 2 was replaced"));

@@ -126,7 +126,8 @@ fn the_disk_of_a_standby_does_not_grow_with_retention() {
     }
     fixture.await_equal_services(&[1, 9]);
     assert_eq!(snapshots(&mut fixture).len(), 2);
-    // Two recordings for each snapshot, and the log of two rounds with its next segment.
+    // Each snapshot has two segment files. The log has at most five: those that the last two passes
+    // of the loop wrote, and the next one.
     let files = segments(&mut fixture, 9);
     assert!(files.len() <= 4 + 5, "{files:?}");
     MEMBERS.iter().for_each(|&number| fixture.cut_power(number));

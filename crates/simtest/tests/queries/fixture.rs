@@ -23,7 +23,7 @@ pub(crate) struct Setup {
     pub(crate) secret: &'static str,
     /// Members whose service answers no queries.
     pub(crate) without_queries: Vec<usize>,
-    /// The injected bug: leaders grant read positions without a confirmation.
+    /// The injected bug: leaders grant read positions without confirming that they still lead.
     pub(crate) skips_confirmation: bool,
 }
 
@@ -88,7 +88,7 @@ impl Fixture {
         })
     }
 
-    /// Starts a member again whose process was killed.
+    /// Restarts a member whose process was killed.
     pub(crate) fn restart(&mut self, id: usize) {
         let Member { host, disk, .. } = self.members[id];
         self.members[id].process = self.start_node(id, host, disk);

@@ -1,5 +1,5 @@
-//! A writer and readers whose results are checked for linearizability, and the faults that they
-//! meet.
+//! A writer and readers whose results are checked for linearizability, and the faults that are
+//! injected while they run.
 //!
 //! The state is a counter that only grows. So a history is linearizable exactly if each operation
 //! sees at least the highest value that any operation had returned before it began, and at most the
@@ -19,7 +19,8 @@ pub(crate) enum Fault {
     /// The followers notice at once that they cannot reach the leader, and elect another one. The
     /// old leader's clock is slow, so it continues to lead, and clients still reach it.
     DeposeLeader,
-    /// The clocks of the leader stop too, so it continues as if no time had passed.
+    /// The leader's host freezes together with its clocks, so the leader later continues as if no
+    /// time had passed.
     FreezeLeader,
     KillLeader,
     TransferLeadership,
@@ -52,7 +53,7 @@ pub(crate) struct Reader {
 pub(crate) struct Workload {
     pub(crate) fixture: Fixture,
     writer: ExactlyOnce,
-    /// One for each member that asks only that member, and a last one that asks all.
+    /// Reader `n` asks only member `n`. One more reader, the last, asks all members.
     pub(crate) readers: Vec<Reader>,
     rng: Rng,
     writes_begun: u64,

@@ -7,14 +7,15 @@ use crate::message::{Message, messages};
 use crate::open_enum::open_enum;
 use crate::position::StreamId;
 
-/// Term length in bytes of all streams that carry queries or answers.
+/// Term buffer length in bytes of all streams that carry queries or answers.
 pub const TERM_LENGTH: i32 = 1 << 20;
-/// Maximum length of a query or an answer in bytes. A message may have an eighth of the term
-/// length, and the rest of that is for the header and the client's principal.
+/// Maximum length of a query or an answer in bytes. A message may have an eighth of the term buffer
+/// length, 128 KiB. The remaining 8 KiB are for the header and the client's principal.
 pub const PAYLOAD_LENGTH_MAX: usize = 120 << 10;
 
-/// The IPC stream on which a module sends queries to one service. It depends on the stream of the
-/// module's commands, so that clusters that share a driver have different streams.
+/// The IPC stream on which a consensus module sends queries to one service. Its id depends on
+/// `service_stream_id`, the stream of the module's commands to its services, so that clusters that
+/// share a driver have different streams.
 #[must_use]
 pub const fn query_stream(service_stream_id: i32, service_id: i32) -> StreamId {
     let offset = service_stream_id.wrapping_mul(100).wrapping_add(service_id);
@@ -59,8 +60,8 @@ messages! {
     /// Messages between members, on the consensus stream. `member_id` is the sender, and
     /// `incarnation` identifies the sender's directory.
     pub enum MemberRead: schema 111 version 17 {
-        /// A follower of this term asks the leader for a read position. `run_id` is a random number
-        /// that changes with each start of the follower.
+        /// A follower in this leadership term asks the leader for a read position. `run_id` is a
+        /// random number that changes with each start of the follower.
         ReadPositionRequest = 1300 {
             run_id: i64,
             request_id: i64,
@@ -68,14 +69,15 @@ messages! {
             incarnation: i64,
             member_id: i32,
         }
-        /// The position includes everything that was committed before the request was sent.
+        /// The leader's answer. Everything that was committed before the request was sent lies
+        /// before `log_position`.
         ReadPositionResponse = 1301 {
             run_id: i64,
             request_id: i64,
             log_position: i64,
             member_id: i32,
         }
-        /// The leader asks whether the receiver still follows it.
+        /// The leader asks whether the receiver is still its follower.
         LeadershipProbe = 1302 { leadership_term_id: i64, round: i64, member_id: i32 }
         /// The sender followed the leader of this term when the probe of this round arrived.
         LeadershipConfirmation = 1303 {
@@ -91,7 +93,8 @@ messages! {
     /// Messages of a client to any member, on the ingress stream.
     pub enum FromQueryClient<'a>: schema 111 version 17 {
         /// Opens a query session, or checks that it is still open. The client chooses the id at
-        /// random. Query sessions are not in the log, and only one member knows each of them.
+        /// random. Query sessions are not in the log, so only the member that opened a session
+        /// knows it.
         QueryConnect = 1304 {
             session_id: i64,
             response_stream_id: i32,
@@ -112,7 +115,7 @@ messages! {
             status: SessionStatus,
             is_leader: bool,
         } [detail]
-        /// Answers [`QueryRequest`]. The service had executed the log up to the position.
+        /// Answers [`QueryRequest`]. The service had executed the log up to `log_position`.
         QueryResponse = 1308 {
             session_id: i64,
             query_id: i64,

@@ -5,7 +5,7 @@ use crate::cluster::log::CLUSTER_ACTION_FLAGS_STANDBY_SNAPSHOT;
 use crate::message::messages;
 
 /// Parameter of a recorded channel: the archive records at most this many bytes per second, and
-/// syncs the recording apart from those without this parameter.
+/// syncs the recording separately from recordings without this parameter.
 pub const RECORD_RATE_KEY: &str = "record-rate";
 /// Parameter of a recorded channel: the recording is a snapshot of the cluster with this id.
 pub const SNAPSHOT_OF_KEY: &str = "snapshot-of";
@@ -35,9 +35,9 @@ messages! {
         /// `i64` for each recording of the snapshot: the module's first, then those of the services
         /// from 0 on. It is empty if the sender has no snapshot.
         SnapshotStatus = 1020 {
-            /// The term in which the sender leads or follows; -1 during an election.
+            /// The leadership term in which the sender leads or follows; -1 during an election.
             leadership_term_id: i64,
-            /// Up to where the sender's consensus module has applied the log.
+            /// The position up to which the sender's consensus module has applied the log.
             log_position: i64,
             /// End of the sender's recording of the log.
             append_position: i64,
@@ -47,7 +47,8 @@ messages! {
             snapshot_timestamp: i64,
             cluster_id: i32,
             member_id: i32,
-            /// Whether the receiver has to send its own status for a while.
+            /// Whether the sender asks for the receiver's status. The receiver sends it regularly
+            /// while such a request is recent.
             wants_status: bool,
             /// Whether the sender is a follower that could take a snapshot alone.
             can_take: bool,

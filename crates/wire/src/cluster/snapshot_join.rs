@@ -1,4 +1,4 @@
-//! The counters that show how far a member has come when it joins its cluster from a snapshot of
+//! The counters that show the progress of a member that joins its cluster from a snapshot of
 //! another member (docs/membership.md). Aeron has no such counters.
 //!
 //! The key of each counter is the cluster id, an `i32`. The counters exist from the beginning of

@@ -7,11 +7,12 @@ use crate::open_enum::open_enum;
 open_enum! {
     /// Whether a member can serve the cluster, as it reports in a [`ReadinessReport`].
     pub enum Readiness {
-        /// The member takes part in an election, or has not applied the log up to the position.
+        /// The member takes part in an election, or has not applied the log up to the position in
+        /// the query.
         Behind = 0,
-        /// The member is in service, and has applied the log up to the position.
+        /// The member is in service, and has applied the log up to the position in the query.
         Ready = 1,
-        /// The member is about to end.
+        /// The member is about to shut down.
         Closing = 2,
     }
 }
@@ -31,8 +32,8 @@ open_enum! {
 messages! {
     /// Messages between members, on the consensus stream.
     pub enum MemberTransfer: schema 111 version 17 {
-        /// Asks whether the receiver is in service in this term or a later one, and has applied the
-        /// log up to this position.
+        /// Asks whether the receiver is in service in this leadership term or a later one, and has
+        /// applied the log up to this position.
         ReadinessQuery = 1100 { leadership_term_id: i64, log_position: i64, member_id: i32 }
         /// Answer to [`ReadinessQuery`], with the term and the position of the query.
         ReadinessReport = 1101 {
@@ -56,7 +57,8 @@ messages! {
             notice_id: i64,
             kind: NoticeKind,
         }
-        /// The client has received the notice. It follows all earlier messages of the session.
+        /// The client has received the notice. The leader receives this acknowledgement after all
+        /// messages that the client sent earlier in the session.
         TransferAck = 1104 { leadership_term_id: i64, cluster_session_id: i64, notice_id: i64 }
     }
 }

@@ -13,7 +13,7 @@
 
 use super::{split_marked, with_mark};
 
-/// Start values for the marks: random numbers.
+/// Initial values of the checksum in the mark, one for each kind of message. They are arbitrary.
 const REPORT: u64 = 0x6b1e_d94a_07c3_85f2;
 const STATUS: u64 = 0x3fa8_51d6_e27b_0c49;
 const ACKNOWLEDGEMENT: u64 = 0xc45d_7e90_b836_1fa3;
@@ -35,19 +35,19 @@ pub struct ReportHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DeliveryState {
-    /// The reports follow.
+    /// The service sends the reports to this session.
     Delivering,
     /// A newer session receives the reports.
     Superseded,
-    /// The client has named a report that the service has never sent.
+    /// The client has acknowledged a report that the service has never sent.
     UnknownNumber,
     /// The service does not allow the session to receive these reports, or has no room for another
-    /// recipient. Also stands for the states of later versions.
+    /// recipient. Unknown states of later versions are also decoded as this one.
     Refused,
 }
 
 /// The service's answer to an [`Acknowledgement`] that asks for reports. The service also sends it
-/// when it discards reports or changes the session.
+/// when it discards reports, refuses a session, or moves the delivery to another session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub struct ReportStatus {

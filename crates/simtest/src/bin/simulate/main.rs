@@ -123,11 +123,12 @@ enum ClusterBug {
     CommitBeyondRecorded,
     /// Members purge their log because of a snapshot that no quorum has.
     PurgeWithoutQuorum,
-    /// Members enter a copied snapshot with the recording ids of the member that took it.
+    /// Members list a copied snapshot under the recording ids of the member that took it.
     CopyWithForeignIds,
     /// Leaders hand over their leadership before their whole log is committed.
     HandOverUndrained,
-    /// Members that join from a snapshot do not record the terms before that of the snapshot.
+    /// Members that join from a snapshot do not record the leadership terms before the snapshot's
+    /// term.
     JoinWithoutOlderTerms,
 }
 

@@ -6,17 +6,21 @@ use crate::message::{message, messages};
 
 /// Value of [`MachineNotice::kind`]: the sender only passes on the replacements that it knows.
 pub const ANNOUNCEMENT: u8 = 0;
-/// Value of [`MachineNotice::kind`]: the sender asks to replace the machine of its member id.
+/// Value of [`MachineNotice::kind`]: the sender asks to replace the machine that now has the
+/// sender's member id.
 pub const REQUEST: u8 = 1;
-/// Value of [`MachineNotice::kind`]: the machine that a request wants to replace does not answer.
+/// Value of [`MachineNotice::kind`]: the sender agrees to a request, because the old machine does
+/// not answer.
 pub const CONSENT: u8 = 2;
-/// Value of [`MachineNotice::kind`]: the machine that a request wants to replace may still run.
+/// Value of [`MachineNotice::kind`]: the sender objects to a request, because the old machine may
+/// still run.
 pub const OBJECTION: u8 = 3;
 
 message! {
-    /// The machine that has last replaced another one as a member.
+    /// The current machine of a member whose machine has been replaced.
     Machine {
-        /// Counts the replacements of the member. Of two entries, the higher one is in force.
+        /// Counts the replacements of the member. Of two entries for a member, the one with the
+        /// higher generation applies.
         generation: i32,
     } [
         /// Id and endpoints, as in `aeron.cluster.members`.
@@ -30,7 +34,8 @@ messages! {
         /// A request to replace a machine, the answer to one, or an announcement. Each of them also
         /// lists the replacements that the sender knows.
         MachineNotice = 9020 {
-            /// A random number of the requesting process, which answers repeat; 0 in announcements.
+            /// A random number that the requesting process chooses. An answer has the number of its
+            /// request, and an announcement has 0.
             request_id: i64,
             cluster_id: i32,
             /// [`ANNOUNCEMENT`], [`REQUEST`], [`CONSENT`] or [`OBJECTION`].
