@@ -1,8 +1,8 @@
 //! Limits the rate at which a recording is written, if its channel has the parameter `record-rate`.
 //!
 //! The recorder writes a paced recording in short blocks, and lets only a few of them wait for a
-//! sync. So the disk never has much of its data to write before the data of other recordings. Flow
-//! control slows the publisher down to the same rate.
+//! sync. So the data of other recordings never waits long for the disk. Flow control slows the
+//! publisher down to the same rate.
 
 use runtime::config::Setting as _;
 use wire::cluster::retention::RECORD_RATE_KEY;
@@ -11,7 +11,7 @@ use wire::uri::ChannelUri;
 
 use crate::control::refusal::Refusal;
 
-/// Longest block in bytes. It is longer than the longest frame.
+/// Maximum length of a block in bytes. Even the longest data frame fits into such a block.
 const BLOCK_LENGTH_MAX: usize = 128 << 10;
 /// No block is written while this many bytes wait for a sync.
 const UNSYNCED_LENGTH_MAX: i64 = 512 << 10;
@@ -42,7 +42,7 @@ impl Pace {
     }
 
     /// The longest block that may be written now, in bytes; `None` if the recording has to wait.
-    /// `unsynced` is the number of its bytes that wait for a sync.
+    /// `unsynced` is the number of the recording's bytes that wait for a sync.
     pub(crate) fn block_length_max(&self, unsynced: i64, now: Nanos) -> Option<usize> {
         (self.next_write <= now && unsynced < UNSYNCED_LENGTH_MAX).then_some(BLOCK_LENGTH_MAX)
     }
@@ -54,7 +54,8 @@ impl Pace {
         self.next_write = self.next_write.max(now - DELAY_MAX) + duration;
     }
 
-    /// When the next block may be written; `Nanos::MAX` if that time has come.
+    /// When the next block may be written; `Nanos::MAX` if that time has come, because the recorder
+    /// then needs no deadline to wake up.
     pub(crate) fn due(&self, now: Nanos) -> Nanos {
         if self.next_write > now { self.next_write } else { Nanos::MAX }
     }

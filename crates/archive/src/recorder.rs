@@ -60,7 +60,7 @@ struct Session {
     pace: Option<Pace>,
 }
 
-/// A queue for syncs, which runs one at a time.
+/// A background queue that runs one sync at a time.
 struct SyncQueue {
     jobs: Box<dyn Background>,
     in_flight: Option<SyncInFlight>,
@@ -81,15 +81,16 @@ pub(crate) struct Recorder {
     store: Store,
     sync_level: crate::config::SyncLevel,
     block_length_max: usize,
-    /// The syncs of recordings without a pace, and those of recordings with one. Separate from the
-    /// queue for segments, so that syncs do not wait while segments are filled with zeros.
+    /// One queue for the syncs of recordings without a pace, and one for those with a pace. Both
+    /// are separate from `segment_jobs`, so that syncs do not wait while segments are filled with
+    /// zeros.
     syncs: [SyncQueue; 2],
     /// Queue for creating and removing segments.
     segment_jobs: Box<dyn Background>,
     /// Prepared segments of recordings that have ended and may soon be extended.
     spares: KeptSpares,
     cache_limit: CacheLimit,
-    /// Queue for dropping cached pages. Separate from the other two, because the host may need a
+    /// Queue for dropping cached pages. Separate from the other queues, because the host may need a
     /// long time for it.
     cache_jobs: Box<dyn Background>,
     dropping_pages: Option<Ticket>,
@@ -104,7 +105,7 @@ impl Recorder {
     pub(crate) fn new(store: &Store, config: &StorageConfig, ports: &Ports) -> Self {
         let has_large_folios = || store.files.has_large_folios(&store.directory);
         // The kernel allocates folios only for pages that are not cached yet. An archive that syncs
-        // fills each segment with zeros before it is used, so all pages are cached already.
+        // usually fills each segment with zeros before it is used, so all pages are cached already.
         let uses_large_folios = config.file_sync_level.kind().is_none()
             && config.large_folios.unwrap_or_else(has_large_folios);
         Self {

@@ -175,7 +175,7 @@ impl Writer {
     }
 
     /// Sets whether an archive that syncs fills the next segment with zeros before it is used. That
-    /// makes later syncs faster, but keeps the disk busy for a moment. On until the first call.
+    /// makes later syncs faster, but keeps the disk busy for a moment. The default is on.
     pub(crate) fn fill_segments_ahead(&mut self, is_enabled: bool) {
         self.fills_ahead = is_enabled;
     }

@@ -1,4 +1,4 @@
-//! Tests of what a cluster needs to keep its disk use flat: paced recordings, and deletions that
+//! Tests of what a cluster needs to keep its disk use bounded: paced recordings, and deletions that
 //! leave nothing behind and delay no extension.
 
 #![allow(clippy::unwrap_used)] // Test helpers may panic.

@@ -4,7 +4,7 @@ use std::{mem, ptr};
 
 use coracle::connection::Received;
 
-// The kinds, as in the header.
+// Values of the field `kind`, as in the header.
 const ANSWER: i32 = 1;
 const MESSAGE: i32 = 2;
 const NEW_LEADER: i32 = 3;

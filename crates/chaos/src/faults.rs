@@ -34,11 +34,11 @@ enum FaultKind {
     DropRandom,
     /// The leader is asked for a snapshot. This is no fault, but changes what a restart has to do.
     Snapshot,
-    /// The leader is asked for a snapshot that one follower takes.
+    /// The leader is asked to let one follower take a snapshot.
     FollowerSnapshot,
     /// The leader is asked to transfer its leadership.
     Transfer,
-    /// SIGTERM to a member, which must end in order. It is started again some time later.
+    /// SIGTERM to a member, which must shut down cleanly. It is started again some time later.
     Terminate,
     /// SIGKILL to a member, which is started again some time later with an empty disk.
     ReplaceDisk,

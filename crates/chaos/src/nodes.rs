@@ -39,8 +39,9 @@ impl Service {
         }
     }
 
-    /// The value of `--snapshot-log-length`: the log of a few seconds. So a member that was away
-    /// for some seconds may find that the others have purged the log that it needs.
+    /// The value of `--snapshot-log-length`: about as much as the log grows in a few seconds. So a
+    /// member that was down for some seconds may find that the others have purged the part of the
+    /// log that it needs.
     const fn snapshot_log_length(self) -> &'static str {
         match self {
             Self::OrderBook => "1m",
@@ -325,7 +326,7 @@ impl Nodes {
         node.counters.as_ref().map(Status::read)
     }
 
-    /// Starts a command of `coracle` for a member, and does not wait for it.
+    /// Starts a command of `coracle` for a member, and does not wait for the command to end.
     ///
     /// # Errors
     /// The process cannot be created.

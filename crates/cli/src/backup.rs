@@ -29,13 +29,14 @@ pub(crate) struct Arguments {
     /// How often to look for a new snapshot [default: 60s]. The log is copied continuously.
     #[arg(long, value_parser = Nanos::parse)]
     interval: Option<Nanos>,
-    /// How many snapshots to keep. Older ones, and the log before them, are deleted [default: all].
+    /// How many snapshots to keep. Older ones, and the log before the oldest kept one, are deleted
+    /// [default: all].
     #[arg(long, value_name = "COUNT")]
     keep_snapshots: Option<u32>,
     /// Directory of the backup's media driver [default: in shared memory, if that has room].
     #[arg(long, value_name = "DIRECTORY")]
     aeron_directory: Option<PathBuf>,
-    /// File with the secret of the cluster, if it demands one.
+    /// File with the secret of the cluster, if the cluster requires one.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
     #[command(flatten)]

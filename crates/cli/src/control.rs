@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
 pub(crate) struct SnapshotArguments {
     #[command(flatten)]
     request: Arguments,
-    /// Let one follower take the snapshot while the others serve. They copy it afterwards.
+    /// Let one follower take the snapshot while the others serve. They then copy the snapshot.
     #[arg(long)]
     follower: bool,
 }

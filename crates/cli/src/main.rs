@@ -1,4 +1,4 @@
-//! Layer 8 of ARCHITECTURE.md: the `coracle` program. ARCHITECTURE.md describes the layers.
+//! Layer 8 of ARCHITECTURE.md: the `coracle` program.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout, clippy::print_stderr)] // The program prints to the terminal.
@@ -62,7 +62,7 @@ enum Command {
     Node(Box<node::Arguments>),
     /// Keep a copy of the log and the snapshots of a cluster, until SIGINT or SIGTERM.
     Backup(backup::Arguments),
-    /// Keep such a copy, and run the service of the cluster behind it, until SIGINT or SIGTERM.
+    /// Keep a backup of a cluster and run its service on the copied log, until SIGINT or SIGTERM.
     Standby(Box<node::StandbyArguments>),
     /// Print the state of a member, an archive or a driver: role, leader, positions and errors.
     Describe(describe::Arguments),

@@ -49,7 +49,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     ))
 }
 
-/// The name must suit Cargo, and Docker as the name of an image.
+/// The last part of `directory`. It must be valid as the name of a Cargo package and of a Docker
+/// image.
 fn package_name(directory: &Path) -> Result<&str, String> {
     let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let is_allowed = |letter| matches!(letter, 'a'..='z' | '0'..='9' | '-' | '_');
@@ -63,9 +64,9 @@ fn package_name(directory: &Path) -> Result<&str, String> {
     Ok(name)
 }
 
-/// The key and value in Cargo.toml that say where the crate `coracle` is.
+/// The key and value in Cargo.toml that locate the crate `coracle`.
 fn source(arguments: &Arguments) -> Result<String, Failure> {
-    // TOML accepts the strings of JSON.
+    // Quotes the value as a JSON string, which is also a valid TOML string.
     if let Some(url) = &arguments.git {
         if !url.contains("://") {
             let examples = "https://host/coracle.git, ssh://git@host/coracle.git or file:///path";
@@ -90,7 +91,7 @@ fn write_files(directory: &Path, name: &str, source: &str) -> io::Result<()> {
     fs::create_dir(directory.join("tests"))?;
     for (path, content) in FILES {
         let mut content = content.to_string();
-        // In Rust sources, such braces belong to format strings.
+        // Rust sources have no placeholders: there, `{name}` would be part of a format string.
         if !path.ends_with(".rs") {
             let version = env!("CARGO_PKG_RUST_VERSION");
             content = content.replace("{name}", name).replace("{rust_version}", version);

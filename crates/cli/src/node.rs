@@ -73,20 +73,20 @@ pub(crate) struct Arguments {
     /// Take a snapshot when the log has grown by this much, such as 1g [default: never].
     #[arg(long, value_name = "SIZE", value_parser = u64::parse)]
     snapshot_log_length: Option<u64>,
-    /// Which members take these snapshots: all, or one follower while the others serve [default:
-    /// all].
+    /// Which members take automatic snapshots: all, or one follower while the others serve
+    /// [default: all].
     #[arg(long, value_name = "all|follower", value_parser = SnapshotBy::parse)]
     snapshot_by: Option<SnapshotBy>,
     /// Keep this many snapshots. Remove older ones, and the log before the oldest kept one
     /// [default: keep everything].
     #[arg(long, value_name = "COUNT", value_parser = u32::parse)]
     keep_snapshots: Option<u32>,
-    /// Replace the machine of this member, which has ended. The other members learn this machine's
-    /// endpoints from it: see docs/membership.md.
+    /// Take the place of this member's old machine, which must no longer run. This node sends its
+    /// endpoints to the other members: see docs/membership.md.
     #[arg(long)]
     replace: bool,
     /// Make the standby or backup in this directory the only member of a new cluster, after the old
-    /// one was lost: see docs/backup.md.
+    /// cluster was lost: see docs/backup.md.
     #[arg(long, conflicts_with = "replace")]
     promote: bool,
     /// With --promote: do not check whether the old cluster still answers.

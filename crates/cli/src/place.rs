@@ -7,7 +7,7 @@ use coracle::os;
 
 use crate::{Directory, Failure, output};
 
-/// Selects a driver, and perhaps its archive and its member.
+/// Selects a place: a driver, and the archive and the cluster member that use it, if any.
 #[derive(clap::Args)]
 pub(crate) struct PlaceSelector {
     /// The directory of a node, a member, an archive or a driver, or a node's configuration file
@@ -28,8 +28,8 @@ impl PlaceSelector {
         Ok(place)
     }
 
-    /// If PLACE has a member, names its leader on standard error. Call this after the command has
-    /// printed its result.
+    /// If PLACE has a member, prints the id of its leader on standard error. Call this after the
+    /// command has printed its result.
     ///
     /// # Errors
     /// See [`check_member`].

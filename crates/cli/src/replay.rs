@@ -24,7 +24,7 @@ pub(crate) struct Arguments {
     /// (.toml). The node may be running.
     #[arg(value_name = "PLACE")]
     place: PathBuf,
-    /// Run the service of this program, whose main function is coracle::run_service.
+    /// Run the service of this program, whose main function calls coracle::run_service.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
     /// Run a service of `coracle node` instead: echo or order-book.

@@ -1,5 +1,5 @@
-//! Tests of processes of `coracle` that stand for machines, with the addresses `127.0.0.N`. Tests
-//! name a machine by its `N`.
+//! Tests of machine replacement and standbys. Each machine is a process of `coracle` with the
+//! address `127.0.0.N`. Tests name a machine by its `N`.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -49,7 +49,8 @@ impl Machines {
         }
     }
 
-    /// Runs `coracle` with these words, and with the directories and ports of a machine.
+    /// Runs `coracle` with the arguments in `words`, and with the directories and ports of a
+    /// machine.
     fn spawn(&mut self, number: u8, words: &str) {
         self.kill(number);
         let mut command = Command::new(PROGRAM);
@@ -108,7 +109,8 @@ impl Machines {
         records.find(|it| it.type_id == CounterTypeId(echo::GAUGE_TYPE)).map(|it| it.value)
     }
 
-    /// Sends messages until one is answered. The client knows only member 0, on this machine.
+    /// Sends messages until one is answered. The client knows only member 0, which must run on
+    /// machine `number`.
     #[track_caller]
     fn echo(&mut self, number: u8) {
         self.until("an answer", |it| {

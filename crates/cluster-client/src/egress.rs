@@ -17,8 +17,8 @@ pub enum EgressEvent<'a> {
         /// The message without its header.
         payload: &'a [u8],
     },
-    /// Another member leads, or the same one in a new term. Messages that were on their way to or
-    /// from the old leader may be lost.
+    /// Another member leads, or the same one in a new leadership term. Messages that were on their
+    /// way to or from the old leader may be lost.
     NewLeader {
         /// The new leadership term.
         leadership_term_id: i64,
@@ -45,7 +45,7 @@ pub(crate) enum SessionUpdate<'a> {
     NewLeader { leadership_term_id: i64, leader_member_id: i32, endpoints: &'a [u8] },
     /// The cluster has closed the session.
     Closed { detail: &'a [u8] },
-    /// The leader hands over its leadership, or has abandoned that.
+    /// The leader is transferring its leadership, or has abandoned the transfer.
     Transfer(TransferNotice),
     /// The message is for another session, has an unknown type, or changes nothing.
     Ignored,

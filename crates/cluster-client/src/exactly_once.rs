@@ -92,8 +92,8 @@ pub enum ExactlyOnceEvent<'a> {
         /// The message.
         payload: &'a [u8],
     },
-    /// Another member leads, or the same one in a new term. Messages that services sent around that
-    /// time may be lost.
+    /// Another member leads, or the same one in a new leadership term. Messages that services sent
+    /// around that time may be lost.
     NewLeader {
         /// The new leadership term.
         leadership_term_id: i64,

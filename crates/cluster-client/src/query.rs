@@ -30,7 +30,7 @@ const FRAGMENT_LIMIT: usize = 256;
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
 /// Added to the egress stream id, so that a session with the cluster can use the same endpoint.
 const RESPONSE_STREAM_OFFSET: i32 = 1_000;
-/// The attempt timeout of a query doubles with each attempt, this many times.
+/// The attempt timeout of a query doubles with each attempt, at most this many times.
 const DOUBLINGS_MAX: u32 = 3;
 
 /// Options of a [`QueryClient`].
@@ -80,7 +80,7 @@ pub enum QueryFailure {
     TooLong { length: usize, max: usize },
     #[error("{window} queries already wait for answers")]
     WindowFull { window: usize },
-    /// All members that accept the client have said so.
+    /// Every member with an open session has reported that its service answers no queries.
     #[error("the service answers no queries: it has to implement ClusteredService::query")]
     Unsupported,
     #[error("the query was refused: {reason}")]
@@ -186,7 +186,7 @@ impl QueryClient {
     }
 
     /// Queues a query, and returns the id with which [`QueryClient::poll`] reports its result. The
-    /// answer reflects every message that any client had an answer to before this call.
+    /// answer reflects every message whose answer any client had received before this call.
     ///
     /// # Errors
     /// The query is too long, or the window is full.
@@ -311,7 +311,9 @@ impl Router {
         }
     }
 
-    /// The last leader gets no queries, so only the next leader can show that it is a follower.
+    /// Stores the role that a member has reported. A new leader marks all other members as
+    /// followers: the old leader usually gets no queries, so it would not report its new role
+    /// itself.
     fn set_role(&mut self, index: usize, is_leader: bool) {
         if is_leader {
             self.members.iter_mut().for_each(|member| member.is_leader = false);
@@ -350,7 +352,7 @@ impl Router {
         None
     }
 
-    /// Ends the queries that cannot succeed, and queues those again whose attempt has failed.
+    /// Ends the queries that cannot succeed, and requeues those whose attempt has failed.
     fn check(
         &mut self,
         options: &QueryOptions,

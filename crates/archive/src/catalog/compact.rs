@@ -43,7 +43,7 @@ impl Catalog {
             compacted.extend_from_slice(&content[entry.offset as usize..][..entry.frame_length]);
         }
         if self.file.is_logged() {
-            // The rest of the file contains only zeros already.
+            // Overwrites the old entries with zeros. The rest of the file has only zeros already.
             compacted.resize(content.len(), 0);
             self.file.write(&compacted, 0)?;
         } else {

@@ -180,8 +180,8 @@ impl Conductor {
             return;
         }
         self.on_deleted(index);
-        // After a crash, the entry of a deleted recording shows that its remaining files can be
-        // removed. So entries are dropped only while no files are being deleted.
+        // After a crash, the next start needs the catalog entry of a deleted recording to remove
+        // its remaining files. So such entries are dropped only while no files are being deleted.
         if self.deletions.is_empty()
             && let Err(error) = self.catalog.drop_deleted_entries()
         {

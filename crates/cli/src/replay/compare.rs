@@ -1,8 +1,9 @@
 //! Compares two builds of a service over one log, and finds the first event at which they differ.
 //!
-//! Outputs are compared after every event. States are compared only at checkpoints, because a
-//! snapshot of a large state takes long. After a difference, further passes place their checkpoints
-//! between the last equal state and the difference, until only one event lies between them.
+//! Outputs are compared after every event. States are compared only after certain numbers of
+//! events, called checkpoints, because a snapshot of a large state takes long. After a difference,
+//! further passes place their checkpoints between the last equal state and the difference, until
+//! only one event lies between them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -20,7 +21,7 @@ const CHECKPOINTS: u64 = 64;
 /// At most this many differing records of each state are printed.
 const RECORDS_SHOWN: usize = 8;
 
-/// Result of a pass. Places in the log are given as the number of events up to there.
+/// Result of a pass. `count` and `equal` count events from the start of the replay.
 enum Outcome {
     Equal {
         count: u64,

@@ -9,14 +9,14 @@ use coracle::replay::{Batch, EventText, StateText, WORKER_FLAG, Worker, WorkerEr
 use super::source::{Messages, Source};
 use crate::Failure;
 
-/// A batch has at most this many events, and ends once it has [`BATCH_LENGTH`] bytes. The programs
-/// keep a batch in memory.
+/// A batch has at most this many events, and ends once it has [`BATCH_LENGTH`] bytes. The process
+/// of each build keeps a whole batch in memory.
 const BATCH_EVENTS: u64 = 4_096;
 const BATCH_LENGTH: usize = 4 << 20;
 
-/// A program with a service.
+/// A build of a service: the program that runs it.
 pub(super) enum Build {
-    /// The name of a service of this program.
+    /// A service that is built into `coracle`, by its name.
     BuiltIn(String),
     Program(PathBuf),
 }
@@ -25,7 +25,7 @@ impl Build {
     fn command(&self) -> Result<Command, Failure> {
         let (program, arguments) = match self {
             Self::BuiltIn(name) => (std::env::current_exe()?, vec!["replay-worker", name]),
-            // A file in the current directory counts before a program of that name in PATH.
+            // A file in the current directory takes precedence over a program of that name in PATH.
             Self::Program(path) if path.is_file() => {
                 (std::path::absolute(path)?, vec![WORKER_FLAG])
             }
@@ -79,13 +79,14 @@ impl<'a> Pass<'a> {
         self.count
     }
 
-    /// Log position after the last of these events.
+    /// Log position after the last event that the builds have been given.
     pub(super) const fn position(&self) -> i64 {
         self.position
     }
 
-    /// Lets the builds execute more events, but not beyond `count_max` in all. Returns the result
-    /// of each build; `None` if there are no such events.
+    /// Lets the builds execute the next batch, so that they have executed at most `count_max`
+    /// events in total. Returns the result of each build; `None` if that count or the end of the
+    /// log was already reached.
     pub(super) fn next_batch(&mut self, count_max: u64) -> Result<Option<Vec<Batch>>, Failure> {
         let (before, mut length) = (self.count, 0);
         while self.count < count_max.min(before + BATCH_EVENTS) && length < BATCH_LENGTH {

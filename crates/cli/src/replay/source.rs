@@ -26,7 +26,7 @@ use crate::recordings::{ReadOnlyFiles, store};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Oldest,
-    /// At the last start that is possible at or before this log position.
+    /// At the last snapshot at or before this log position, or else at the start of the log.
     AtOrBefore(i64),
 }
 
@@ -40,8 +40,8 @@ impl Origin {
         }
     }
 
-    /// Chooses one of the positions at which a replay can begin, which are ascending. The replay
-    /// has to end at `to`.
+    /// Chooses one of `starts`, the ascending positions at which a replay can begin. The replay
+    /// ends at `to`, so it cannot begin later.
     fn choose(self, starts: &[i64], to: i64) -> Result<i64, String> {
         let oldest = *starts.first().ok_or(
             "the start of the log is purged, and there is no snapshot of the service from which \
@@ -163,7 +163,7 @@ impl fmt::Display for Source {
 
 /// Reads the messages of a recording, and joins their fragments.
 pub(super) struct Messages<'a> {
-    /// What the recording is, for errors.
+    /// "log" or "snapshot", for error messages.
     name: &'static str,
     frames: FrameReader<'a>,
     /// Position up to which frames were read.
@@ -176,7 +176,7 @@ pub(super) struct Messages<'a> {
 impl Messages<'_> {
     /// The next message, and the position after it.
     pub(super) fn next(&mut self) -> Result<Option<(i64, &[u8])>, Failure> {
-        // A leader may have failed in the middle of a message. The next message replaces that one.
+        // A leader may have failed in the middle of a message. Such fragments are dropped.
         let mut has_begun = false;
         while self.position < self.end {
             let frame = self.frames.next_frame().map_err(|it| format!("{}: {it}", self.name))?;

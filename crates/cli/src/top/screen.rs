@@ -52,7 +52,7 @@ impl Reading {
             .then(|| increase as f64 * 1000.0 / elapsed_ms as f64)
     }
 
-    /// The mean since the previous status; `None` if the member has measured none.
+    /// The mean commit latency since the previous status; `None` if the member has measured none.
     fn commit_latency_ns(&self) -> Option<f64> {
         let sum = self.rate(|status| Some(status.consensus()?.commit_latency?.sum_ns))?;
         let count = self.rate(|status| Some(status.consensus()?.commit_latency?.sample_count))?;

@@ -73,7 +73,7 @@ fn a_changed_matching_rule_is_found_at_the_first_order_that_differs() {
     assert!(with_remainder.contains("Place { id: "));
     assert!(compare(&cancels, 1).contains(with_remainder));
 
-    // The first order that takes only a part of a resting one changes the state, but no answer.
+    // The first order that fills only a part of a resting order changes the state, but no answer.
     let states = replay(member, &["--program", &same, "--compare", &loses], 1);
     assert!(states.contains("the states differ first after event"));
     assert!(states.contains(first_event(&events, |it| has_traded(it) && it.contains("open: 0"))));

@@ -51,7 +51,7 @@ enum Rule {
     LosesPriority,
 }
 
-/// An order book with the messages of the demo's. It cannot start from a snapshot.
+/// An order book that uses the same messages as the demo's. It cannot start from a snapshot.
 #[derive(Default)]
 struct Exchange {
     rule: Rule,
@@ -125,7 +125,8 @@ impl ClusteredService for Exchange {
     }
 }
 
-/// Answers each message by way of a timer and a service message, with the bytes counted so far.
+/// Counts the bytes of client messages. Each such message starts a timer, the timer sends a service
+/// message, and that message makes the service send the count to all clients.
 #[derive(Default)]
 pub(crate) struct Reminder {
     bytes: usize,

@@ -5,7 +5,7 @@ use std::io::Write as _;
 
 use coracle::ClusterConnection;
 
-/// The `hosts` of the members, unless the environment variable `MEMBERS` names others.
+/// The members' hosts, as in `member0.toml`. The environment variable `MEMBERS` overrides them.
 const MEMBERS: &str = "127.0.0.1,127.0.0.1,127.0.0.1";
 
 fn main() -> Result<(), Box<dyn Error>> {

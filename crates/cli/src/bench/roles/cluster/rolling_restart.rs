@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
 /// How long the client continues to send after the last restart, and then waits for echoes.
 const FINAL_SPAN: Nanos = Nanos::from_secs(1);
 
-/// A member that prints `SERVING` once it is in service, and ends in order on SIGTERM.
+/// A member that prints `SERVING` once it is in service, and shuts down cleanly on SIGTERM.
 pub(in crate::bench::roles) fn restartable_member(options: &Options) -> Result<(), Failure> {
     let stop = os::signal::termination()?;
     let node = launch_member(options)?;
@@ -60,7 +60,7 @@ impl Echoes {
 }
 
 /// A client that sends numbered messages at a fixed rate. It offers a message again only if the
-/// session has refused it, and does not make up for the time in which that happens.
+/// session has refused it, and does not send faster afterwards to make up for the lost time.
 struct CountingClient {
     sessions: Sessions,
     interval: Nanos,
@@ -94,7 +94,7 @@ impl CountingClient {
             }
             done => done?,
         };
-        // The number takes the place of the time in a message.
+        // Each message carries its number in the field where other roles put the send time.
         let fragments = sessions.poll(now, |number| echoes.on_echo(number.0, now.mono));
         while self.next_send <= now.mono {
             let number = Nanos(echoes.has_arrived.len().try_into()?);
@@ -110,7 +110,7 @@ impl CountingClient {
     }
 }
 
-/// Sends until the file of the option `done` exists. Then prints the longest time between two
+/// Sends until the file named by the option `done` exists. Then prints the longest time between two
 /// echoes in nanoseconds, and the numbers of lost echoes, doubled echoes and lost sessions.
 pub(in crate::bench::roles) fn count_echoes(options: &Options) -> Result<(), Failure> {
     let has_driver_thread = true;
