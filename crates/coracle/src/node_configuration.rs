@@ -74,7 +74,8 @@ impl NodeConfiguration {
             let cause = "coracle.cluster.access is set too: give only one of them";
             return Err(option.error(&format!("{}={}: {cause}", option.name, option.value)));
         }
-        // An unset variable in a script must not turn a standby into a member.
+        // An empty value often comes from an unset shell variable. It must not turn a standby into
+        // a member.
         if let (None, Some(option)) = (&run.standby_of, merged.given.last("coracle.standby.of")) {
             return Err(option.error(&format!("{} is empty: expected host:port,...", option.name)));
         }
@@ -127,8 +128,9 @@ impl NodeConfiguration {
         text + &self.merged.given.configuration_with(&self.merged.derived_values(&self.config))
     }
 
-    /// The consensus endpoints of the cluster's members, if the node is a standby. A promotion and
-    /// a replacement override the option, so that the standby's file can stay as it is.
+    /// The consensus endpoints of the cluster's members, if the node is a standby. `--promote` and
+    /// `--replace` override `coracle.standby.of`, so that the standby's configuration file can stay
+    /// as it is.
     #[must_use]
     pub fn standby_of(&self) -> Option<&str> {
         let is_promoted =
@@ -137,8 +139,8 @@ impl NodeConfiguration {
     }
 
     /// Starts the node with these services, one for each of [`NodeOptions::service_names`]. Also
-    /// starts its [`Monitor`]. The node may be a standby, or the promotion of one: see
-    /// docs/backup.md.
+    /// starts its [`Monitor`]. Depending on the options, the node runs as a standby, or promotes a
+    /// standby's directory to that of a member: see docs/backup.md.
     ///
     /// # Errors
     /// See [`NodeStartError`].
@@ -170,7 +172,7 @@ impl NodeConfiguration {
         Ok(node)
     }
 
-    /// Says for the log which member or standby the node is, and where its files are.
+    /// Text for the first log line: which member or standby the node is, and where its files are.
     pub(crate) fn role_text(&self) -> String {
         let (member, kind) =
             (&self.config.cluster.member, self.standby_of().map_or("member", |_| "standby"));

@@ -39,8 +39,8 @@ const CLOSE_TIMEOUT: Nanos = Nanos(Consensus::CLOSING_TIMEOUT.0 + Nanos::from_se
 /// Why a node could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeStartError {
-    /// The system provides no random numbers, no sockets or no thread, or a secret file cannot be
-    /// read. Also if a standby cannot start, or its promotion is refused.
+    /// The system provides no random numbers, no sockets or no thread; a secret file cannot be
+    /// read; a standby cannot start; or the promotion of a standby is refused.
     #[error("node cannot start: {0}")]
     System(#[from] io::Error),
     /// See [`LaunchError`].
@@ -234,7 +234,7 @@ impl Node {
     }
 }
 
-/// A thread that will be started: what it steps, and how it idles.
+/// A thread that will be started: its part of the node, its agent, and its idle strategy.
 type PlannedThread = (NodePart, Box<dyn Agent>, IdleStrategy);
 
 /// Returns the [`Relief`] that steps the node while a service is busy, and the threads to start, in
@@ -246,8 +246,8 @@ fn threads_of(
 ) -> (Relief, Vec<PlannedThread>) {
     if threads == Threads::Shared {
         let node = agents.together();
-        // The node sends its messages during the pass. If it yields afterwards, the processes that
-        // wait for them can run on the same core before the next pass.
+        // The node sends its messages during each duty cycle. If it yields afterwards, the
+        // processes that wait for these messages can run on the same core before the next cycle.
         let strategy =
             run.cluster_idle.unwrap_or_else(|| idle.strategy(true)).yielding_after_work();
         let relief = node.relief();
@@ -275,7 +275,8 @@ fn threads_of(
 /// docs/node.md describes the TOML file, and docs/options.md the other arguments and the
 /// environment. The program runs until the cluster is shut down, or a signal asks the program to
 /// end ([`os::signal::termination`]). It writes warnings, events and errors to standard error.
-/// `--help` lists all flags. To give `--version` your own version, use [`ServiceProgram`].
+/// `--help` lists all flags. To make `--version` print the version of your program, use
+/// [`ServiceProgram`].
 ///
 /// `coracle replay` can run the service of such a program over a log: see docs/replay.md.
 pub fn run_service(service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitCode {

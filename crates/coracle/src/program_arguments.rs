@@ -91,8 +91,8 @@ impl ProgramArguments {
         Ok(())
     }
 
-    /// Writes the warnings to standard error. Writes `configuration` to standard output if the user
-    /// wants to see it.
+    /// Writes the warnings to standard error. Writes `configuration` to standard output if
+    /// `--print-configuration` or a property requests that.
     pub(crate) fn report(&self, given: &mut GivenOptions, configuration: &str) {
         given.take_warnings().iter().for_each(|warning| print_to_stderr(warning));
         if self.only_prints || given.is_printed_at_start() {

@@ -5,8 +5,9 @@
 //! coracle replay: reads the recordings -> Worker ==socket==> PROGRAM --replay-worker: serve
 //! ```
 //!
-//! [`run_service`](crate::run_service) calls [`serve`] if its only argument is [`WORKER_FLAG`]. The
-//! socket is the standard input of that program, so the service may print what it likes.
+//! [`run_service`](crate::run_service) calls [`serve`] if the program's only argument is
+//! [`WORKER_FLAG`]. Requests and replies both use the socket, which is the program's standard
+//! input. So the service can write to standard output without disturbing the protocol.
 
 mod protocol;
 mod server;

@@ -208,7 +208,7 @@ pub(crate) fn run_container(
 #[derive(Default)]
 struct ContainerOptions {
     service: Config,
-    /// Those of the container's client of the driver.
+    /// Options of the container's client of the driver.
     aeron: client::Config,
     events: EventOptions,
     idle: Option<IdleStrategy>,

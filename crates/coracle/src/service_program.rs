@@ -134,7 +134,7 @@ impl ServiceProgram {
     }
 }
 
-/// A line that cannot be written is lost.
+/// Appends an event to `file`, or else writes it to standard error. Ignores write errors.
 fn write_event((format, file): (EventFormat, Option<&Path>), level: &str, name: &str, text: &str) {
     let time = utc(os::clock::now().epoch_millis());
     let line = match format {

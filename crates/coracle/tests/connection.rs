@@ -58,7 +58,7 @@ impl ClusteredService for Counter {
     }
 }
 
-/// Sends each message back, and knows nothing of numbers.
+/// Sends each message back. Does not support numbered messages.
 struct PlainEcho;
 
 impl ClusteredService for PlainEcho {
@@ -164,7 +164,8 @@ fn answers_and_other_messages_arrive_and_no_file_is_left() {
 fn dropped_connections_free_their_sessions_at_once() {
     let fixture = Fixture::new(26_020);
     let _node = fixture.launch(Counter::default());
-    // The cluster admits 10 sessions. A refused request would use up a session id.
+    // The cluster admits 10 sessions at a time. A refused connect request would use up a session
+    // id, so consecutive ids show that none was refused.
     let session_ids = (0..12).map(|_| match connect(fixture.options()).unwrap().status() {
         ConnectionStatus::Connected { session_id, .. } => session_id,
         other => panic!("{other}"),
@@ -278,7 +279,7 @@ fn without_a_leader_the_error_names_the_endpoints_and_no_file_is_left() {
 }
 
 /// Sends each numbered message as a report to recipient 7, as many times as its first byte says.
-/// Closes all sessions after the message "\0close".
+/// Closes the sender's session after the message "\0close".
 #[derive(Default)]
 struct Reporter {
     deduplication: Deduplication,

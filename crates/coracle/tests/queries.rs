@@ -112,7 +112,7 @@ fn a_query_sees_the_last_answered_message_or_gets_the_reason_of_its_refusal() {
 fn each_of_many_queries_gets_its_own_answer_while_others_are_cancelled() {
     let fixture = Fixture::new(29_600, Register::default());
     let start = |number: u32| (number, fixture.cluster.start_query(&number.to_le_bytes()).unwrap());
-    // More than are sent at a time.
+    // More than the 4096 queries that a connection sends at a time.
     let mut pending: Vec<_> = (0..10_000).map(start).collect();
     pending.retain(|(number, _)| number % 3 != 0);
     for (number, mut query) in pending {

@@ -16,7 +16,7 @@ const BASE_PORT: u16 = 28_040;
 const MISMATCHES: i32 = 940;
 const COMPARISONS: i32 = 941;
 
-/// Counts messages. Member 2 counts those twice that end with "diverge".
+/// Counts messages. Member 2 counts a message twice if it ends with "diverge".
 struct Counter(u64);
 
 impl ClusteredService for Counter {

@@ -1,5 +1,5 @@
-//! Launches a standby: a [`backup`] that also runs the services of the cluster behind
-//! its copy of the log. docs/backup.md describes its use.
+//! Launches a standby: a [`backup`] that also runs the cluster's services on its copy of the log.
+//! docs/backup.md describes its use.
 
 use cluster::cluster_backup::{self, Report};
 use cluster_service::{ClusteredService, Container, MarkFileError};
@@ -9,15 +9,17 @@ use crate::backup::{self, BackupLaunchError};
 use crate::config::Config;
 use crate::node::Node;
 
-/// How long a standby waits after an error before it asks the next member. Each election ends the
-/// copy of the log, and the services lag behind until it continues.
+/// How long a standby waits after an error before it asks the next member. The time is short
+/// because each election interrupts the copying of the log, and the services lag behind until the
+/// copying continues.
 const COOL_DOWN: Nanos = Nanos::from_millis(500);
 
 /// Why a standby could not be launched. The parts that were already launched are closed again.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StandbyLaunchError {
-    /// A standby runs all services of the cluster in its own process.
+    /// The number of services differs from the configured one. A standby must run all services of
+    /// the cluster in its own process.
     #[error(
         "{given} services are given, but aeron.cluster.service.count={configured}: a standby runs \
          all services in its own process"

@@ -100,8 +100,9 @@ impl Connection {
         number.ok_or_else(|| self.send_timeout(waited))
     }
 
-    /// Returns the next answer to `send`, other message of the service, or event. Returns None if
-    /// nothing arrives within `timeout` seconds. Without a timeout it waits without a limit.
+    /// Returns what arrives next: an answer to `send`, another message of the service, or an event.
+    /// Returns None if nothing arrives within `timeout` seconds. Without a timeout it waits without
+    /// a limit.
     #[pyo3(signature = (timeout = None))]
     fn receive<'py>(
         &self,
@@ -113,13 +114,14 @@ impl Connection {
         received.map(|received| to_object(py, received)).transpose()
     }
 
-    /// Waits for missing answers, and closes the connection even if it raises an exception.
+    /// Waits for missing answers, then closes the connection. If the wait raises an exception, the
+    /// connection is closed nevertheless.
     #[pyo3(signature = (timeout = None))]
     fn close(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<()> {
         let waited = self.timeout(timeout)?;
         let flushed = wait(py, self.cluster()?.flush_async(), waited)
             .and_then(|flushed| flushed.ok_or_else(|| self.answer_timeout(waited)));
-        // The error would only repeat that answers are missing.
+        // The error of `close` would only repeat that answers are missing.
         let _ = py.detach(|| self.cluster.with_timeout(Duration::ZERO).close());
         flushed
     }
@@ -187,7 +189,8 @@ impl Connection {
 }
 
 /// Waits for `future` without holding the GIL; returns `None` after `timeout`. If a signal handler
-/// raises an exception, the future is dropped, which all futures of a connection allow.
+/// raises an exception, the future is dropped. That is safe: all futures of a connection can be
+/// cancelled.
 fn wait<T: Send>(
     py: Python<'_>,
     future: impl Future<Output = Result<T, ConnectionError>> + Send,
@@ -195,7 +198,7 @@ fn wait<T: Send>(
 ) -> PyResult<Option<T>> {
     let mut future = pin!(future);
     let started = coracle::os::clock::now_mono();
-    // A result that is ready saves the release of the GIL. Getting it back can take milliseconds.
+    // Polls once before releasing the GIL, because acquiring the GIL again can take milliseconds.
     let mut result = block_on(future.as_mut(), Duration::ZERO);
     while result.is_none() {
         py.check_signals()?;

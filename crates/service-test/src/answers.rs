@@ -1,4 +1,5 @@
-//! Checks the answers of a service: each request has one, and it is that of the user's model.
+//! Checks the answers of a service: that they are neither missing nor repeated, and equal those of
+//! the user's model. Without a model, only repeated answers to numbered requests are found.
 
 use cluster_service::trace::{LogEvent, Output, Payload};
 use cluster_service::{Admission, ClusterSessionId, ClusteredService, Deduplication};
@@ -42,8 +43,8 @@ impl RequestFilter {
         Self { deduplication: is_exactly_once.then(Deduplication::default) }
     }
 
-    /// Takes the next entry of the log. Returns its request, unless it has none, or the request was
-    /// repeated or came out of order.
+    /// Takes the next entry of the log. Returns `None` if the entry is no request, or if the
+    /// request was repeated or came out of order.
     pub(crate) fn admit<'a>(&mut self, entry: &'a Entry) -> Option<Request<'a>> {
         let LogEvent::Message(Some(session), bytes) = &entry.event else { return None };
         let request = Request { payload: bytes, session: *session, time: entry.context.time };
@@ -65,7 +66,8 @@ pub(crate) fn numbered_answers(outputs: &[Output]) -> impl Iterator<Item = (i64,
     })
 }
 
-/// Checks the answers of the baseline. Returns how many were compared with the model.
+/// Checks the answers of the baseline (see `experiments.rs`). Returns how many were compared with
+/// the model.
 pub(crate) fn check(
     setup: &Setup,
     baseline: &Baseline<'_>,

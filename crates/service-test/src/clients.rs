@@ -18,14 +18,14 @@ const FRAGMENT_LIMIT: usize = 64;
 /// Shorter than the time for which faults lose answers, so that clients repeat messages.
 const RESEND_AFTER: Nanos = Nanos::from_millis(150);
 
-/// What the run and one client tell each other.
+/// The state that the run shares with one client.
 #[derive(Default)]
 pub(crate) struct Mailbox {
     /// Messages that the client has not sent yet.
     pub(crate) unsent: VecDeque<Vec<u8>>,
     /// The oldest message that `ExactlyOnce` has sent and that has no answer yet.
     pub(crate) unanswered: Option<Vec<u8>>,
-    /// Set by the run: the client is to close its session and open a new one.
+    /// Set by the run to make the client close its session and open a new one.
     pub(crate) must_reconnect: bool,
     pub(crate) is_connected: bool,
     /// Why the client cannot continue.

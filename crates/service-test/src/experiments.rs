@@ -2,8 +2,8 @@
 //!
 //! A new instance executes the log of a run as the leader: this is the baseline. Each experiment
 //! then executes the log again, with one condition changed, and compares the instance with the
-//! baseline after every event. So a difference names its cause, and is found even if no fault of
-//! the run happened to reveal it.
+//! baseline after every event. So the experiment that shows a difference identifies its cause. The
+//! difference is found even if no fault of the run happened to reveal it.
 
 use cluster_service::{Role, SendError};
 use runtime::{EpochNanos, Nanos, Now};
@@ -22,7 +22,8 @@ const REPEATED_EVENTS: usize = 300;
 pub(crate) enum Experiment {
     /// Nothing is changed.
     Again,
-    /// Nothing is changed, but the wall clock shows another second than for the baseline.
+    /// Nothing is changed, but the instance runs in a later second of the wall clock than the
+    /// baseline.
     Later,
     /// The instance takes no snapshots, not even to read its state.
     NoSnapshots,
@@ -177,8 +178,8 @@ impl Experiment {
                 // One second for each 32 bytes of the log, so that all periodic work is due.
                 let mono = Nanos::from_secs(cluster.position().0 / 32);
                 let now = Now { mono, epoch: EpochNanos(mono.0) };
-                // The members report failures of this method. Here it may fail without a fault of
-                // the service, because no driver answers its requests.
+                // Ignores failures: here the method may fail in a correct service, because no
+                // driver answers its requests. Real failures show in the simulated cluster.
                 let _ = instance.call("do_background_work", cluster, |service, cluster| {
                     let _ = service.do_background_work(cluster, now);
                 });
@@ -303,7 +304,7 @@ impl Experiment {
     }
 }
 
-/// Whether both instances have the same words, in another order.
+/// Whether the lines about both instances have the same words, in another order.
 fn is_reordered(lines: &[Vec<String>; 2]) -> bool {
     let [one, two] = lines.each_ref().map(|lines| {
         let mut words: Vec<_> =

@@ -40,7 +40,7 @@ impl Entry {
     }
 }
 
-/// How far the service of a running member has come.
+/// The progress of the service of a running member.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
     /// How many entries of the log the service has executed, or has restored from a snapshot.
@@ -54,7 +54,7 @@ pub(crate) struct History {
     first: Vec<(usize, Observation)>,
     /// `None` while the member's service has not started.
     pub(crate) members: [Option<Progress>; MEMBERS],
-    /// The leader of the newest term in the log.
+    /// The leader of the newest leadership term in the log.
     pub(crate) leader: Option<usize>,
     pub(crate) comparer: Comparer,
     /// The first problem. It ends the run.
@@ -83,7 +83,8 @@ impl History {
         self.problem.get_or_insert(problem);
     }
 
-    /// The service of a member has started, from a snapshot at `position` unless that is 0.
+    /// Records that the service of a member has started. `position` is that of its snapshot, or 0
+    /// if it had none.
     pub(crate) fn on_start(&mut self, member: usize, position: Position, aeron: Option<&Handle>) {
         let executed = self.log.partition_point(|entry| entry.context.position <= position);
         self.members[member] = Some(Progress { executed, is_leader: false });

@@ -103,7 +103,8 @@ impl Instance {
         })
     }
 
-    /// The value of the user's function for the state, or else a snapshot.
+    /// The result of the function given to `Simulation::state`. Without such a function, a
+    /// snapshot.
     pub(crate) fn state(&mut self, cluster: &mut Cluster<'_>) -> Result<State, Problem> {
         let Some(read) = &self.setup.state else {
             return Ok(State::Snapshot(Arc::new(self.snapshot(cluster)?)));

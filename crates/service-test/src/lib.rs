@@ -11,8 +11,8 @@
 //! problem -> the plan is minimised -> report
 //! ```
 //!
-//! The nodes are those of production. Only this crate's own threads and its time limits use the
-//! operating system.
+//! The nodes run the production code, with a simulated network, disk and clock. Only this crate's
+//! own threads, waits and time limits use the operating system.
 
 #![forbid(unsafe_code)]
 

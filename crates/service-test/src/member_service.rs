@@ -1,5 +1,6 @@
-//! [`MemberService`]: the service that a simulated node runs. It passes every call on to the user's
-//! service, and reports to the [`History`].
+//! [`MemberService`]: the service that a simulated node runs. It passes calls on to the user's
+//! service, and reports to the [`History`]. It does not pass on `query`, `state_hash`,
+//! `new_instance` and `describe`.
 
 use std::sync::{Arc, Mutex};
 

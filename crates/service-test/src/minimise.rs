@@ -2,8 +2,8 @@
 
 use crate::plan::{Action, PlanStep};
 
-/// Returns a part of `plan` that still fails. `fails` runs a plan, and returns `None` once there is
-/// no more time for attempts.
+/// Returns a part of `plan` that still fails. `fails` runs a plan and returns whether it failed, or
+/// `None` once there is no more time for attempts.
 pub(crate) fn minimise(
     mut plan: Vec<PlanStep>,
     mut fails: impl FnMut(&[PlanStep]) -> Option<bool>,

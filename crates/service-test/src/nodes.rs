@@ -37,7 +37,7 @@ pub(crate) struct Nodes {
     pub(crate) history: Arc<Mutex<History>>,
     pub(crate) mailboxes: Arc<Mutex<Vec<Mailbox>>>,
     pub(crate) client_host: HostId,
-    /// Why a process last ended by itself, or did not start.
+    /// Why a member ended by itself or failed to start. Only the latest cause is kept.
     pub(crate) last_halt: Option<String>,
     setup: Arc<Setup>,
     /// The host of each member, and its process while it runs.

@@ -16,8 +16,9 @@ use crate::problem::Problem;
 use crate::setup::Setup;
 use crate::state::{self, Records, State};
 
-/// How often a snapshot is restored and written again to see whether its bytes depend on chance. A
-/// `HashMap` of two entries gives the same order every time with a probability of 2 to the -39.
+/// How often a snapshot is restored and written again to see whether its bytes depend on chance.
+/// The probability that a `HashMap` of two entries gives the same order every time is at most
+/// 2^-39.
 const REWRITES: usize = 40;
 
 /// The conditions under which an offline instance runs. The state must not depend on them.
@@ -42,7 +43,7 @@ pub(crate) struct Offline {
 }
 
 impl Offline {
-    /// Calls `call` with the handle that a service gets for this entry.
+    /// Calls `call` with the `Cluster` that a service gets for this entry.
     pub(crate) fn at<T>(
         &mut self,
         entry: &Entry,
@@ -211,7 +212,7 @@ pub(crate) fn output_lines(
     }
 }
 
-/// Has the sessions of an entry, and drops the messages to them.
+/// An egress that has the sessions of an entry, and drops the messages to them.
 struct Discarding<'a> {
     entry: &'a Entry,
     error: Option<SendError>,

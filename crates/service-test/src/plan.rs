@@ -1,4 +1,4 @@
-//! The plan of a run: the messages and faults that a seed stands for.
+//! The plan of a run: the messages and faults that are generated from a seed.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ pub enum Fault {
     KillLeader,
     /// A follower is killed, and starts again.
     KillFollower,
-    /// The leader ends in order, and starts again.
+    /// The leader shuts down gracefully, and starts again.
     RestartLeader,
     /// All members lose power, and start again.
     PowerCut,
@@ -28,7 +28,7 @@ pub enum Fault {
     IsolateLeader,
     /// The network separates a follower from the other members and the clients.
     IsolateFollower,
-    /// The process of a member stands still.
+    /// The process of a member is paused, as by SIGSTOP.
     PauseMember,
     /// The disk of a member is slow.
     SlowDisk,
@@ -84,7 +84,7 @@ impl fmt::Display for Fault {
 /// One step of a plan. A minimised plan has some of the steps of its seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PlanStep {
-    /// Place in the complete plan, counted from 1. Also seeds the details of a fault.
+    /// Position in the complete plan, counted from 1. Also seeds the details of a fault.
     pub(crate) number: usize,
     /// Simulated time between the previous step and this one.
     pub(crate) delay: Nanos,

@@ -42,7 +42,7 @@ pub(crate) struct Problem {
     pub(crate) headline: String,
     /// Log position and text of the event at which the problem shows.
     pub(crate) event: Option<(i64, String)>,
-    /// Who did what: a subject, and lines that continue the sentence.
+    /// Pairs of a subject, such as "the leader", and lines that describe what it did.
     pub(crate) evidence: Vec<(String, Vec<String>)>,
     /// Sentences about the usual causes, and what to do.
     pub(crate) advice: String,

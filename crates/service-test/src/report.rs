@@ -15,7 +15,7 @@ const STEPS_SHOWN_MAX: usize = 20;
 /// Width in bytes at which advice is wrapped.
 const WIDTH: usize = 96;
 
-/// What the runs of a test that has passed contained, summed over all seeds.
+/// Statistics of a test that has passed, summed over all seeds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Summary {
@@ -170,7 +170,7 @@ impl Repetition {
             writeln!(f, "      and {} more", plan.len() - STEPS_SHOWN_MAX)?;
         }
         write!(f, "\nRepeat: {SEED_VARIABLE}={seed} {STEPS_VARIABLE}={steps} cargo test")?;
-        // Cargo sets this variable for tests, and the thread of each test has its name.
+        // Cargo sets this variable for tests. The thread of each test is named after the test.
         if let Ok(package) = std::env::var("CARGO_PKG_NAME") {
             write!(f, " -p {package}")?;
         }

@@ -20,7 +20,7 @@ use crate::setup::Setup;
 
 /// Simulated time within which the cluster has to recover from a fault, or to answer a request.
 const RECOVERY_TIMEOUT: Nanos = Nanos::from_secs(30);
-/// Simulated time between two looks at the cluster while the run waits.
+/// Simulated time between two checks of the cluster while the run waits.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 
 /// Runs a plan. With `waits_for_clock`, also runs [`Experiment::Later`]: that takes up to 1 s.
@@ -35,7 +35,8 @@ pub(crate) fn run(
     let in_cluster = run.execute(plan, setup.idle_time);
     let mut summary = run.summary;
     let history = &mut *lock(&run.nodes.history);
-    // The experiments come first even if the cluster has shown a problem: they name its cause.
+    // The experiments come first even if the cluster has shown a problem, because they can identify
+    // the cause of that problem.
     let baseline = Baseline::new(&history.log, &history.comparer)?;
     let next_second = Nanos::from_secs(1).0 - os::clock::now().epoch.0 % Nanos::from_secs(1).0;
     let later = os::clock::now().mono + Nanos(next_second) + Nanos::from_millis(1);
@@ -157,7 +158,8 @@ impl Run {
     fn are_clients_idle(&self) -> bool {
         let mailboxes = lock(&self.nodes.mailboxes);
         let has_connected = |index: usize| mailboxes[index].is_connected;
-        // A service may close sessions at once, so a session in the log is enough at the start.
+        // A service may close sessions at once, so the clients may never all be connected. They
+        // also count as started once the log has more entries than there are clients.
         let has_started = (0..mailboxes.len()).all(has_connected)
             || lock(&self.nodes.history).log.len() > mailboxes.len();
         has_started && mailboxes.iter().all(|it| it.unsent.is_empty() && it.unanswered.is_none())

@@ -178,7 +178,8 @@ impl MemberHistory {
     ) {
         let (old, new) = (previous.map_or(Phase::InService, |it| it.phase), present.phase);
         let (term, position) = (present.leadership_term_id, present.commit_position);
-        // An election may have begun and ended between two readings. Then only its count shows it.
+        // An election may have begun and ended between two readings. Then only the changed election
+        // count shows it.
         let is_counted = previous.is_some_and(|it| it.election_count != present.election_count);
         let has_started = old == Phase::InService && (new != Phase::InService || is_counted);
         if has_started {
@@ -248,13 +249,13 @@ impl MemberHistory {
     }
 }
 
-/// Finds snapshots, suspensions and their ends.
+/// Finds snapshots that were taken or have failed, suspensions, and resumptions.
 fn find_request_results(
     previous: &ConsensusStatus,
     present: &ConsensusStatus,
     changes: &mut Vec<Change>,
 ) {
-    // A snapshot that the member took alone has an event of its own.
+    // A snapshot that only this member took, as a follower, is reported as `FOLLOWER_SNAPSHOT`.
     let with_others = |it: &ConsensusStatus| it.snapshot_count - it.follower_snapshot_count;
     if present.snapshot_count > previous.snapshot_count
         && with_others(present) > with_others(previous)
@@ -303,7 +304,7 @@ mod tests {
             fixture
         }
 
-        /// The names of the events after this time and this change.
+        /// Advances the time, applies `change`, and returns the names of the resulting events.
         fn after(&mut self, elapsed_ms: i64, change: impl FnOnce(&mut ConsensusStatus)) -> String {
             self.status.time_ms += elapsed_ms;
             change(self.status.member.as_mut().unwrap().consensus.as_mut().unwrap());

@@ -81,7 +81,7 @@ impl<'a> MemberCounters<'a> {
         })
     }
 
-    /// The state of the member with the id `member_id`. Does not set `snapshot_position`.
+    /// The state of this member, whose id is `member_id`. Does not set `snapshot_position`.
     pub(super) fn status(
         &self,
         member_id: Option<i32>,

@@ -1,4 +1,5 @@
-//! [`Observer`]: reads the [`Status`] of a place, again and again.
+//! [`Observer`]: repeatedly reads the [`Status`] of a `Place`, that is, of a driver and of the
+//! archive and the member that use this driver.
 
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -114,7 +115,7 @@ impl Observer {
         ids.filter_map(|id| Some(counters.reader(id).ok()?.get())).collect()
     }
 
-    /// Whether the path is the directory of a node or a backup, which has its archive in `archive`.
+    /// Whether `path` is the directory of a node or a backup: both have the subdirectory `archive`.
     /// Does not look for the cluster directory, which may have no mark file yet: at the first
     /// start, the archive writes its mark file before the consensus module does.
     fn is_node(&self) -> bool {

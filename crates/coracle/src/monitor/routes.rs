@@ -1,4 +1,4 @@
-//! [`Routes`]: the content of the monitor's HTTP server.
+//! [`Routes`]: the responses of the monitor's HTTP server, by request path.
 
 use std::collections::VecDeque;
 
@@ -15,7 +15,7 @@ use super::status::Status;
 const STATUS_PAGE: &str = include_str!("status_page.html");
 /// A sample is used for all requests within this time, which limits the work for many requests.
 const SAMPLE_LIFETIME: Nanos = Nanos::from_millis(50);
-/// Time between two points of the plots.
+/// Time between two points of the plots on the status page.
 const POINT_INTERVAL: Nanos = Nanos::from_secs(1);
 const POINT_COUNT_MAX: usize = 300;
 
@@ -47,7 +47,7 @@ struct Point {
     retransmit_count: Option<i64>,
     written_bytes: Option<i64>,
     write_time_ns: Option<i64>,
-    /// The committed log that has not been purged.
+    /// Length of the committed log that has not been purged.
     log_length_bytes: Option<i64>,
     /// Free space for recordings.
     free_bytes: Option<u64>,

@@ -1,7 +1,7 @@
-//! [`Status`]: the state of a place at one moment. Its JSON form is an interface for scripts, so
-//! fields can be added, but not renamed.
+//! [`Status`]: the state of a driver, an archive and a member at one moment. Its JSON form is an
+//! interface for scripts, so fields can be added, but not renamed.
 //!
-//! Positions are in bytes. Counts begin at 0 when their part starts.
+//! Positions are in bytes. Each count begins at 0 when the part that it belongs to starts.
 
 #![allow(missing_docs)] // Fields without a comment are explained in docs/counters.md.
 
@@ -18,7 +18,7 @@ pub struct Status {
     /// Whether all parts run, and the member, if there is one, leads or follows a leader in a
     /// cluster that is not suspended.
     pub is_ready: bool,
-    /// Why the place is not ready.
+    /// Why `is_ready` is false; `None` if it is true.
     pub problem: Option<String>,
     pub driver: DriverStatus,
     pub archive: Option<ArchiveStatus>,
@@ -157,7 +157,7 @@ pub struct ConsensusStatus {
     pub followers: Vec<Follower>,
 }
 
-/// How far a member has come when it joins from the snapshot of another member.
+/// The progress of a member that joins from the snapshot of another member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Join {

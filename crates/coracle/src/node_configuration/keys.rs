@@ -126,15 +126,15 @@ const IDENTITY_AND_SAFETY: [&str; 15] = [
 ];
 
 /// Whether a node ignores the environment variable for this property. The node ignores variables
-/// only if its keys give its directory, its member id and the members. The ignored variables are
-/// often set for other programs on the host. With `AERON_DIR`, for example, all nodes on the host
-/// would try to use the same directory.
+/// only if its keys give its directory, its member id and the members. It ignores them because they
+/// are often set for other programs on the host. With `AERON_DIR`, for example, all nodes on the
+/// host would try to use the same directory.
 pub(crate) fn is_variable_ignored(property: &str) -> bool {
     let is_contained = |part: &&str| {
         // `.id` must not match `.idle`.
         if *part == ".id" { property.ends_with(part) } else { property.contains(part) }
     };
-    // Services that share the file of their node each need their own id.
+    // Services that share the configuration file of their node each need their own id.
     let is_exempt =
         property == "aeron.cluster.service.id" || property.starts_with("coracle.monitor.");
     !is_exempt && IDENTITY_AND_SAFETY.iter().any(is_contained)

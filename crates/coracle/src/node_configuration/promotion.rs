@@ -25,9 +25,10 @@ use crate::{Client, Driver, Wait as _};
 
 /// How long the members have to answer before they count as lost.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(3);
-/// How long a running standby has to end.
+/// How long a running standby may take to end.
 const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
-/// After a standby has unlocked its directories, it still closes its sockets and removes files.
+/// Time to wait after a standby has unlocked its directories, because the standby then still closes
+/// its sockets and removes files.
 const CLOSING_TIME: Nanos = Nanos::from_millis(500);
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(20);
 /// Type of a backup's counter for the end of its copy of the log.
@@ -60,8 +61,9 @@ impl Setting for Promotion {
 }
 
 /// If the node is to be promoted or to replace a member, and its directory is that of a standby:
-/// checks that the members in question are gone, and ends the standby. Blocks for a few seconds.
-/// Otherwise checks that the node would not begin a second cluster from a copy by mistake.
+/// checks that the old cluster or the replaced member does not answer, and ends the standby. Blocks
+/// for a few seconds. Otherwise checks that the node would not begin a second cluster from a copy
+/// by mistake.
 ///
 /// # Errors
 /// An I/O error, or the reason why the promotion is refused.
@@ -72,8 +74,9 @@ pub(crate) fn prepare(
 ) -> io::Result<()> {
     let member = &config.cluster.member;
     let directory = member.directory.as_path();
-    // The consensus module removes this list once it is a member. So the list is still there after
-    // a replacement that was refused or interrupted.
+    // The members of the cluster that the standby copies. The consensus module removes this file
+    // once the node is a member. So the file still exists after a replacement that was refused or
+    // interrupted.
     let mut old = read_members(&OsFiles, directory)?;
     if promotion == Promotion::Off && !member.replace {
         let is_alone = members::parse(&member.members).is_ok_and(|all| all.len() == 1);
@@ -152,15 +155,16 @@ fn check_copy(config: &Config, member_count: usize) -> io::Result<()> {
     )))
 }
 
-/// The end of the copy, if the standby's driver still shows it.
+/// The end position of the copied log, if the standby's driver still has the counter.
 fn copied_position(config: &Config) -> Option<i64> {
     let driver = DriverDirectory::open(&config.driver.directory.path).ok()?;
     let record = driver.counters().records().find(|record| record.type_id == COPIED_POSITION)?;
     Some(record.value).filter(|&position| position > 0)
 }
 
-/// Describes the first of `members` on whose consensus endpoint a process listens. That does not
-/// need a leader or the secret. Uses a driver of its own, because the standby may still run.
+/// Describes the first of `members` on whose consensus endpoint a process listens. This check needs
+/// neither a leader nor the cluster's secret. It launches a separate driver, because the standby
+/// may still be using its own.
 fn answering(members: &[ClusterMember], config: &Config) -> io::Result<Option<String>> {
     let path = config.cluster.member.directory.join("probe-driver");
     let driver = Driver::launch(driver::Config::small(&path)).map_err(io::Error::other)?;

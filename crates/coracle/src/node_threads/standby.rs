@@ -16,8 +16,8 @@ use crate::relief_thread::ReliefThread;
 const CLOCK_STEP_MAX: Nanos = Nanos::from_secs(1);
 
 impl Node {
-    /// `source` has the consensus endpoints of the members, and the interval of queries for new
-    /// snapshots. The secrets in `config` must have been read.
+    /// Starts a standby. `source` has the consensus endpoints of the members, and the interval at
+    /// which the standby asks for new snapshots. The secrets in `config` must have been read.
     pub(crate) fn launch_standby(
         config: Config,
         source: (&str, Nanos),
@@ -45,7 +45,7 @@ impl Node {
     }
 }
 
-/// Writes a line for the operator to standard error. If that was closed, the line is dropped.
+/// Writes a line for the operator to standard error. If the write fails, the line is dropped.
 pub(crate) fn report(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }

@@ -43,7 +43,7 @@ pub struct Batch {
     pub has_failed: bool,
 }
 
-/// A log message and the outputs of the service, for people.
+/// A log message and the outputs of the service, as readable text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct EventText {
@@ -57,7 +57,7 @@ pub struct EventText {
     pub outputs: Vec<String>,
 }
 
-/// The state of a service, for people.
+/// The state of a service, as readable text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StateText {
@@ -96,7 +96,8 @@ pub(super) fn hash(seed: u64, bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     let length = (bytes.len() as u64).to_le_bytes();
     let hash = length.iter().chain(bytes).fold(seed ^ 0xcbf2_9ce4_8422_2325, step);
-    // Callers add hashes. Without this mixing, similar records could cancel each other out.
+    // The state hash is the sum of the records' hashes. Without this mixing, changes in similar
+    // records could cancel each other out in that sum.
     let mixed = (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed ^ (mixed >> 29)
 }

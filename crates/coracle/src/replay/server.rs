@@ -38,7 +38,7 @@ pub fn serve_only(service: Box<dyn ClusteredService>) -> Result<(), Box<dyn Erro
     serve_selected(|_| Ok(service))
 }
 
-/// `select` returns the service with an id.
+/// `select` gets the service id that `coracle replay` requests, and returns that service.
 fn serve_selected(
     select: impl FnOnce(i32) -> Result<Box<dyn ClusteredService>, String>,
 ) -> Result<(), Box<dyn Error>> {
@@ -79,7 +79,8 @@ struct Server {
     /// The events since the last end of a batch.
     batch: Vec<ReplayedEvent>,
     last_batch: Vec<ReplayedEvent>,
-    /// The first error of a request without a reply. The next reply reports it.
+    /// The first error of a request that has no reply. The reply to the next `START` or `END_BATCH`
+    /// reports it.
     error: Option<String>,
 }
 

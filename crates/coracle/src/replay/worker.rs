@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::protocol::{self, Batch, EventText, GREETING, StateText, request};
 
-/// Time that a program has to create its services and greet.
+/// How long a program may take to create its services and write the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a program cannot continue a replay.
@@ -21,7 +21,7 @@ pub enum WorkerError {
     /// The program cannot be started.
     #[error("cannot start the program: {0}")]
     Start(#[source] io::Error),
-    /// The program has not greeted as [`serve`](super::serve) does.
+    /// The program has not written the greeting that [`serve`](super::serve) writes.
     #[error(
         "the program has no replay mode: its main function must be coracle::run_service, of a \
          version of Coracle that has `coracle replay` (see docs/replay.md)"
@@ -57,8 +57,8 @@ impl Worker {
         command.stdin(OwnedFd::from(other_end)).stdout(io::stderr());
         os::process::bind_to_parent(&mut command);
         let child = command.spawn().map_err(WorkerError::Start)?;
-        // The command owns the other end. While that is open here, the end of the program would
-        // not end a read.
+        // `command` still holds the child's end of the socket. While that end is open in this
+        // process, a read would block forever after the child has exited.
         drop(command);
         let mut worker = Self { child, requests, replies: BufReader::new(socket) };
         let mut greeting = [0; GREETING.len()];

@@ -34,7 +34,7 @@ fn options_are_copied_to_all_parts_that_need_them() {
     let any_port = "aeron:udp?endpoint=10.0.0.2:0";
     assert_eq!(config.archive.control.replication_channel, any_port);
     assert_eq!(config.cluster.channels.replication_channel, any_port);
-    // 3 * 100 + 100, plus the default of the option, 20: see `Config::copy_shared_options`.
+    // 3 * 100 + 100, plus the default of the option, 20: see `Config::set_response_stream`.
     assert_eq!(config.archive_client.response_stream_id, 420);
     assert_eq!(config.archive_client.control_channel, config.archive.control.local_channel);
     config.driver.check().unwrap();

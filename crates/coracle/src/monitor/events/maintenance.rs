@@ -6,7 +6,7 @@ use wire::cluster::snapshot_join::JoinPhase;
 use super::{Change, Level};
 use crate::monitor::status::{ConsensusStatus, Join};
 
-/// A copy that takes long is reported once in this many milliseconds.
+/// Interval in milliseconds between progress reports while a member copies a snapshot.
 const PROGRESS_INTERVAL_MS: i64 = 5_000;
 
 /// Compares two statuses of the same run of a member.
@@ -42,8 +42,8 @@ pub(super) fn find_changes(
     }
 }
 
-/// Reports the steps of joins. It must outlive a run of the member, because a join restarts the
-/// consensus module.
+/// Reports the steps by which a member joins from another member's snapshot. The reporter is kept
+/// across runs of the member, because a join restarts the consensus module.
 #[derive(Default)]
 pub(super) struct JoinReporter {
     /// When the join that is under way was last reported; `None` if there is none.
