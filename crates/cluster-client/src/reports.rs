@@ -15,13 +15,14 @@ use crate::client::ClusterClient;
 const SILENCE_MAX: Nanos = Nanos::from_secs(1);
 /// Minimum time between two messages to the service, each of which is appended to the log.
 const SEND_INTERVAL: Nanos = Nanos::from_millis(10);
-/// This many processed reports are acknowledged at once, to keep the service's window open.
+/// Once this many processed reports are unacknowledged, the receiver acknowledges them without
+/// waiting for `SEND_INTERVAL`, to keep the service's window open.
 const ACKNOWLEDGEMENT_BATCH: i64 = 64;
 
 /// The client's part of an `Outbox`, for one recipient. It never blocks.
 ///
 /// Pass each message of the service to [`ReportReceiver::on_message`], call
-/// [`ReportReceiver::acknowledge`] for what is processed, and [`ReportReceiver::do_work`] in a
+/// [`ReportReceiver::acknowledge`] for processed reports, and call [`ReportReceiver::do_work`] in a
 /// loop.
 #[derive(Clone, Debug)]
 pub struct ReportReceiver {
@@ -46,7 +47,8 @@ pub struct ReportReceiver {
 enum Resend {
     NotNeeded,
     Due,
-    /// Until the service's status arrives, further gaps are caused by the same loss.
+    /// The request was sent. Until the service's status arrives, further gaps cause no new request,
+    /// because they result from the same loss.
     Requested,
 }
 
@@ -109,7 +111,8 @@ impl ReportReceiver {
     /// Handles a message of the service.
     ///
     /// # Errors
-    /// The message shows that this receiver gets no more reports. It sends nothing from then on.
+    /// The message shows that this receiver gets no more reports. The receiver sends nothing from
+    /// then on.
     pub fn on_message<'a>(&mut self, message: &'a [u8]) -> Result<ReportEvent<'a>, ReportError> {
         let recipient = self.recipient;
         if let Some((header, payload)) = ReportHeader::decode(message)
@@ -150,7 +153,8 @@ impl ReportReceiver {
         self.poll_send(now, |message| cluster.offer(message).is_ok())
     }
 
-    /// For a caller that uses [`ReportReceiver::poll_send`]: the session or the leader has changed.
+    /// A caller that uses [`ReportReceiver::poll_send`] must call this whenever the session or the
+    /// leader has changed.
     pub const fn on_new_leader(&mut self) {
         self.resend = Resend::Due;
     }

@@ -84,11 +84,12 @@ pub(crate) struct Session {
     new_leader_timeout: Nanos,
     /// The longest payload in bytes that the cluster accepts; `usize::MAX` if the leader that
     /// opened the session did not report it. The limit stays the same when the leader changes,
-    /// because it depends only on the term length of the log.
+    /// because it depends only on the length of the log's term buffers.
     longest_message: usize,
     /// Id of the leader's last notice about a transfer, until it is acknowledged.
     unsent_ack: Option<i64>,
-    /// Whether that notice was a pause. It may arrive before the ingress is connected.
+    /// Whether the last notice requested a pause. Such a notice may arrive before the ingress is
+    /// connected.
     is_pause_requested: bool,
 }
 
@@ -433,8 +434,8 @@ impl Session {
         }
         let (id, term, mut deferred) = (self.id, self.leadership_term_id, None);
         // Whether `on_event` has ended the poll. `poll_images` then still polls the images of other
-        // leaders. Their events have to wait for the next call, except a `NewLeaderEvent` and the
-        // end of the session, which are handled now.
+        // leaders. Their events have to wait for the next call, except a `NewLeaderEvent`, a
+        // `TransferNotice` and the end of the session, which are handled now.
         let mut is_over = false;
         let done = poll_images(&mut self.egress, &mut self.assembler, limit, |image, message| {
             if deferred.is_some() {

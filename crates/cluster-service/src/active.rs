@@ -12,9 +12,9 @@
 //! then closes the log first, so that the log's flow control does not wait for it. After the
 //! snapshot the state is `None`.
 //!
-//! "ack" is an acknowledgement to the module. After a successful snapshot it contains the recording
-//! id, otherwise -1. A log that cannot be joined in time is acknowledged too: then the state is
-//! `None` again.
+//! "ack" is an acknowledgement to the module. After a snapshot it contains the recording id, or -1
+//! if the snapshot failed. A log that cannot be joined in time is acknowledged too: then the state
+//! is `None` again.
 
 use client::Handle;
 use runtime::{Nanos, Now, Work};
@@ -130,7 +130,8 @@ impl Active {
         let Some(queries) = self.queries.as_mut().filter(|it| it.is_open()) else {
             return Work::NONE;
         };
-        // A read position may lie after the last event, within padding or an incomplete message.
+        // The read position of a query may lie after the last event, within padding or an
+        // incomplete message.
         let executed = match &self.log {
             LogState::Reading(reader) => reader.position().max(cycle.host.event.position),
             LogState::None | LogState::Joining(_) => cycle.host.event.position,

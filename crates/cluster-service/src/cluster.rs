@@ -313,9 +313,9 @@ impl<'a> Cluster<'a> {
         self.requests.cancel_timer(timer.0, self.event.position);
     }
 
-    /// The longest message in bytes that clients and services can put into the log. Its length with
-    /// a header of 32 bytes is an eighth of the log's term length, but at most 16 MiB. Equal on all
-    /// members.
+    /// The longest message in bytes that clients and services can put into the log. Together with a
+    /// header of 32 bytes, its length is an eighth of a term buffer of the log, but at most 16 MiB.
+    /// Equal on all members.
     ///
     /// The value is known from the first event of the log on. Before that, for example in
     /// `on_start`, it is the maximum for any cluster: 16 MiB minus the header.
@@ -356,7 +356,7 @@ impl<'a> Cluster<'a> {
     /// [`Cluster::set_gauge`].
     ///
     /// Applications use types from 1000 on, except 1140 and 1141, which Coracle uses. Types below
-    /// 1000 belong to Aeron.
+    /// 1000 are reserved for Aeron and Coracle.
     pub fn add_gauge(&mut self, type_id: i32, label: &str) -> GaugeId {
         self.gauges.gauges.push(Gauge { label: label.to_string(), type_id, value: 0 });
         GaugeId(self.gauges.gauges.len() - 1)

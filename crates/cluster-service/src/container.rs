@@ -212,7 +212,7 @@ impl Container {
     }
 
     /// Replaces the service by one that has not started, and connects to the driver again. The
-    /// consensus module waits until the old client is closed.
+    /// consensus module waits until the container's old client of the driver is closed.
     fn restart(&mut self, service: Box<dyn ClusteredService>, now: Now) -> Work {
         self.mark.end_snapshot();
         self.terminate_service(now);

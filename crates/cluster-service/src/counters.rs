@@ -53,7 +53,7 @@ impl CommitPosition {
     }
 }
 
-/// Whether the consensus module waits until its services have ended, so that they can start again
+/// Whether the consensus module is waiting for its services to end, so that they can start again
 /// from a snapshot of another member.
 pub(crate) fn is_restart_requested(handle: &Handle, cluster_id: i32) -> bool {
     let counters = handle.counters();

@@ -117,7 +117,7 @@ impl Host {
     }
 
     /// Calls the service. If the service panics, it has failed, and is not called again: its state
-    /// may be inconsistent. `method` names the call in the cause.
+    /// may be inconsistent. `method` names the call in the error message.
     fn call(
         &mut self,
         method: impl Display,
@@ -194,8 +194,8 @@ impl Host {
         work
     }
 
-    /// Lets the service answer a query. Returns the text of a panic as the outer error. The service
-    /// continues after that, because the call cannot have changed its state.
+    /// Lets the service answer a query. If the service panics, the outer error is the text of the
+    /// panic. The service continues after a panic, because the call cannot have changed its state.
     pub(crate) fn query(
         &self,
         query: &Query<'_>,

@@ -37,11 +37,12 @@ pub(crate) struct ModuleLink {
 ///
 /// The configured channel has short term buffers, which are enough for most services. When the
 /// service sends a message that is too long for them, the container replaces the publication by one
-/// with the term length of the log.
+/// whose term buffers are as long as those of the log.
 enum ModuleStream {
     Configured {
         publication: Publication,
-        /// Term length of the log, and the client's handle. Set when the container joins a log.
+        /// Length of the log's term buffers, and the client's handle. Set when the container joins
+        /// a log.
         log: Option<(i32, Handle)>,
         /// The publication with longer term buffers, while the driver creates it.
         pending_long: Option<Pending<ExclusivePublication>>,
@@ -62,13 +63,13 @@ pub(crate) enum ModuleCommand {
     Acknowledge {
         position: Position,
     },
-    /// Take a snapshot at this log position, which only this member does. `rate` limits its
+    /// Take a snapshot at this log position, on this member only. `rate` limits its
     /// recording, in bytes per second; 0 means no limit.
     TakeSnapshot {
         position: Position,
         rate: i64,
     },
-    /// Let the snapshot of `TakeSnapshot` fail, unless it is complete.
+    /// Abort the snapshot of `TakeSnapshot` and report it as failed, unless it is complete.
     CancelSnapshot,
 }
 
@@ -105,7 +106,7 @@ impl ModuleLink {
         }
     }
 
-    /// Sets the term length of the log, which allows the service to send longer messages.
+    /// Sets the length of the log's term buffers, which allows the service to send longer messages.
     pub(crate) fn set_log_term_length(&mut self, term_length: i32, handle: &Handle) {
         if let ModuleStream::Configured { log, .. } = &mut self.to_module {
             *log = Some((term_length, handle.clone()));

@@ -2,7 +2,8 @@
 //! docs/reports.md is its manual, and `ReportReceiver` in `cluster-client` is the client's part.
 //!
 //! The outbox is a part of the service's state, and ignores the results of [`Cluster::send`]. So it
-//! is the client that notices a lost report, and asks for the reports from there on again.
+//! is the client that notices a lost report, and asks the service to send the reports again from
+//! that one on.
 
 mod queue;
 mod records;
@@ -65,7 +66,8 @@ pub struct Outbox {
     limits: OutboxLimits,
     queues: BTreeMap<i64, Queue>,
     /// The highest number of a report of any removed recipient. The reports of a new recipient have
-    /// higher numbers, so that a client cannot take them for those of its removed predecessor.
+    /// higher numbers, so that a client cannot confuse them with the reports of a removed recipient
+    /// with the same id.
     last_removed_number: i64,
 }
 
@@ -186,7 +188,8 @@ impl Outbox {
     ) -> Result<&mut Queue, OutboxError> {
         let limit = self.limits.recipients;
         if self.queues.len() >= limit && !self.queues.contains_key(&recipient) {
-            // Clients that asked for recipients without reports must not use up the room.
+            // A client's request adds a recipient too. Recipients that never had a report and have
+            // no open session are removed, so that such requests cannot fill the outbox.
             self.queues.retain(|_, it| it.has_had_reports || it.open_session(cluster).is_some());
             if self.queues.len() >= limit {
                 return Err(OutboxError::TooManyRecipients { recipient, limit });
@@ -196,8 +199,8 @@ impl Outbox {
     }
 }
 
-/// A report is this many bytes shorter than the longest message, so that it fits into a message
-/// with its header, and into a record of a snapshot with a prefix of the service.
+/// The longest report is this many bytes shorter than the longest message, so that it fits into a
+/// message with its header, and into a record of a snapshot with a prefix of the service.
 const RESERVED_LENGTH: usize = 32;
 
 fn send_due(cluster: &mut Cluster<'_>, recipient: i64, queue: &mut Queue, window_bytes: usize) {

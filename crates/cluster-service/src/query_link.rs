@@ -1,7 +1,8 @@
 //! Receives queries from the consensus module, and sends the service's answers back.
 //!
-//! Each query has a read position. It stays in its stream until the service has executed the log up
-//! to there, so the stream is the queue, and its flow control is the limit.
+//! Each query has a read position: the service must execute the log up to there before it answers.
+//! Until then the query stays unread in its stream. So the stream serves as the queue, and its flow
+//! control limits how many queries wait.
 
 use client::{
     Action, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
@@ -25,7 +26,8 @@ const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Maximum length in bytes of the reason for a refusal; the rest is cut off.
 const REASON_LENGTH_MAX: usize = 1_024;
 
-/// The two streams for queries. That for answers is created when the module has a first query.
+/// The two streams for queries. The stream for answers is created when the module has its first
+/// query for this service.
 pub(crate) struct QueryLink {
     query_stream: StreamId,
     answer_stream: StreamId,
@@ -132,7 +134,7 @@ impl QueryLink {
     }
 }
 
-/// Calls the service. Afterwards `answer` contains the answer, or the reason for its absence.
+/// Calls the service. Afterwards `answer` contains the answer, or the reason why there is none.
 fn execute(
     host: &Host,
     request: &ServiceQuery<'_>,

@@ -32,7 +32,7 @@ pub struct ReplayStart {
     pub time: i64,
     /// Leadership term of the snapshot; -1 without a snapshot.
     pub leadership_term_id: i64,
-    /// Length of the log's terms in bytes, which limits the length of service messages.
+    /// Length of the log's term buffers in bytes, which limits the length of service messages.
     pub term_length: i32,
     /// Version of the application that wrote the log.
     pub app_version: i32,
@@ -108,7 +108,7 @@ impl Replayer {
         self.host.requests.set_longest_message(self.longest_message);
         self.host.event.member_id = 0;
         self.host.set_role(Role::Leader);
-        // As on a follower, sending then succeeds without a channel to the client.
+        // Makes sending succeed without a channel to the client, as on a follower.
         self.host.sessions.set_leading(false);
         self.host.take_failure().map_or(Ok(()), Err)
     }

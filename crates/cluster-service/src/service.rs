@@ -50,7 +50,7 @@ pub enum Step {
 ///
 /// On each member a [`Container`](crate::Container) calls the methods, which must not block. A
 /// service that cannot continue calls [`Cluster::fail`]. A panic has the same effect, except in
-/// [`ClusteredService::take_snapshot`].
+/// [`ClusteredService::take_snapshot`] and `query`.
 pub trait ClusteredService: Send {
     /// Restores one message of the snapshot from which this member starts. The container passes the
     /// messages in the order in which they were written, until the service calls [`Cluster::fail`].
@@ -168,7 +168,8 @@ pub trait ClusteredService: Send {
     /// [`StateHasher`](crate::StateHasher). With `None`, nothing is compared.
     ///
     /// The container calls this method after the first event in each second of the cluster's time.
-    /// Clients wait meanwhile, so a service with a large state updates the hash with each change.
+    /// Clients wait meanwhile, so a service with a large state should update a stored hash with
+    /// each change, instead of computing it here.
     fn state_hash(&self) -> Option<u64> {
         None
     }
@@ -181,9 +182,9 @@ pub trait ClusteredService: Send {
 
     /// Returns a service of the same kind in its initial state, like this one before its start.
     ///
-    /// A running member whose log ends before the leader's begins fetches a snapshot from another
-    /// member (docs/membership.md). Its services must then start again from that snapshot: the
-    /// container terminates this service, and continues with the returned one.
+    /// If the log of a running member ends before the leader's log begins, the member fetches a
+    /// snapshot from another member (docs/membership.md). Its services must then start again from
+    /// that snapshot: the container terminates this service, and continues with the returned one.
     ///
     /// With the default, `None`, the container ends with the error [`RESTART_NEEDED`]. A program
     /// whose `main` is `run_service` or `run_service_container` then executes itself again. Other

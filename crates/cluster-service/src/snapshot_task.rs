@@ -78,7 +78,7 @@ impl SnapshotTask {
         Self { started: now.mono, stage, rate, is_cancelled: false }
     }
 
-    /// Lets the snapshot fail instead of recording any more of it.
+    /// Makes the snapshot fail, without recording any more of it.
     pub(crate) const fn cancel(&mut self) {
         self.is_cancelled = true;
     }

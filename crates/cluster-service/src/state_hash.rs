@@ -56,8 +56,8 @@ impl StateHasher {
     }
 }
 
-/// The start of the second after the one that contains `time`. The container asks for a hash after
-/// the first event from then on. Only the log decides this, so all members choose the same events.
+/// The first full second after `time`. The container asks for a hash after the first event at or
+/// after that second. Only the log decides this, so all members choose the same events.
 pub(crate) fn next_hash_time(time: i64, unit: TimeUnit) -> i64 {
     let second = match unit {
         TimeUnit::Micros => 1_000_000,

@@ -1,4 +1,5 @@
-//! [`Timers`]: timers that never fire once they are cancelled or moved.
+//! [`Timers`]: timers that do not fire after they were cancelled, nor at a deadline that was
+//! replaced.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,8 +13,8 @@ use crate::state_hash::StateHasher;
 ///
 /// The event of a timer may be in the log already when the service cancels or moves the timer. A
 /// service that sets its timers through this type recognises such events with [`Timers::fire`].
-/// The container cannot drop them instead: members of Aeron or of earlier versions deliver them,
-/// so the states would differ.
+/// The container cannot drop these events itself: members that run Aeron or an earlier version of
+/// Coracle deliver them, so the members' states would differ.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timers {
     deadlines: BTreeMap<TimerId, i64>,
@@ -43,8 +44,8 @@ impl Timers {
     pub fn fire(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) -> bool {
         match self.deadline(timer) {
             Some(deadline) if deadline > cluster.time() => {
-                // The event belongs to an earlier deadline. A follower's module of Aeron deletes
-                // the timer at such an event, so the timer is set again.
+                // The event belongs to an earlier deadline. On a follower, Aeron's consensus module
+                // deletes the timer when it reads such an event, so the timer is set again.
                 cluster.schedule_timer(timer, deadline);
                 false
             }
@@ -69,8 +70,8 @@ impl Timers {
         self.hash
     }
 
-    /// The records for a snapshot that follow `record`; all records if `record` is empty. Pass it
-    /// to [`SnapshotWriter::section`](crate::SnapshotWriter::section).
+    /// The records for a snapshot that follow `record`; all records if `record` is empty. Call this
+    /// method in the closure for [`SnapshotWriter::section`](crate::SnapshotWriter::section).
     pub fn records_after<'a>(&'a self, record: &[u8]) -> impl Iterator<Item = Vec<u8>> + use<'a> {
         let last = split_words(record).map(|([id], _)| TimerId(id));
         let later = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);

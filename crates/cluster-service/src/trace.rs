@@ -76,7 +76,7 @@ impl LogEvent {
         }
     }
 
-    /// One line for people. `service` describes the payload.
+    /// Describes the event in one line of text. `service` describes the payload.
     #[must_use]
     pub fn text(&self, service: &dyn ClusteredService) -> String {
         match self {
@@ -97,7 +97,8 @@ impl LogEvent {
 }
 
 impl Output {
-    /// One line for people, whose subject is the service. `service` describes the payload.
+    /// Describes the output in one line that begins with a verb, such as `cancels timer 3`.
+    /// `service` describes the payload.
     #[must_use]
     pub fn text(&self, service: &dyn ClusteredService) -> String {
         match self {

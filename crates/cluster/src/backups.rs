@@ -26,8 +26,8 @@ use crate::authentication::Authenticator;
 use request::{FromBackup, Request};
 use session::{Reply, Session};
 
-/// Maximum number of requests that wait for their replies. Further ones are dropped, and the sender
-/// repeats them.
+/// Maximum number of requests that wait for their replies. Further ones are dropped, and their
+/// senders repeat them.
 const SESSIONS_MAX: usize = 16;
 /// Maximum number of times that one pass offers a reply.
 const SEND_ATTEMPTS: usize = 3;
@@ -199,8 +199,8 @@ impl Link {
     }
 }
 
-/// Message for the error log. It contains nothing that the sender has chosen. The error log stores
-/// equal messages only once, so a sender that tries again and again cannot fill it.
+/// Message for the error log, without any text from the sender. The error log stores equal messages
+/// only once, so repeated requests cannot fill the log.
 fn refusal(code: EventCode) -> &'static str {
     if code == EventCode::AuthenticationRejected {
         "refused a backup or standby: its credentials were rejected, or it is not authorised"

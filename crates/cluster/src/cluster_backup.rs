@@ -12,7 +12,7 @@
 //! The copy of the log follows the cluster all the time. Queries for new snapshots are repeated
 //! after [`Config::interval`]. If a query or a copy fails, the backup asks another member.
 //!
-//! A standby is a backup that also runs services behind its copy: see
+//! A standby is a backup that also runs services, which execute the copied log: see
 //! [`ClusterBackup::with_services`], and docs/backup.md.
 
 mod gauges;

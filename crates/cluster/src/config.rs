@@ -224,7 +224,8 @@ pub struct Config {
     /// For tests only: which rules of docs/election.md are switched on.
     #[doc(hidden)]
     pub rules: consensus::Rules,
-    /// For tests only: a member that joins from a snapshot records only the term of that snapshot.
+    /// For tests only: a member that joins from a snapshot records only the leadership term of that
+    /// snapshot.
     #[doc(hidden)]
     pub joins_without_older_terms: bool,
 }
@@ -541,7 +542,7 @@ impl From<Timeouts> for TimeoutsConfig {
     }
 }
 
-/// Checks a term length in bytes, and returns it. 0 means that none is configured.
+/// Checks the length of a term buffer in bytes, and returns it. 0 means that none is configured.
 fn term_length(property: &'static str, value: i32) -> Result<i32, ConfigError> {
     if value == 0 {
         return Ok(0);

@@ -21,7 +21,7 @@ const CONNECT_INTERVAL: Nanos = Nanos::from_millis(100);
 /// Interval of checks whether the publication to a member is connected.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 /// After a refusal the client waits this long before it requests a session again. After a failed
-/// query it prefers other members for as long.
+/// query, the client prefers other members for the same time.
 const FAILURE_PAUSE: Nanos = Nanos::from_secs(1);
 /// The publication is replaced if no session opens within this time, because a member does not
 /// join a publication again once it has lost the image.
@@ -150,8 +150,8 @@ impl Member {
         self.last_failure = Some((now, reason));
     }
 
-    /// An answer is late. The member gets no more queries until it has confirmed the session, which
-    /// it may have lost in a restart.
+    /// Called when an answer is late. The member may have lost the session in a restart, so it gets
+    /// no more queries until it has confirmed the session.
     pub(super) fn on_silence(&mut self, now: Nanos) {
         if self.is_open() {
             self.state = State::connecting(now);

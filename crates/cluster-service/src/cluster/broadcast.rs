@@ -4,9 +4,9 @@ use super::{Cluster, LibraryCounter};
 use crate::service::ClusterSessionId;
 
 impl Cluster<'_> {
-    /// Sends a message to each of these sessions. Returns how many of them did not get it, for any
-    /// [`SendError`](super::SendError), and adds that to the counter "Service dropped broadcast
-    /// count". A slow client loses the message, and does not delay the others.
+    /// Sends a message to each of these sessions. Returns how many of them did not get it because
+    /// of a [`SendError`](super::SendError), and adds that number to the counter "Service dropped
+    /// broadcast count". A slow client loses the message, and does not delay the others.
     ///
     /// The result differs between members, so the service's state must not depend on it.
     pub fn send_to(

@@ -1,5 +1,5 @@
-//! The counters that this crate keeps for a service. They are gauges that are added when the first
-//! occurrence is counted.
+//! The counters that this crate keeps for a service. Each is a gauge that is added only when there
+//! is something to count.
 
 use super::{Cluster, GaugeId};
 

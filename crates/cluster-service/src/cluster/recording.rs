@@ -126,7 +126,8 @@ impl Egress for RecordingEgress<'_> {
         length: usize,
     ) -> Result<MessageClaim<'_>, SendError> {
         self.forward_claimed();
-        // This claim only gets the errors that the service would get. Dropping it sends nothing.
+        // Claims space in `inner` only to find out which error the service would get. That claim is
+        // dropped, which sends nothing.
         let Some(error) = self.inner.try_claim(session, length).err() else {
             return Ok(MessageClaim::in_list(&mut self.sent, session, length));
         };

@@ -1,4 +1,4 @@
-//! Refuses messages without numbers, for services that accept no others.
+//! Refuses messages that have no request number, for services that execute each request only once.
 
 use wire::numbered::{Marked, NOT_NUMBERED, OpenEpoch, RequestHeader};
 
@@ -7,8 +7,8 @@ use crate::cluster::{Cluster, LibraryCounter};
 
 impl Deduplication {
     /// Like [`Deduplication::admit`], for a service that accepts only numbered messages. Any other
-    /// message gets an [`Admission::Reply`] with the text [`NOT_NUMBERED`], and is counted in
-    /// "Service unnumbered message count". Both methods lead to the same state.
+    /// message gets an [`Admission::Reply`] with the text [`NOT_NUMBERED`], and increments the
+    /// counter "Service unnumbered message count". Both methods lead to the same state.
     pub fn admit_numbered<'s, 'm>(
         &'s mut self,
         cluster: &mut Cluster<'_>,

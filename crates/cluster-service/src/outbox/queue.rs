@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::service::ClusterSessionId;
 use crate::state_hash::StateHasher;
 
-/// The headers of a report on its way to the client, rounded up: frame, session and report.
+/// Length of the frame, session and report headers of a sent report, rounded up.
 pub(super) const OVERHEAD_BYTES: usize = 96;
 
 /// The reports share one buffer, so that a new report needs no allocation. An *offset* counts the
@@ -15,7 +15,8 @@ pub(super) const OVERHEAD_BYTES: usize = 96;
 pub(super) struct Queue {
     /// The session that acknowledged last. It may be closed.
     pub(super) session: Option<ClusterSessionId>,
-    /// Less than `first - 1` only if reports were discarded, until the client acknowledges that.
+    /// Number of the last acknowledged report. It is less than `first - 1` only if reports were
+    /// discarded and the client has not acknowledged the loss yet.
     pub(super) acknowledged: i64,
     /// Number of the oldest kept report, or of the next report if none is kept.
     pub(super) first: i64,
@@ -60,7 +61,7 @@ impl Queue {
         self.push_restored(report);
     }
 
-    /// Adds a report that is a part of `digest` already.
+    /// Adds a report that `digest` already includes.
     pub(super) fn push_restored(&mut self, report: &[u8]) {
         self.offsets.push_back(self.buffer_offset + self.bytes.len());
         self.bytes.extend_from_slice(report);
@@ -76,7 +77,8 @@ impl Queue {
         self.offsets.drain(..count);
         self.first += count as i64;
         self.sent = self.sent.saturating_sub(count);
-        // Moves the rest only once half of the buffer is unused, which bounds the cost per byte.
+        // Moves the kept reports to the front only once half of the buffer is unused, which bounds
+        // the cost per byte.
         let unused = self.index_of(0);
         if unused >= self.bytes.len() - unused {
             self.bytes.drain(..unused);

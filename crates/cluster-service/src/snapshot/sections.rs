@@ -30,8 +30,8 @@ pub(super) struct SectionCalls {
 
 impl SnapshotWriter<'_> {
     /// Writes a part of the state, in as many calls of `take_snapshot` as it needs. Each message is
-    /// `tag` followed by one record. The service names the same sections in each call, and returns
-    /// [`SnapshotWriter::step`]:
+    /// `tag` followed by one record. The service must pass the same sections in each call, and
+    /// return [`SnapshotWriter::step`]:
     ///
     /// ```
     /// # use std::collections::BTreeMap;
@@ -49,7 +49,8 @@ impl SnapshotWriter<'_> {
     /// ```
     ///
     /// `records_after` gets the section's last written record, or an empty slice at first, and
-    /// returns the records that follow. So a record must not be empty.
+    /// returns the records that follow. A record must not be empty, because an empty slice means
+    /// the start of the section.
     ///
     /// # Panics
     /// If two sections have the same tag, or a record is empty. Only the snapshot fails.

@@ -51,15 +51,15 @@ pub enum RequestKind {
         /// later.
         position_max: Position,
     },
-    /// A sign that this member is in service.
+    /// A reply that shows that this member is in service.
     Heartbeat,
     /// Asks this member to copy a snapshot from the standby.
     StandbySnapshot,
 }
 
 impl FromBackup {
-    /// Whether the sender may be a member that joins from a snapshot. Only its session shows who
-    /// has sent a challenge response.
+    /// Whether the sender may be a member that joins from a snapshot. Always true for a challenge
+    /// response, because only the session shows who has sent that message.
     pub(crate) fn may_be_of_member(&self) -> bool {
         match self {
             Self::Request(request) => request.is_of_member(),
@@ -69,8 +69,8 @@ impl FromBackup {
 }
 
 impl Request {
-    /// Whether the sender claims to be a member that joins from a snapshot. It is authenticated
-    /// like any backup.
+    /// Whether the sender claims to be a member that joins from a snapshot. Such a sender is
+    /// authenticated like any backup.
     pub(crate) fn is_of_member(&self) -> bool {
         let channel = ChannelUri::parse(&self.response_channel);
         channel.is_ok_and(|channel| channel.value(key::ALIAS) == Some(QUERY_ALIAS))

@@ -161,8 +161,8 @@ impl LogCopy {
     }
 }
 
-/// Requests the recordings of the log's stream. The last one is the newest copy. Others exist only
-/// until a copy that has begun again is complete.
+/// Requests the recordings of the log's stream. The last one is the newest copy. An older copy
+/// exists only if the backup had to begin a new one, and only until the new one is complete.
 fn find(archive: &mut ArchiveClient, config: &Config) -> Request<Vec<Recording>> {
     archive.list_recordings_for_uri(0, COPIES_MAX, "", StreamId(config.log_stream_id))
 }

@@ -1,5 +1,6 @@
-//! The members as the cluster last named them to a backup, and a request that the backup ends. Both
-//! are files in the backup's directory, so that the process that promotes a standby can use them.
+//! Two files in the backup's directory: the last list of members that the backup has received from
+//! the cluster, and a request to stop the backup. The process that promotes a standby reads the
+//! first file and creates the second.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,13 +12,13 @@ use crate::members::{self, ClusterMember};
 
 /// The list of members, in the format of `aeron.cluster.members`.
 pub const MEMBERS_FILE_NAME: &str = "backup-members.txt";
-/// A running backup ends in order when this file exists.
+/// A running backup shuts down cleanly when this file exists.
 pub const STOP_FILE_NAME: &str = "backup-stop.request";
 /// A longer file is not a list of members.
 const LENGTH_MAX: u64 = 64 * 1024;
 
-/// Reads the members from the directory of a backup. Returns none if the file is missing or
-/// invalid.
+/// Reads the members from the directory of a backup. Returns an empty list if the file is missing
+/// or invalid.
 ///
 /// # Errors
 /// An I/O error.
@@ -58,8 +59,9 @@ impl MemberList {
         Ok(list)
     }
 
-    /// The consensus endpoints to ask: the configured ones, then those of replaced machines. A
-    /// backup that is configured with only some of the members asks only these.
+    /// The consensus endpoints to ask: the configured ones, then any others in the stored list,
+    /// such as that of a machine that has replaced a member. If fewer endpoints are configured than
+    /// the cluster has members, only the configured ones.
     pub(super) fn endpoints<'a>(
         &'a self,
         configured: impl Iterator<Item = &'a str>,
@@ -75,7 +77,7 @@ impl MemberList {
         endpoints
     }
 
-    /// Stores the list if it has changed. Blocks then.
+    /// If the list has changed, writes it to the file and blocks until it is durable.
     pub(super) fn update(&mut self, members: &[ClusterMember]) -> io::Result<()> {
         if self.members == members {
             return Ok(());

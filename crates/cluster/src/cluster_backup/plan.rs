@@ -26,7 +26,7 @@ pub(crate) struct Source {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     pub(crate) entry: SnapshotEntry,
-    /// Where the term of the snapshot begins.
+    /// Log position at which the leadership term of the snapshot begins.
     pub(crate) term_base: Position,
 }
 
@@ -72,7 +72,8 @@ impl Source {
         })
     }
 
-    /// Checks that the log of the member continues the copied one, whose terms are `copied`.
+    /// Checks that the log of the member continues the copied one, whose leadership terms are
+    /// `copied`.
     pub(super) fn check(&self, copied: &[TermRecord]) -> Result<(), SourceError> {
         let theirs = self.last_term;
         let newest = copied.iter().map(|record| record.term).max();
@@ -108,9 +109,9 @@ impl Source {
     }
 }
 
-/// The terms that recording.log lacks, in ascending order. `known` are the terms that it has.
-/// `found` are the terms that begin in the new part of the copied log, and `end` is the end of that
-/// log. `snapshots` are those of the member.
+/// The leadership terms that recording.log lacks, in ascending order. `known` are the terms that it
+/// has. `found` are the terms that begin in the new part of the copied log, and `end` is the end of
+/// that log. `snapshots` are those of the member.
 ///
 /// If the cluster has deleted the older part of the log, the log may begin within the term of a
 /// snapshot. Then only the snapshot shows where that term begins.

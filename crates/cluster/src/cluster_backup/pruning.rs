@@ -66,7 +66,8 @@ impl Pruning {
 }
 
 /// Marks all snapshots but the newest `keep` as invalid; `keep` must be at least 1. Returns the
-/// position of the oldest one that stays, or 0 if there are fewer. The caller syncs the file.
+/// position of the oldest one that stays, or 0 if there are fewer than `keep` snapshots. The caller
+/// syncs the file.
 pub(super) fn invalidate_old_snapshots(
     log: &mut RecordingLog,
     keep: usize,

@@ -17,7 +17,7 @@ use crate::channels::destination;
 /// Maximum number of fragments that one pass reads.
 const FRAGMENT_LIMIT: usize = 10;
 
-/// A query to one member, until its reply.
+/// A query to one member that has not replied yet.
 pub(crate) struct Query {
     /// Consensus endpoint of the member.
     endpoint: String,
@@ -34,7 +34,7 @@ enum Link {
     Open(Box<ExclusivePublication>),
 }
 
-/// A part of a reply that matters to the query.
+/// A decoded reply to this query.
 enum Received {
     Source(Box<Source>),
     /// The member demands credentials, for this session.

@@ -73,11 +73,12 @@ pub(super) struct Running {
 /// How the attempts to copy have ended.
 #[derive(Default)]
 pub(super) struct Attempts {
-    /// Whether a copy was complete since the start.
+    /// Whether a copy has been completed since the backup started.
     has_succeeded: bool,
     /// Number of attempts that have failed since the last complete copy.
     failed: usize,
-    /// Whether one of these has failed because a member had deleted the missing log.
+    /// Whether one of these attempts has failed because the member had deleted the part of the log
+    /// that the copy needs next.
     has_gap: bool,
 }
 
@@ -173,7 +174,7 @@ impl Running {
         self.members.endpoints(self.config.endpoints()).len()
     }
 
-    /// Whether `copied` has begun again, and is to replace the log that recording.log names.
+    /// Whether `copied` is a new recording, which is to replace the one that recording.log names.
     fn replaces_log(&self, copied: CopiedLog) -> bool {
         self.recording_log.recording_id().is_some_and(|id| id != copied.recording_id)
     }
@@ -262,8 +263,9 @@ impl Running {
         let (source, addresses, _) = *connecting;
         (self.report)(&format!("copying from member {}", source.member.id.0));
         let missing = source.missing_snapshots(&self.recording_log.snapshots());
-        // A backup that keeps everything does not give up its log. The others do so only after
-        // they have asked all members, because one of these may still have the missing part.
+        // A backup that keeps everything never replaces its copy of the log. A standby, or a backup
+        // that deletes old snapshots, does so only after it has asked all members, because one of
+        // them may still have the missing part of the log.
         let may_begin_again = (self.feed.is_some() || self.config.keep_snapshots > 0)
             && self.attempts.failed + 1 >= self.member_count();
         let log = LogCopy::new(&mut self.archive, &self.config, may_begin_again);
@@ -399,8 +401,9 @@ impl Running {
         self.prune(replaces_log)
     }
 
-    /// Removes all entries from recording.log, because `copied` replaces its log. They are removed
-    /// with the same sync that adds the new entries, so a crash leaves one of the two logs usable.
+    /// Removes all entries from recording.log, because `copied` replaces its log. The caller's next
+    /// sync makes the removal and the new entries durable together, so a crash leaves one of the
+    /// two logs usable.
     fn forget_old_log(&mut self, copied: CopiedLog) -> Result<(), BackupError> {
         let snapshots = self.connected.as_ref().map_or(&[][..], |it| it.snapshots.copied());
         let position = snapshots.first().map_or(Position(0), |it| it.entry.position);

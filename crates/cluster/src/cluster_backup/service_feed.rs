@@ -93,26 +93,30 @@ pub(super) struct ServiceFeed {
     /// The recording that the services read; `None` until they start.
     log: Option<RecordingId>,
     position: Position,
-    /// Number of services that have yet to acknowledge their start, or that they have joined.
+    /// Number of services that have yet to acknowledge their start, or that they have joined the
+    /// replay.
     acks_due: usize,
     state: State,
 }
 
 enum State {
-    /// With the request for the description of the log's recording, once the services may start.
+    /// The services have not started. Once they may, this holds the request for the descriptor of
+    /// the log's recording.
     Waiting(Option<Request<Option<Recording>>>),
     /// The services load the snapshot that the key of this counter names.
     Starting(Added<Counter>),
     /// Asks at this time whether there is more log, and then waits for the answer.
     Idle(Nanos, Option<Request<Position>>),
     Requesting(Request<ReplaySession>),
-    /// With the command for the services until it is sent.
+    /// Waits until the services have joined the replay. Holds the encoded `JoinLog` until it is
+    /// sent.
     Joining(Box<Replay>, Option<Vec<u8>>),
     Reading(Box<Replay>),
 }
 
-/// The standby subscribes to the replay too. Its subscription keeps the replay at the start until
-/// all services have joined, and shows where the replay has ended.
+/// The standby subscribes to the replay too. It does not read until all services have joined, so
+/// that flow control keeps the start of the replay available to them. The subscription also shows
+/// where the replay has ended.
 struct Replay {
     session_id: SessionId,
     subscription: Added<Subscription>,
@@ -278,7 +282,8 @@ impl ServiceFeed {
         Ok(State::Joining(Box::new(replay), Some(command)))
     }
 
-    /// Sends the command once the standby has the image itself, and waits for all services.
+    /// Sends `JoinLog` once the standby's own subscription has the replay's image, and then waits
+    /// until all services have joined.
     fn join(&mut self, now: Now) -> Result<Option<State>, FeedError> {
         let State::Joining(replay, command) = &mut self.state else { return Ok(None) };
         if let Some(message) = command {
