@@ -56,7 +56,7 @@ pub(crate) struct JoinContext<'a> {
     /// Options of a session with this member's archive.
     pub(crate) archive: &'a archive_client::Config,
     pub(crate) peers: &'a mut Peers,
-    /// Goes with each question to the leader: see [`Introduction`].
+    /// Sent with each question to the leader: see [`Introduction`].
     pub(crate) introduction: &'a Introduction,
     pub(crate) journal: &'a JournalFile,
     pub(crate) progress: &'a mut Progress,

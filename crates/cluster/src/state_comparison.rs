@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use wire::cluster::state_hash::StateHash;
 
-/// How many hashes are kept for each member and service. A member that is more than this many
-/// seconds behind another one is not compared with it.
+/// How many hashes are kept for each member and service. A service computes at most one hash per
+/// second, so two members are compared while one is at most this many seconds behind the other.
 const HISTORY_MAX: usize = 256;
 /// Hashes of services with higher ids are ignored, which bounds the memory.
 const SERVICES_MAX: i32 = 256;
@@ -41,7 +41,8 @@ impl StateComparison {
             return;
         }
         let history = self.histories.entry((member_id, service_id)).or_default();
-        // A service that was restarted reads the log again, and may come to other states.
+        // A service that was restarted reads the log again, and may reach different states. So its
+        // hashes from this position on are replaced.
         history.truncate(history.partition_point(|&(position, _)| position < log_position));
         if history.len() == HISTORY_MAX {
             history.pop_front();

@@ -32,7 +32,7 @@ pub(crate) struct Statistics {
     latency: CommitLatency,
 }
 
-/// A counter without which the member can run.
+/// An optional counter: the member also runs if the driver refuses to create it.
 pub(crate) enum Slot {
     Requested(Pending<Counter>),
     Created(Counter),

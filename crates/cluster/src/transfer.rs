@@ -17,9 +17,10 @@ pub const CONTROL_TYPE: CounterTypeId = CounterTypeId(920);
 /// Type of the counter of how often this member has handed over its leadership.
 pub const COUNT_TYPE: CounterTypeId = CounterTypeId(921);
 
-/// The request for a transfer to any follower. That for member `n` is this value plus 1 plus `n`.
+/// The request for a transfer to any follower. The request for a transfer to member `n` is this
+/// value + 1 + `n`.
 const ANY_FOLLOWER: i64 = 1;
-/// The result if member 0 is the new leader. That for member `n` is this value minus `n`. The
+/// The result if member 0 is the new leader. The result for member `n` is this value minus `n`. The
 /// values from -1 to -99 are errors.
 const NEW_LEADER: i64 = -100;
 
@@ -70,7 +71,7 @@ struct CloseFlags {
 }
 
 impl CloseHandle {
-    /// Asks the module to prepare its end. It notices the request within 50 ms.
+    /// Asks the module to prepare its end. The module notices the request within 50 ms.
     pub fn prepare(&self) {
         self.0.is_requested.store(true, Ordering::Relaxed);
     }

@@ -1,8 +1,9 @@
 //! A snapshot that only one follower takes, while the other members serve (docs/snapshots.md).
 //!
 //! The leader appends a snapshot request whose flags name the follower. All other members ignore
-//! it, and so do all services. If the follower is in service when it reads the request, it commands
-//! its services to take a snapshot there.
+//! the request, and so do all services. If the follower is in service when it reads the request, it
+//! commands its services to take a snapshot at that position. The follower is then said to take the
+//! snapshot *alone*.
 //!
 //! ```text
 //! Live --request--> Writing --> Opening --> Joining --> Replaying --request--> Writing ...
@@ -11,7 +12,7 @@
 //! Flow control of the live log waits for its slowest reader. So module and services stop reading
 //! the live log at the request, and only the archive continues: the follower records and
 //! acknowledges the log as before. After the snapshot, module and services read the log from a
-//! replay of that growing recording. The next election returns to the stage `Live`.
+//! replay of that growing recording. At the next election the follower returns to the stage `Live`.
 
 use alloc::collections::VecDeque;
 
@@ -33,7 +34,7 @@ use crate::input::{ArchiveInput, Input};
 pub enum SnapshotCommand {
     /// Read the log up to this position, close it, and take a snapshot.
     Take(Position),
-    /// Let the snapshot at this position fail, unless it is complete.
+    /// Abort the snapshot at this position, unless it is complete.
     Cancel(Position),
 }
 
@@ -81,7 +82,7 @@ impl FollowerSnapshot {
         self.services_accept = relevant_ids.iter().all(|&id| id == ACCEPTS_SNAPSHOT_COMMANDS);
     }
 
-    /// Called when all parts of any snapshot are recorded.
+    /// Called when all parts of a snapshot are recorded, whether or not it was taken alone.
     pub(crate) fn on_recorded(&mut self) {
         self.count += u64::from(matches!(self.stage, Stage::Writing { .. }));
     }

@@ -16,7 +16,8 @@
 //! [`Consensus::drain_archive`], [`Consensus::drain_services`],
 //! [`Consensus::drain_snapshot_commands`], [`Consensus::drain_clients`] and
 //! [`Consensus::drain_log`]. Then publish role, states, term and [`Consensus::commit_position`] as
-//! counters. The monotonic time that you pass in must never decrease; the wall clock may be set.
+//! counters. The monotonic time that you pass in must never decrease; the wall clock may jump in
+//! either direction.
 //!
 //! **Durability.** Answer `BackPressured` to a [`Persist`] action while the agent writes it, and
 //! `Done` once it is durable. Later actions of all queues wait for that.

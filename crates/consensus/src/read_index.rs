@@ -65,7 +65,8 @@ enum ReadRole<'a> {
 }
 
 impl Consensus {
-    /// The present role of this member, for [`ReadIndex`]. Get it anew for each call.
+    /// The present role of this member, for [`ReadIndex`]. Get a new context each time you pass
+    /// one in.
     #[must_use]
     pub fn read_context(&self) -> ReadContext<'_> {
         let ctx = &self.ctx;
@@ -124,7 +125,8 @@ impl ReadIndex {
         }
     }
 
-    /// Called when a query has arrived. No request that was sent before serves this ticket.
+    /// Called when a query has arrived. Only a request that is sent after this call can provide the
+    /// position for the ticket.
     pub const fn take_ticket(&mut self) -> ReadTicket {
         self.last_ticket = self.last_request + 1;
         ReadTicket(self.last_ticket)
@@ -188,8 +190,8 @@ impl ReadIndex {
         now: Nanos,
         mut send: impl FnMut(MemberId, &MemberRead),
     ) -> Nanos {
-        // As the leader, this member may respond to its own request. The second turn then sends
-        // the request for the tickets that were taken meanwhile.
+        // As the leader, this member may respond to its own request. The second iteration then
+        // sends the request for the tickets that were taken meanwhile.
         for _ in 0..2 {
             self.request(context, now, &mut send);
             let mut own_response = None;

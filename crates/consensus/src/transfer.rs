@@ -154,7 +154,8 @@ impl Transfers {
         if is_closing && !self.survey.may_others_serve(ctx) {
             return Err(TransferError::NoQuorum);
         }
-        // The leader itself votes and follows, so one member less is enough unless it closes.
+        // Unless this leader closes, it votes for its successor and follows the successor, and so
+        // counts towards the quorum itself.
         let needed = ctx.config.quorum() - usize::from(!is_closing);
         let has_quorum = self.survey.serving_count(ctx) >= needed;
         match candidates().find(|&id| has_quorum && self.survey.is_ready(ctx, id)) {
@@ -396,7 +397,7 @@ impl Consensus {
         }
     }
 
-    /// Names the successor to all members, and steps down.
+    /// Sends the id of the successor to all other members, and steps down.
     fn hand_over(&mut self, successor: MemberId) {
         let Self { ctx, transfers, .. } = self;
         let term = ctx.leadership.term;
@@ -414,7 +415,8 @@ impl Consensus {
         self.election = election::restart(ctx);
     }
 
-    /// Leaves the leader that has stepped down, and lets its successor become candidate first.
+    /// Stops following the leader that has stepped down, and lets its successor become candidate
+    /// first.
     fn on_hand_over(&mut self, message: &HandOver) {
         let ctx = &mut self.ctx;
         let term = LeadershipTermId(message.leadership_term_id);

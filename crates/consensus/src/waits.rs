@@ -19,9 +19,10 @@ const QUICK_COPIES: u32 = 3;
 /// The pause between copies does not grow beyond this. A longer configured interval stays as it is.
 const COPY_PAUSE_MAX: Nanos = Nanos::from_secs(1);
 
-/// A follower keeps pace with the log if it is behind by no more than this time.
+/// A follower's position is compared with where the log ended at least this long ago.
 const PACE_LAG: Nanos = Nanos::from_millis(50);
-/// A follower that is further behind than this does not keep pace. Slow disks need that long.
+/// A follower that is further behind than this does not keep pace. The limit is this high because a
+/// sync on a slow disk can take that long.
 const PACE_LAG_MAX: Nanos = Nanos::from_millis(500);
 
 /// A wait or interval of a member: [`Waits::length`] has its length.

@@ -49,7 +49,7 @@ use worker::WorkerThread;
 /// Dropping the last clone closes it without waiting for answers.
 ///
 /// The methods that block give up after [`ConnectOptions::timeout`]. Their `_async` counterparts
-/// have no time limit: use that of your runtime.
+/// have no time limit: use the timeout function of your runtime.
 #[derive(Clone)]
 pub struct ClusterConnection {
     mailbox: Arc<Mailbox>,
@@ -183,7 +183,7 @@ impl ClusterConnection {
         Call::new(&self.mailbox).receive().await
     }
 
-    /// Waits until no message lacks its answer. Without numbered messages, waits until the media
+    /// Waits until all messages are answered. Without numbered messages, waits until the media
     /// driver has taken all messages.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use wire::cluster::retention::{SnapshotPeer, SnapshotStatus};
 use wire::message::Message as _;
 use wire::position::Position;
 
-/// A status counts for this long.
+/// A status is ignored once it is this old.
 const LIFETIME: Nanos = Nanos::from_secs(2);
 /// A member whose log has not grown for this long no longer delays purges.
 const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(10);
@@ -24,7 +24,8 @@ pub(crate) struct Status {
     pub(super) term: Option<LeadershipTermId>,
     pub(super) applied: Position,
     pub(super) recorded: Position,
-    /// The newest valid snapshot that is durable, with the position at which its term begins.
+    /// The newest valid snapshot that is durable, with the log position at which its leadership
+    /// term begins.
     pub(super) newest: Option<(SnapshotSet, Position)>,
     pub(super) wants_status: bool,
     pub(super) can_take: bool,
@@ -106,7 +107,7 @@ pub(super) struct Statuses {
 struct Received {
     status: Status,
     at: Nanos,
-    /// When the member last reported another position of its log than before.
+    /// When the recorded or applied position in the member's status last changed.
     progressed_at: Nanos,
 }
 

@@ -34,7 +34,8 @@ pub(super) fn entries(set: &SnapshotSet) -> Vec<SnapshotEntry> {
     parts.map(entry).collect()
 }
 
-/// The work of this member's archive for a fetch.
+/// The part of a fetch that this member's archive performs: it replicates the snapshot, and then
+/// records the beginning of the new log.
 pub(super) struct Copy {
     source: SourceArchive,
     /// The source's descriptions of the snapshot's recordings, in the order of [`entries`].
@@ -50,7 +51,7 @@ pub(super) struct Copy {
 enum Step {
     Snapshot,
     Log(Box<LogSeed>),
-    /// Waits until the archive has stopped each new recording, and so has all of it on disk.
+    /// Waits until the archive has stopped each new recording, and so has written all of its data.
     Stopping {
         log: RecordingId,
         /// The recordings that may not have stopped yet, with the positions where they must end.
@@ -76,7 +77,7 @@ impl Copy {
             return Err(JoinError::NoRecording { member: source, recording_id: active.id });
         }
         context.progress.bytes_total = originals.iter().map(length).sum();
-        // The copies do not need the base of the snapshot's term.
+        // The copies do not need the position at which the snapshot's leadership term begins.
         let snapshot = |entry| Snapshot { entry, term_base: Position(0) };
         Ok(Self {
             source: archive_of(context, source)?,
@@ -147,7 +148,8 @@ impl Copy {
         self.copies.stop(archive);
     }
 
-    /// Shows how many bytes are copied. If the number has grown, postpones the deadline.
+    /// Stores the number of copied bytes in `context.progress`. If the number has grown, postpones
+    /// the deadline.
     fn count_bytes(&mut self, context: &mut JoinContext<'_>, archive: &ArchiveClient, now: Now) {
         if now.mono < self.next_count {
             return;

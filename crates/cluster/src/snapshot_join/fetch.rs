@@ -16,14 +16,16 @@ use super::{JoinContext, JoinError};
 /// How a fetch has ended.
 #[derive(Debug)]
 pub(crate) enum FetchResult {
-    /// The leader has the log that this member lacks, or the caller has cancelled the fetch.
+    /// The leader still has the part of the log that this member lacks, or the caller has cancelled
+    /// the fetch.
     Unnecessary,
     /// The journal describes a snapshot that is ready for its installation.
     Fetched,
     Failed(JoinError),
 }
 
-/// Blocks on file access when the copy begins and when it ends, to write the journal.
+/// One attempt to fetch a snapshot. Polling blocks on file access when the copy begins and when it
+/// ends, to write the journal.
 pub(crate) struct Fetch {
     leader: NewLeadershipTerm,
     /// Where this member's log ends; `None` if the member needs a snapshot in any case.
@@ -38,11 +40,11 @@ struct Offer {
     set: SnapshotSet,
     /// The leader's recording of the log.
     log: Recording,
-    /// Empty until the leader has named them.
+    /// The leadership terms up to the snapshot. Empty until the leader has sent all of them.
     terms: Vec<TermRecord>,
 }
 
-/// A copy that is under way, with a session of its own with this member's archive.
+/// A copy that is under way, with a separate session with this member's archive.
 struct Copying {
     archive: ArchiveClient,
     copy: Copy,
@@ -84,7 +86,8 @@ impl Fetch {
         Self { leader, log_end, failed_attempts, step: Step::Begin }
     }
 
-    /// Whether it is known that the leader lacks the log that this member needs.
+    /// Whether the fetch has found that the leader no longer has the part of the log that this
+    /// member needs.
     pub(crate) const fn is_needed(&self) -> bool {
         !matches!(self.step, Step::Begin | Step::CheckLog(_))
     }
@@ -95,7 +98,7 @@ impl Fetch {
         }
     }
 
-    /// Gives the fetch up. Keep polling it, so that it deletes its copies.
+    /// Cancels the fetch. The caller must keep polling, so that the fetch deletes its copies.
     pub(crate) fn cancel(&mut self) {
         self.step = match std::mem::replace(&mut self.step, Step::Begin) {
             Step::Copy(copying) => copying.give_up(FetchResult::Unnecessary),
@@ -104,8 +107,8 @@ impl Fetch {
         };
     }
 
-    /// Returns the result once the fetch has ended. `named` are the recordings that recording.log
-    /// names. The caller polls the client of the driver.
+    /// Returns the result once the fetch has ended. `named` returns the ids of the recordings in
+    /// recording.log. The caller polls the client of the driver.
     pub(crate) fn poll(
         &mut self,
         context: &mut JoinContext<'_>,
@@ -169,7 +172,7 @@ impl Fetch {
             return Step::Over(FetchResult::Unnecessary);
         }
         context.progress.begin();
-        // A snapshot at position 0 is the beginning of a log, and has no term.
+        // A snapshot at position 0 is the beginning of a log, and has no leadership term.
         let position_min = log.start_position.max(Position(1));
         let leader = self.leader.leader_member_id;
         let search = SnapshotSearch::begin(context, leader, position_min, self.failed_attempts);
@@ -202,7 +205,8 @@ fn prepare_copy(step: Step, context: &mut JoinContext<'_>, now: Now) -> Result<S
                 return Ok(Step::Connect(connecting));
             };
             let (Offer { source, set, log, terms }, originals, _) = *connecting;
-            // An earlier attempt may have left a journal, with recordings that are still to delete.
+            // An earlier attempt may have left a journal, with recordings that still have to be
+            // deleted.
             let mut journal = context.journal.read()?.unwrap_or_default();
             journal.fetched = None;
             journal.add_copies(originals.iter().map(Signature::of));

@@ -3,11 +3,11 @@
 //! One atomic change of recording.log switches from the old state to the new one. The writes before
 //! it keep the old state valid. Votes, incarnation and memberships stay as they are.
 //!
-//! The snapshot's position is committed. If it lies beyond the end of the old log, the snapshot
-//! covers everything that the member has acknowledged and that can still be committed. If the old
-//! log continues from the snapshot, the member keeps that log, and only adds the snapshot. In all
-//! other cases the member records a loss first, and so does not vote until it has its log again
-//! (rules H1 to H4 in docs/election.md).
+//! The snapshot's position is committed. There are three cases. If that position lies beyond the
+//! end of the old log, the snapshot covers everything that the member has acknowledged and that can
+//! still be committed. If the old log continues from the snapshot, the member keeps that log, and
+//! only adds the snapshot. Otherwise the member first records a loss, and so does not vote until it
+//! has recovered the lost part of the log (rules H1 to H4 in docs/election.md).
 
 use std::io;
 use std::path::Path;
@@ -25,8 +25,8 @@ use super::progress::Progress;
 use crate::config::{Config, Settings};
 use crate::directory::Directory;
 
-/// Where the part of this member's log ends that the member can use; 0 if it has no log. `None` if
-/// the member cannot start from its log, because it has no snapshot from which that log continues.
+/// The end of the usable part of this member's log; 0 if it has no log. `None` if the member
+/// cannot start from its log, because it has no snapshot from which that log continues.
 pub(crate) fn usable_log_end(
     directory: &Directory,
     log: Option<&Recording>,
@@ -100,13 +100,13 @@ fn prepare_new_log(
     (term, position): (LeadershipTermId, Position),
     now: Now,
 ) -> io::Result<()> {
-    // A log that ends exactly at the snapshot may have the record of a later term, which the member
-    // has acknowledged like an entry.
+    // A log that ends exactly at the snapshot counts too: it may have the record of a later
+    // leadership term, which the member has acknowledged like an entry.
     if let Some(end) = old_log.and_then(|log| log.stop_position).filter(|&end| end >= position) {
         directory.record_loss(position, end)?;
     }
-    // The corrupt part of the old log is not to be cut from the new one. If the member crashes
-    // before the switch, the archive reports that part again.
+    // A pending truncation of the old log must not be applied to the new log. If the member crashes
+    // before the switch, the archive reports any corrupt part of the old log again.
     directory.forget_cut()?;
     // A member stores a term before it follows the leader of that term (rule P1).
     if directory.node_state.candidate_term() < term {

@@ -43,7 +43,7 @@ pub(crate) struct Journal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Signature([i64; 3]);
 
-/// The content of the next recording.log.
+/// A completely copied snapshot, with everything that the installation writes to recording.log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fetched {
     pub(super) source: MemberId,
@@ -126,7 +126,8 @@ fn read_list<T, const N: usize>(
     (0..count).map(|_| read_item()).collect()
 }
 
-/// The file of a cluster directory, which may be missing. All methods block on file access.
+/// The journal's file in a cluster directory. The file may not exist. All methods block on file
+/// access.
 pub(crate) struct JournalFile {
     files: Arc<dyn Files>,
     directory: PathBuf,

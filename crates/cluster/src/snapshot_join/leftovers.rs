@@ -13,8 +13,9 @@ use crate::log_archive::environment::EVENT_TIMEOUT;
 /// Number of descriptions that one request asks for.
 const PAGE_LENGTH: usize = 100;
 
-/// The ids of the recordings in `all` that are to be deleted. `named` are those that recording.log
-/// names. Recordings that do not belong to a join stay, because other programs may use the archive.
+/// The ids of the recordings in `all` that are to be deleted. `named` are the ids in recording.log,
+/// which are never deleted. Recordings that do not belong to a join stay, because other programs
+/// may use the archive.
 pub(crate) fn leftovers(
     journal: &Journal,
     all: &[Recording],

@@ -2,8 +2,9 @@
 //!
 //! The recording ends at the position of the snapshot, and consists of one padding frame. It must
 //! not be empty: a replication into an empty recording begins at the start of the source instead.
-//! Readers of the log skip padding. No member asks for the log from the beginning of that frame on,
-//! unless the original log has padding there too: every entry is longer than the frame.
+//! Readers of the log skip padding. The frame hides no entry from another member: every entry is
+//! longer than the frame, so another member's log can end at the start of the frame only if the
+//! leader's log has padding there too.
 
 use archive_client::{ArchiveClient, Recording, RecordingSignal, Request, SourceLocation};
 use client::{ExclusivePublication, Handle, OfferError, Pending};

@@ -17,7 +17,7 @@ const COUNTERS: [(CounterTypeId, &str); 5] = [
     (PHASE_TYPE, "phase"),
 ];
 
-/// The values of the counters. A member that never joins from a snapshot has no counters.
+/// The values of the counters. A member that never joins from a snapshot does not create them.
 pub(crate) struct Progress {
     cluster_id: i32,
     pub(crate) phase: JoinPhase,

@@ -84,13 +84,13 @@ pub(super) struct SnapshotSearch {
     /// The members that have not been asked yet.
     candidates: VecDeque<MemberId>,
     query: Option<(MemberId, Query)>,
-    /// Why the members that were asked are no source, for the error log.
+    /// For the error log: why each member that was asked could not supply a snapshot.
     reasons: Vec<String>,
 }
 
 impl SnapshotSearch {
-    /// The leader is asked first. After each failed attempt the search begins one member later,
-    /// because the snapshot of the earlier source may be unreadable.
+    /// The leader is asked first. Each failed attempt moves the start of the search to the next
+    /// member, because the snapshot of the earlier source may be unreadable.
     pub(super) fn begin(
         context: &JoinContext<'_>,
         leader: MemberId,

@@ -17,7 +17,8 @@ pub(crate) struct LeaderSearch {
     leaderless: BTreeSet<MemberId>,
     next_question: Nanos,
     deadline: Nanos,
-    /// Whether the search continues until the deadline while the others have no leader.
+    /// Whether the search continues until the deadline even if too many members are leaderless for
+    /// a leader to exist.
     waits_for_election: bool,
 }
 
@@ -43,8 +44,8 @@ impl LeaderSearch {
         self.leaderless.insert(member);
     }
 
-    /// Returns `None` while the search continues. Then returns the announcement of the leader, if
-    /// there is a leader.
+    /// Returns `None` while the search continues. Then returns `Some` with the leader's
+    /// announcement, or `Some(None)` if no leader was found.
     pub(crate) fn poll(
         &mut self,
         context: &mut JoinContext<'_>,

@@ -1,8 +1,8 @@
 //! Asks the leader where each leadership term up to a snapshot begins.
 //!
-//! A member needs these records although it has no log of the terms. When it leads later, its
-//! followers compare their terms with these (rule F1 in docs/election.md). If an old term were
-//! missing here, a follower would truncate its log at that term.
+//! A member needs these records although its log has no entries of those terms. When it leads
+//! later, its followers compare their term records with these (rule F1 in docs/election.md). If an
+//! old term were missing here, a follower would truncate its log at that term.
 
 use consensus::{
     CanvassPosition, LeadershipTermId, MemberId, NewLeadershipTerm, PeerMessage, SnapshotSet,
@@ -19,7 +19,8 @@ pub(super) const QUESTION_INTERVAL: Nanos = Nanos::from_millis(20);
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
 
 /// Asks a member which term follows `log_term` in its log. Only a leader answers. The question is a
-/// canvass position without a position, so that no member counts it as the report of a log.
+/// `CanvassPosition` with the log position -1, so that no member takes it for a report of this
+/// member's log.
 pub(super) fn ask(context: &mut JoinContext<'_>, member: MemberId, log_term: LeadershipTermId) {
     let question = PeerMessage::CanvassPosition(CanvassPosition {
         log_leadership_term_id: log_term,

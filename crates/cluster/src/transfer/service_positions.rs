@@ -1,7 +1,7 @@
 //! Finds out how far the services of this member have read the log.
 //!
 //! Services do not report that to the consensus module. But the driver has a counter with the
-//! position of each subscriber, for containers of Aeron too.
+//! position of each subscriber, so this also works with Aeron's service containers.
 
 use client::{CounterReader, CounterTypeId, Handle};
 use consensus::LeadershipTermId;
@@ -15,7 +15,7 @@ const STREAM_ID_OFFSET: usize = 12;
 /// The position counters of the services' subscriptions to the live log.
 #[derive(Default)]
 pub(crate) struct ServicePositions {
-    /// The term in which the counters were found. Each term has other ones.
+    /// The leadership term in which the counters were found. Each term has new counters.
     term: Option<LeadershipTermId>,
     /// Each counter with its registration id.
     counters: Vec<(CounterReader, i64)>,
@@ -40,7 +40,8 @@ impl ServicePositions {
     }
 }
 
-/// Finds the newest counter of each service. A service may still have that of an earlier term.
+/// Finds the newest counter of each service. A service may still have a counter from an earlier
+/// leadership term.
 fn find(handle: &Handle, log_stream_id: i32) -> Vec<(CounterReader, i64)> {
     let all = handle.counters();
     let ids = all.ids().filter(|&id| all.type_id(id) == Some(CounterTypeId::SUBSCRIBER_POSITION));
@@ -58,7 +59,8 @@ fn find(handle: &Handle, log_stream_id: i32) -> Vec<(CounterReader, i64)> {
         .collect()
 }
 
-/// The service id in the label of a subscriber's position; `None` if the subscriber is no service.
+/// The service id in the label of a subscriber's position; `None` if the subscriber is not a
+/// service.
 fn service_id(label: &str) -> Option<u32> {
     let (_, rest) = label.split_once(SERVICE_ALIAS)?;
     rest.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()

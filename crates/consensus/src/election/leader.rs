@@ -284,7 +284,8 @@ impl Leader {
         let (term, rules) = (ctx.leadership.term, ctx.config.rules);
         let log = (report.log_leadership_term_id, report.log_position);
         if report.log_position.0 < 0 {
-            // A member that joins from a snapshot asks for a term, and reports no log.
+            // A member that joins from a snapshot asks where a term begins. It does not report its
+            // log.
             return self.send_term(ctx, Some(id), report.log_leadership_term_id.min(term));
         }
         if ctx.is_newcomer(id) {
@@ -329,8 +330,8 @@ impl Leader {
         if member.catchup.is_none() && !report.is_catchup {
             return;
         }
-        // The live log can repeat what the follower lacks only if that is little. Within half
-        // of the window, the follower has also had time to add the live log.
+        // The live log can retransmit only a small gap. A follower adds the live log once it is
+        // within `live_add_window` of the end, so at half that distance it has had time to do so.
         let is_near = published.0 - report.log_position.0 <= ctx.config.live_add_window() / 2;
         let pace = self.paces.entry(report.follower_member_id).or_default();
         let keeps_pace = pace.is_kept(report.log_position, published, now) && is_near;

@@ -74,8 +74,8 @@ fn open_sessions(sessions: &Sessions) -> impl Iterator<Item = ClusterSessionId> 
 }
 
 impl Clients {
-    /// Asks all clients for an acknowledgement. A client that has not been sent the end of an
-    /// earlier pause yet gets that notice instead.
+    /// Asks all clients for an acknowledgement. If the `Resume` notice of an earlier pause is still
+    /// unsent, the client gets that notice instead of the announcement.
     pub(super) fn announce(&mut self, sessions: &Sessions) {
         self.notice_id += 1;
         self.clients.retain(|&id, _| sessions.is_open(id));
@@ -129,7 +129,7 @@ impl Clients {
         !self.clients.values().any(|client| client.is_awaited)
     }
 
-    /// Whether the leader may stop reading the ingress, `waited` after the pause began.
+    /// Whether the leader may stop reading the ingress. `waited` is the time since the pause began.
     pub(super) fn have_paused(&mut self, log_end: Position, waited: Nanos) -> bool {
         if self.diverts && log_end > self.last_growth.0 {
             self.last_growth = (log_end, waited);

@@ -15,12 +15,12 @@ use crate::id::{LeadershipTermId, MemberId};
 use crate::leadership::Role;
 use crate::waits::is_due;
 
-/// A member that answers no query for this long is down, or does not know the queries. This is
+/// A member that answers no query for this long is down, or does not support the queries. This is
 /// longer than Aeron's default heartbeat interval, so that each follower reports its append
 /// position meanwhile.
 pub(super) const SILENCE_TIMEOUT: Nanos = Nanos::from_millis(250);
-/// How long a member counts as ready after such a report, although later ones say that it is
-/// behind. Under load, the reports of a member that keeps up alternate between the two.
+/// How long a member counts as ready after it has reported `Ready`, even if it reports `Behind`
+/// meanwhile. Under load, a member that keeps up alternates between the two.
 const READY_SPAN: Nanos = Nanos::from_millis(50);
 
 /// The queries that this member has sent since `began`, and the reports that answered them.
@@ -57,8 +57,8 @@ impl Survey {
         Self { began: now, ..Self::default() }
     }
 
-    /// Returns a query for the commit position at the time of the last query, if one is due. No
-    /// member could have applied the present commit position of a cluster under load.
+    /// Returns a query, if one is due. It names the commit position at the time of the previous
+    /// query, because under load no member has applied the present commit position yet.
     pub(super) fn query_recent_commit(
         &mut self,
         ctx: &Context,

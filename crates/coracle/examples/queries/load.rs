@@ -44,7 +44,7 @@ pub(crate) struct Load {
 /// The operations of one thread.
 #[derive(Default)]
 pub(crate) struct Measurement {
-    /// Ascending.
+    /// Sorted in ascending order.
     pub(crate) latencies: Vec<Duration>,
     pub(crate) from_followers: usize,
 }
@@ -58,7 +58,7 @@ enum Answer {
 type Open = (Answer, Instant, u64);
 
 impl History {
-    /// Runs operations until `end`, or until the history is over, and waits for their answers.
+    /// Runs operations until `end`, or until `is_over` is set, and waits for their answers.
     pub(crate) fn run(
         &self,
         cluster: &ClusterConnection,

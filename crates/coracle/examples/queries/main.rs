@@ -1,4 +1,4 @@
-//! Measures queries beside the same reads through the log, on three member processes of this host.
+//! Compares queries with the same reads through the log, on three member processes of this host.
 //! Then kills and freezes leaders. Writes go on all the time, and every answer is checked for
 //! linearizability. docs/queries.md explains the output.
 //!

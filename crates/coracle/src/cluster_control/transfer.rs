@@ -23,7 +23,7 @@ pub enum TransferRequestError {
         "this member cannot transfer leadership: it runs Aeron or an earlier version of Coracle"
     )]
     Unsupported,
-    /// The member executes an earlier request for a transfer.
+    /// The member is still executing an earlier request for a transfer.
     #[error("another transfer of leadership is under way: try again later")]
     Busy,
     /// The member has refused or abandoned the transfer.

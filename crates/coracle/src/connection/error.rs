@@ -16,7 +16,7 @@ pub enum ConnectionError {
     /// No session was opened within the connect timeout.
     #[error("cannot connect to the cluster within {waited:?}: {cause}")]
     ConnectTimeout { waited: Duration, cause: String },
-    /// The cluster demands a secret, and the client has none or another one.
+    /// The cluster requires a secret, and the client has none or a different one.
     #[error("the cluster refused the credentials ({detail}): set the option secret or secret_file")]
     Rejected { detail: String },
     /// A session was opened, but the service does not answer as `Deduplication` does.
@@ -56,7 +56,7 @@ pub enum ConnectionError {
     /// The connection continues as a new client.
     #[error("the service has forgotten this client: the message may or may not have been executed")]
     Forgotten,
-    /// The service on all members that the client reaches has no method `query`.
+    /// The service does not implement `query` on any member that the client reaches.
     #[error("the service answers no queries: it has to implement ClusteredService::query")]
     QueriesUnsupported,
     /// The service returned an error for the query, or its answer was too long.

@@ -23,7 +23,7 @@ const FOREIGN_REPLIES_MAX: u32 = 3;
 pub(super) struct Exchange {
     /// Accepted messages that are neither offered nor in the window of `numbering`.
     pub(super) unsent: VecDeque<Vec<u8>>,
-    /// For the mailbox, in the order in which they occurred.
+    /// Events for the mailbox, in the order in which they occurred.
     pub(super) reports: Vec<Report>,
     /// `None` unless the connection receives the reports of a service's `Outbox`.
     pub(super) receiver: Option<ReportReceiver>,
@@ -79,7 +79,8 @@ impl Exchange {
         if self.numbering.is_some() { MARKED_HEADER_LENGTH } else { 0 }
     }
 
-    /// Makes all messages without answers due. Called for each new session and leadership term.
+    /// Marks all unanswered messages to be sent again. Called for each new session and leadership
+    /// term.
     pub(super) fn on_new_leader(&mut self) {
         if let Some(receiver) = &mut self.receiver {
             receiver.on_new_leader();
@@ -212,7 +213,7 @@ impl Numbering {
             Report::Received(Received::Unanswered { number })
         }));
         self.number_offset = self.submitted;
-        // The neighbour of a random name is as unlikely to be in use as another random name.
+        // A random name plus 1 is as unlikely to be in use as another random name.
         self.client = self.client.wrapping_add(1);
         self.numbered = Numbered::new(self.client, self.window, RESEND_AFTER);
     }

@@ -16,7 +16,8 @@ use super::query::QueryTable;
 use super::reports::ReportProgress;
 use super::{ConnectionError, ConnectionStatus, Received};
 
-/// What the worker thread reports to the callers.
+/// An event that the worker thread passes to the callers. Not to be confused with the reports of a
+/// service's `Outbox`, which are `Received::Report`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Report {
     Status(ConnectionStatus),
@@ -117,7 +118,7 @@ impl Mailbox {
         })
     }
 
-    /// Lets the worker acknowledge the reports that `receive` has returned.
+    /// Lets the worker acknowledge the service's reports that `receive` has returned.
     pub(super) fn confirm_reports(&self) {
         // One system call is enough for all reports that waited together.
         if self.with_state(|state| state.report_progress.confirm() && state.inbox.is_empty()) {
@@ -125,7 +126,7 @@ impl Mailbox {
         }
     }
 
-    /// The number of the last report that may be acknowledged.
+    /// The number of the service's last report that may be acknowledged.
     pub(super) fn processed_report(&self) -> i64 {
         self.with_state(|state| state.report_progress.processed.cast_signed())
     }
@@ -315,7 +316,7 @@ impl Call {
         context: &Context<'_>,
     ) -> Poll<Result<Vec<u8>, ConnectionError>> {
         self.poll(context, |state| match &mut state.calls.get_mut(&self.id)?.answer {
-            // The error stays behind, so that a second wait does not block.
+            // An error replaces the answer, so that a second wait does not block.
             Some(answer) => Some(mem::replace(answer, Err(ConnectionError::Closed))),
             None => state.error_if_ended(),
         })

@@ -15,8 +15,9 @@ use crate::directory::DriverDirectory;
 
 /// The directory of each embedded driver has this prefix, and then a random number.
 const DIRECTORY_PREFIX: &str = "coracle-embedded-";
-/// With less free shared memory, the files go to the temporary directory. With the default terms,
-/// each direction takes up to 48 MiB, and twice that for some seconds after an election.
+/// With less free shared memory, the files go to the temporary directory. With the default length
+/// of term buffers, each direction takes up to 48 MiB, and twice that for some seconds after an
+/// election.
 const SHARED_MEMORY_BYTES_MIN: u64 = 256 << 20;
 /// A driver whose heartbeat is older counts as dead, as in Aeron.
 const HEARTBEAT_AGE_MAX_MS: i64 = 10_000;
@@ -35,7 +36,8 @@ impl MediaDriver {
     }
 
     /// The directory of the driver for the next session. Starts the embedded driver if necessary.
-    /// The inner error says that an external driver does not run, which may change.
+    /// The inner error is temporary: the external driver is not running. The outer error is
+    /// permanent.
     pub(super) fn find(
         &mut self,
         ports: &Ports,

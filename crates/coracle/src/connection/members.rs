@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use super::ConnectionError;
 use super::options::invalid;
 
-/// With `hosts`, member `n` of a cluster has the ingress port `base_port` + 100 `n` + 2.
+/// With `hosts`, member `n` of a cluster has the ingress port `base_port + 100 * n + 2`.
 const PORTS_PER_MEMBER: u32 = 100;
 const INGRESS_PORT_OFFSET: u32 = 2;
 
@@ -26,8 +26,8 @@ impl fmt::Display for Member {
     }
 }
 
-/// Reads entries of the form `[id=]host[:port]`, separated by commas. Without an id, an entry has
-/// that of its place in the list. Without a port, it has the ingress port for its id.
+/// Reads entries of the form `[id=]host[:port]`, separated by commas. The default id of an entry is
+/// its index in the list. The default port is the ingress port for the entry's id.
 pub(super) fn parse(list: &str, base_port: u16) -> Result<Vec<Member>, ConnectionError> {
     let mut members: Vec<Member> = Vec::new();
     // Lists from Aeron's tools may end with a comma.

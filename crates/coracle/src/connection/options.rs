@@ -55,7 +55,7 @@ impl Default for ConnectOptions {
 }
 
 impl ConnectOptions {
-    /// The defaults, which each method names.
+    /// The default options. The documentation of each method states its default.
     pub fn new() -> Self {
         Self {
             is_numbered: true,
@@ -87,7 +87,7 @@ impl ConnectOptions {
         Self { secret: Secret::new(secret), ..self }
     }
 
-    /// A copy of the nodes' `secret_file`, from which the connection reads the secret.
+    /// The file from which the connection reads the secret: a copy of the nodes' `secret_file`.
     pub fn secret_file(self, path: impl Into<PathBuf>) -> Self {
         // As an option's value, a secret is the path of its file. Every path is valid.
         let secret = Secret::parse(&path.into().to_string_lossy()).unwrap_or_default();
@@ -122,9 +122,9 @@ impl ConnectOptions {
         Self { local_address: Some(address.into()), ..self }
     }
 
-    /// The term length in bytes of the streams to and from the cluster. Messages and answers must
-    /// be shorter than an eighth of it. By default it is 16 MiB to the cluster, and the cluster
-    /// chooses it for answers.
+    /// The term buffer length in bytes of the streams to and from the cluster. Messages and answers
+    /// must be shorter than an eighth of it. By default it is 16 MiB to the cluster, and the
+    /// cluster chooses it for answers.
     pub fn term_length(self, length: i32) -> Self {
         Self { term_length: Some(length), ..self }
     }
@@ -215,7 +215,7 @@ pub(super) fn invalid(option: &str, value: impl std::fmt::Display, rule: &str) -
     ConnectionError::InvalidArgument(format!("{option}={value}: {rule}"))
 }
 
-/// Demands a unit. Aeron's options take a bare number as nanoseconds, which no caller means here.
+/// Requires a unit. Aeron's options take a bare number as nanoseconds, which no caller means here.
 fn parse_duration(text: &str) -> Result<Duration, String> {
     let nanos = Nanos::parse(text).ok().filter(|_| text.ends_with('s'));
     let nanos = nanos.and_then(|nanos| u64::try_from(nanos.0).ok());

@@ -29,8 +29,9 @@ pub(super) fn on_message(
 #[derive(Default)]
 pub(super) struct ReportProgress {
     returned: u64,
-    /// A report counts as processed once the caller asks for more, or closes the connection. So a
-    /// process that crashes while it handles a report leaves that report to its successor.
+    /// A report counts as processed once the caller asks for more, or closes the connection. So if
+    /// a process crashes while it handles a report, the recipient's next client gets that report
+    /// again.
     pub(super) processed: u64,
 }
 

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! Pausing --driver found--> FindingDriver --driver's client created--> Session
-//!    ^_____________________________|______any error that may pass_________|
+//!    ^_____________________________|_________any temporary error__________|
 //! ```
 //! Each session gets a new client of the driver. So the same steps recover from a lost session, a
 //! restarted driver, a suspended process and a new address of the host.
@@ -31,7 +31,8 @@ use super::{ConnectOptions, ConnectionError, ConnectionStatus, Received};
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(100);
 /// Maximum number of fragments read in one pass.
 const FRAGMENT_LIMIT: usize = 256;
-/// Terms of this length in bytes allow the longest message of a cluster with the default profile.
+/// Term buffers of this length in bytes allow the longest message of a cluster with the default
+/// profile.
 const INGRESS_TERM_LENGTH: i32 = 16 << 20;
 /// Datagrams and callers wake the thread, so with an embedded driver it may sleep for long.
 const EMBEDDED_IDLE: IdleStrategy =
@@ -308,7 +309,7 @@ impl Worker {
         let egress_terms = term_length.map(|length| format!("|term-length={length}"));
         let ingress_terms = term_length.unwrap_or(INGRESS_TERM_LENGTH);
         let defaults = cluster_client::Config::default();
-        // At least one attempt should fail within the connect timeout, because its error tells
+        // At least one attempt should fail within the connect timeout, because its error shows
         // which members were reached.
         let attempt_timeout = to_nanos(*connect_timeout / 2).max(Nanos::from_secs(1));
         Ok(cluster_client::Config {

@@ -90,7 +90,8 @@ impl QueryTable {
         ConnectionError::QueryTimeout { waited, cause: self.lock().members.clone() }
     }
 
-    /// Makes all present and later queries fail with `error`, unless they fail already.
+    /// Makes all present and later queries fail with `error`, unless the connection has ended
+    /// before.
     pub(in crate::connection) fn end(&self, error: ConnectionError) {
         let mut state = self.lock();
         state.ended.get_or_insert(error);
