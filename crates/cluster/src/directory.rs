@@ -75,7 +75,7 @@ impl DirectoryError {
 
 /// An open cluster directory.
 pub struct Directory {
-    /// Terms and snapshots.
+    /// Leadership terms and snapshots.
     pub recording_log: RecordingLog,
     /// The highest term in which the member voted, was a candidate or followed a leader.
     pub node_state: NodeState,

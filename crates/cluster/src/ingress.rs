@@ -250,8 +250,8 @@ impl Ingress {
         self.replaced.remove(&session);
     }
 
-    /// Called before a client is asked to replace its publication. The end of an image that exists
-    /// now then does not end the session.
+    /// Called before a client is asked to replace its publication. From then on, the session
+    /// survives the end of any image that exists at the time of this call.
     pub(crate) fn expect_new_image(&mut self, session: ClusterSessionId) {
         // The driver numbers images and requests in one sequence.
         self.replaced.insert(session, self.handle.next_correlation_id());

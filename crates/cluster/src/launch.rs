@@ -4,13 +4,13 @@
 //! ```text
 //! Connecting    connects to the driver
 //! Joining       adds the streams and counters of the module
-//! Replacing     asks the members for the place of another machine, if the operator wants that
+//! Replacing     asks the members for consent to replace a machine (`coracle.cluster.replace`)
 //! Archive       connects to the archive
 //! LookUp        finds the recording of the log in the archive, and truncates it if it is corrupt
-//! SnapshotJoin  installs a snapshot of another member, if the leader lacks the log that is needed
+//! SnapshotJoin  installs another member's snapshot, if the leader has purged the needed log
 //! Loading       checks the snapshots, and loads that of the module
 //! Running       runs the module
-//! Restarting    has fetched a snapshot while it ran: begins again once the services have ended
+//! Restarting    after the running module has fetched a snapshot: waits for the services to end
 //! Ended         has ended, or could not start
 //! ```
 
@@ -109,7 +109,7 @@ fn response_stream(config: &Config, archive: &archive_client::Config) -> i32 {
 ///
 /// If `archive` has the default stream id for responses, the archive responds on stream
 /// `cluster id * 100 + 120`. This function blocks on file access. The agent may do so too, but only
-/// before the module runs.
+/// while the module starts or restarts.
 ///
 /// # Errors
 /// See [`LaunchError`].
@@ -174,12 +174,13 @@ impl ConsensusModule {
         self.close_handle.clone()
     }
 
-    /// Makes this module obey the handle of an earlier one, which it replaces.
+    /// Uses the close handle of an earlier module, which this module replaces.
     pub fn set_close_handle(&mut self, handle: CloseHandle) {
         self.close_handle = handle;
     }
 
-    /// A module that does not run has nothing to prepare.
+    /// Prepares an orderly end, and reports through the close handle when that is done. A module
+    /// that does not run has nothing to prepare.
     #[cold]
     fn prepare_to_close(&mut self, now: Now) {
         if let Stage::Running(module) = &mut self.stage {

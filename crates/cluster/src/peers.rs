@@ -115,9 +115,9 @@ pub struct Peers {
     from_backups: VecDeque<FromBackup>,
     /// Messages for a transfer of leadership that the caller has not taken yet.
     transfer_messages: VecDeque<MemberTransfer>,
-    /// The last status of each member that the caller has not taken yet.
+    /// The last snapshot status of each member, until the caller takes it.
     snapshot_statuses: BTreeMap<MemberId, Status>,
-    /// Messages for read positions that the caller has not taken yet.
+    /// Messages about read positions (docs/queries.md) that the caller has not taken yet.
     read_messages: VecDeque<MemberRead>,
     /// State hashes of other members that the caller has not taken yet.
     state_hashes: VecDeque<StateHash>,
@@ -215,8 +215,8 @@ impl Peers {
     }
 
     /// Like [`Peers::receive`], but each message that may have an introduction comes with the
-    /// sender and the introduction. Members of Aeron send no introductions: for their messages,
-    /// `on_message` gets [`Introduction::SILENT`].
+    /// sender and the introduction. Members that run Aeron send no introductions: for their
+    /// messages, `on_message` gets [`Introduction::SILENT`].
     ///
     /// Both methods drop a message if its introduction shows that the sender belongs to another
     /// cluster, or lists the same hosts with different member ids. They also drop messages that

@@ -196,8 +196,9 @@ impl Persister {
         Ok(Outcome::Done)
     }
 
-    /// Lets `edit` change the entries of snapshots, like [`Persister::invalidate`]. Does not call
-    /// `edit` if it returns [`Outcome::BackPressured`].
+    /// Lets `edit` change the entries of snapshots, like [`Persister::invalidate`]. Returns
+    /// [`Outcome::BackPressured`], without calling `edit`, while another record is being made
+    /// durable.
     pub(crate) fn edit_snapshots(
         &mut self,
         edit: impl FnOnce(&mut RecordingLog) -> io::Result<()>,

@@ -3,8 +3,9 @@
 //! ```text
 //! client --ingress--> queue --read position--> service --answer--> module --> client
 //! ```
-//! [`ReadIndex`] decides which read position a query gets. The service's container waits until the
-//! service has reached that position. Streams and counters are created when a client needs them.
+//! [`ReadIndex`] gives each query a read position: a log position that covers everything committed
+//! before the query arrived. The service's container waits until the service has reached that
+//! position. Streams and counters are created when a client needs them.
 
 mod counters;
 mod services;

@@ -1,4 +1,4 @@
-//! `recording.log`: the terms of the log, and its snapshots.
+//! `recording.log`: the leadership terms of the log, and its snapshots.
 //!
 //! Entries are appended, and single fields are changed in place. Changes are durable only after the
 //! file was synced. A crash before that has the effects below. A gap is a sequence of empty terms
@@ -51,7 +51,7 @@ pub struct RecordingLog {
     snapshots: Vec<Snapshot>,
     /// Offset of the next entry in the file.
     end: u64,
-    /// Offsets of removed entries, which the entries of new snapshots replace.
+    /// Offsets of removed entries. The entries of new snapshots reuse them.
     free_offsets: Vec<u64>,
     is_new: bool,
 }

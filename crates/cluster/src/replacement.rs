@@ -7,9 +7,9 @@
 //! each member -- announcement --> each member repeated for ever, for members that were down
 //! ```
 //!
-//! Only addresses are decided here. Whether the new machine counts in elections and commits follows
-//! from the incarnation of its directory, as after the replacement of a disk (crate `consensus`).
-//! So members that disagree about an address can lose availability, but no committed message.
+//! Only addresses are decided here. The crate `consensus` decides when the new machine counts in
+//! elections and commits: it treats the machine like a member with a new disk. So members that
+//! disagree about an address can lose availability, but no committed message.
 
 mod exchange;
 mod file;
@@ -66,7 +66,8 @@ pub(crate) struct Replacements {
 
 impl Replacements {
     /// Combines the configured members with the stored machines. `request_id` is a random number if
-    /// this machine is to replace another one. It has no effect if this machine has done so before.
+    /// this machine is to replace another one. No request is made if `machines` shows that this
+    /// machine has already replaced one.
     pub(crate) fn new(
         own: &ClusterMember,
         configured: &[ClusterMember],
@@ -160,8 +161,8 @@ impl Replacements {
         }
     }
 
-    /// Called if a machine sends as `member` from `endpoint`, although the member is elsewhere. If
-    /// that machine was replaced, the answer ends it.
+    /// Called if the machine at `endpoint` uses the id `member`, which belongs to another machine.
+    /// If the sender was replaced, it gets an announcement, which makes it end.
     pub(crate) fn on_refused(&mut self, member: MemberId, endpoint: String) {
         if self.machines.get(member).is_some() {
             self.actions.push(Action::Answer { member, endpoint, kind: NoticeKind::Announcement });
@@ -172,8 +173,8 @@ impl Replacements {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// Whether `member` would take the place of a machine that may still run. A machine on the same
-    /// address cannot, because the new one has bound its port.
+    /// Whether `member` would take the place of a machine that may still run. An old machine with
+    /// the same consensus endpoint cannot be running, because the new one has bound that port.
     fn displaces_running_machine(&self, member: &ClusterMember, now: Nanos) -> bool {
         let is_alive = self.alive_at.get(&member.id).is_none_or(|&at| now < at + SILENCE_MIN);
         is_alive && self.member(member.id).is_some_and(|it| it.consensus != member.consensus)
@@ -188,9 +189,9 @@ impl Replacements {
         self.actions.push(Action::Answer { member, endpoint, kind });
     }
 
-    /// Takes over an announced machine, unless the present machine of that member still runs. If
-    /// that one was really replaced, the members that know it end it. A later announcement then
-    /// has its effect here.
+    /// Accepts an announced machine, unless the old machine of that member still runs. If the old
+    /// machine was really replaced, the members that know of the replacement make it end. This
+    /// member then accepts a later announcement.
     fn learn(&mut self, machine: &Machine, now: Nanos) {
         let id = machine.member.id;
         if !self.machines.is_outdated_by(machine) {
@@ -220,7 +221,7 @@ impl Replacements {
             return;
         }
         if machine.member.consensus == self.own.consensus {
-            // This machine has got an empty directory after it had replaced another one.
+            // This machine has replaced another one earlier, and has lost its directory since.
             self.machines.insert(machine.clone(), None);
             return self.actions.push(Action::Apply);
         }

@@ -1,14 +1,15 @@
 //! Automatic snapshots, copies of snapshots between members, and the removal of old snapshots and
 //! of the old log (docs/snapshots.md).
 //!
-//! Members that use any of these send each other their newest snapshot in a `status`. From these:
+//! Members that use any of these features send each other a `status`, which names their newest
+//! snapshot. Based on the statuses:
 //!
 //! - the leader's `schedule` decides when a snapshot is due, and which members take it;
 //! - a member that lacks the newest snapshot makes a `copy`;
 //! - each member computes the `limit` for its `removal` of snapshots and log.
 //!
-//! None of this affects elections or commits, so the core (crate `consensus`) knows only how one
-//! follower takes a snapshot.
+//! None of this affects elections or commits, so it is outside the core (crate `consensus`). The
+//! core implements only the snapshot that a single follower takes.
 
 pub mod config;
 mod copy;
@@ -57,7 +58,7 @@ pub(crate) struct Parts<'a> {
     pub(crate) findings: &'a mut Vec<String>,
 }
 
-/// The state of all this in one member.
+/// One member's state of automatic snapshots, copies and removals.
 pub(crate) struct Retention {
     config: SnapshotConfig,
     handle: Handle,
@@ -139,7 +140,8 @@ impl Retention {
         interval.0.0 > 0 || log_length > 0 || keep > 0
     }
 
-    /// Whether there is work although this member has none of the options.
+    /// Whether there is work even without any of the options: another member wants the status of
+    /// this one, or a session with the archive is open.
     fn is_involved(&mut self, now: Nanos) -> bool {
         self.statuses.is_wanted(now) || self.session.archive().is_some()
     }
@@ -219,7 +221,7 @@ impl Retention {
         }
     }
 
-    /// As the leader: requests a snapshot if one is due, and follows it to its end.
+    /// As the leader: requests a snapshot if one is due, and tracks it until it has ended.
     fn lead(&mut self, parts: &mut Parts<'_>, own: &Status, is_requested: bool, now: Now) {
         let (core, consensus) = (&mut *parts.core, &parts.settings.consensus);
         let followers = self.statuses.in_service(core.leadership_term_id(), now.mono);
@@ -329,7 +331,7 @@ impl Retention {
         };
         let position = copy.original.position;
         // If the source has other recordings for this position now, it has lost its files since the
-        // copy began. The copied recording ids may then have named other data.
+        // copy began. The recordings that were copied may then hold other data.
         let source = others.iter().find(|status| status.member == copy.member);
         let newest = source.and_then(|status| status.newest.as_ref());
         let is_replaced =

@@ -25,8 +25,9 @@ impl Egress {
         let (own, buffer) = (&settings.own, &mut self.buffer);
         let is_encoded = match *notice {
             ClientNotice::Transfer(message) => encode(&message, buffer),
-            // The consensus endpoint has no subscription for ingress, so a publication to it never
-            // connects. Unlike an arbitrary port, it is known to belong to this member.
+            // Makes the client stop sending: the consensus endpoint has no subscription for
+            // ingress, so the client's new publication never connects. Unlike an arbitrary port,
+            // this endpoint is known to belong to this member.
             ClientNotice::Divert(term) => {
                 encode_new_leader(session, term, &own.consensus, settings, buffer)
             }

@@ -112,8 +112,8 @@ impl ConsensusModule {
         Ok(Work::done(1))
     }
 
-    /// Begins to connect to the archive. From here on the directory is that of a member, even if it
-    /// was that of a backup.
+    /// Begins to connect to the archive. From here on the cluster directory belongs to a member,
+    /// even if a backup has written it.
     pub(super) fn begin_archive(&mut self, joined: Joined, now: Now) -> Result<Work, StartError> {
         crate::cluster_backup::forget_members(&*self.ports.files, &self.config.member.directory)?;
         let (config, handle) = (joined.startup.archive.clone(), joined.client.handle());

@@ -1,6 +1,6 @@
-//! The stage `Replacing`: a new machine asks the members for the place of another one
-//! ([`crate::replacement`]). It sends no message of consensus before they have consented, so a
-//! request with a wrong member id does not disturb the cluster.
+//! The stage `Replacing`: a new machine asks the members for consent to replace another machine
+//! ([`crate::replacement`]). It takes no part in elections before they have consented, so a request
+//! with a wrong member id does not disturb the cluster.
 
 use runtime::{Nanos, Now, Work};
 
@@ -38,7 +38,7 @@ impl ConsensusModule {
         peers.advance(now, |error| findings.push(error.to_string()));
         let fragments = peers.receive(drop, |error| findings.push(error.to_string()));
         let result = machines.advance(peers, (settings, &self.config.channels), &mut findings, now);
-        // The stage may last long, so the operator gets its messages at once.
+        // This stage may last long, so findings go to the error log now, not when the module runs.
         for text in findings.iter().chain(result.as_ref().err()) {
             directory.mark_file.record_error(now, text);
             if let Some(errors) = gauges.get_mut(Gauge::Errors) {

@@ -1,8 +1,8 @@
 //! The stage `Restarting`: a running module has fetched a snapshot of another member, and waits
 //! until its services have ended. Then the module starts again, and installs the snapshot.
 //!
-//! The services end because the counter with the commit position is gone. The next module must not
-//! begin earlier: it would take late messages of the old services for those of the new ones.
+//! The services end because this stage frees the commit position counter. The next module must not
+//! begin earlier: it would mistake late messages of the old services for those of the new ones.
 
 use client::Client;
 use runtime::files::FileLock;
@@ -22,7 +22,7 @@ const SERVICES_TIMEOUT: Nanos = Nanos::from_secs(60);
 pub(super) struct Restarting {
     client: Client,
     services: Services,
-    /// Its counters show the services why the module has ended.
+    /// Kept because its counters show the services why the module has ended.
     progress: Progress,
     authenticator: Box<dyn Authenticator>,
     mark: MarkFile,

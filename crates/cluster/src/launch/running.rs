@@ -56,7 +56,7 @@ impl ConsensusModule {
         // By default, the archives of all members receive requests on the same stream.
         let own_archive_stream = StreamId(archive_config.control_stream_id);
         let archive_stream = self.config.other_archives_stream.unwrap_or(own_archive_stream);
-        // The seed alone would give the same id after a restart within the process.
+        // The random number alone would repeat after a restart within the same process.
         let run_id = self.ports.rng("read positions").next_i64() ^ now.epoch.0;
         let (snapshot_options, cluster_id) = (&self.config.snapshots, settings.cluster_id);
         let retention =

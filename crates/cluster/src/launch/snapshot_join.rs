@@ -20,10 +20,10 @@ use crate::snapshot_join::{
 
 /// Longest time for which the start waits for the answer of a leader.
 const SEARCH_TIMEOUT: Nanos = Nanos::from_millis(500);
-/// The same if the member cannot start without a snapshot of another member.
+/// Replaces `SEARCH_TIMEOUT` if the member cannot start without a snapshot of another member.
 const RESCUE_SEARCH_TIMEOUT: Nanos = Nanos::from_secs(10);
-/// Maximum number of fetches in one start. A further fetch follows a failed one, and one after
-/// which the leader has already purged the log behind the snapshot.
+/// Maximum number of fetches in one start. The member fetches again if a fetch has failed, or if
+/// the leader has meanwhile purged the log that follows the fetched snapshot.
 const FETCHES_MAX: usize = 3;
 
 pub(super) struct SnapshotJoin {
@@ -37,7 +37,8 @@ pub(super) struct SnapshotJoin {
 }
 
 enum Step {
-    /// There is a journal: lists the recordings, to install and to delete the right ones.
+    /// A fetch has left a journal. Lists the archive's recordings, to find those to install and
+    /// those to delete.
     List(Journal, Listing),
     Delete(Deletions),
     Search(LeaderSearch),
@@ -142,12 +143,13 @@ impl SnapshotJoin {
             _ => {}
         };
         let fragments = peers.receive(on_message, |error| findings.push(error.to_string()));
-        // The findings wait until the module runs, and a member may repeat an invalid message.
+        // Findings pile up until the module runs, and a member may repeat an invalid message.
         findings.dedup();
         fragments
     }
 
-    /// Installs the snapshot of the journal, deletes the leftovers, and then removes the journal.
+    /// Installs the snapshot that the journal names, deletes the recordings that are no longer
+    /// needed, and then removes the journal.
     fn complete_journal(&mut self, config: &Config, now: Now) -> Result<Next, StartError> {
         let Self { joined, archive, recording, journal: file, step, .. } = self;
         let StartupContext { directory, settings, progress, .. } = &mut joined.startup;

@@ -1,5 +1,6 @@
-//! After a follower has begun a snapshot alone, its module skips the live log, and reads the log
-//! from a replay of this member's growing recording: see [`consensus::Consensus::skips_live_log`].
+//! After a follower has begun a snapshot that no other member takes, its module skips the live log,
+//! and reads the log from a replay of this member's growing recording: see
+//! [`consensus::Consensus::skips_live_log`].
 
 use consensus::ArchiveInput;
 use runtime::Now;
@@ -18,7 +19,7 @@ impl LogArchive {
         usize::from(reader.image_mut().block_poll(length_max, |_| {}) > 0)
     }
 
-    /// Keeps a new replay beside the live log if that is open, and otherwise as the only source.
+    /// Stores a new replay: in `own_replay` if the live log is open, otherwise in `source`.
     pub(super) fn keep_replay(&mut self, replay: Replay) {
         self.stop_own_replay();
         match self.source {

@@ -12,8 +12,8 @@ use crate::services::codec::LogSource;
 use crate::snapshot::{self, Provenance};
 
 impl Module {
-    /// Performs the core's actions. Those for peers come first: they include the records that must
-    /// be durable before all other actions.
+    /// Performs the core's actions. Those for peers come first: their queue includes the records
+    /// that must be durable before any other action is performed.
     pub(super) fn perform_actions(&mut self, now: Now) -> Result<usize, Halt> {
         let mut done = self.perform_peer_actions(now)?;
         done += self.perform_archive_actions(now)?;

@@ -1,5 +1,5 @@
-//! Connects [`Retention`](crate::retention::Retention), and the snapshots that a follower takes
-//! alone, to the other parts of the module.
+//! Connects [`Retention`](crate::retention::Retention) to the other parts of the module, and sends
+//! the services the commands for a snapshot that only this follower takes.
 
 use consensus::{Outcome, SnapshotCommand};
 use runtime::{Halt, Now, Work};

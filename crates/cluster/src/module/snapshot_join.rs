@@ -19,11 +19,11 @@ use crate::snapshot_join::{Fetch, FetchResult, JoinContext, JournalFile, Progres
 const STALL_TIME: Nanos = Nanos::from_millis(250);
 /// Time from the end of a fetch to the beginning of the next one.
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
-/// How long the answer of the leader's archive counts. Longer than the core's pauses between its
-/// attempts to copy the log.
+/// How long the answer of the leader's archive stays valid. Longer than the core's pauses between
+/// its attempts to copy the log.
 const CHECK_VALIDITY: Nanos = Nanos::from_secs(5);
 
-/// The state of joins in a running module.
+/// The state of a join from a snapshot while the module runs.
 pub(crate) struct RunningJoin {
     is_enabled: bool,
     pub(crate) progress: Progress,
@@ -31,14 +31,14 @@ pub(crate) struct RunningJoin {
     archive: archive_client::Config,
     /// The last announcement of a leader, until a fetch uses it.
     leader: Option<NewLeadershipTerm>,
-    /// The end of this member's log, and since when that is its end during an election.
+    /// During an election: the end of this member's log, and since when it has not changed.
     log_end: Option<(Position, Nanos)>,
     fetch: Option<Fetch>,
     failed_attempts: usize,
     /// No fetch begins before this time.
     next_fetch: Nanos,
-    /// Until this time the leader's log may be copied into an empty recording: the last fetch has
-    /// not shown that the leader lacks a part of it.
+    /// Until this time the leader's log may be copied into an empty recording, because the last
+    /// fetch did not find that the leader has purged a part that this member needs.
     checked_until: Nanos,
 }
 
@@ -64,8 +64,9 @@ impl RunningJoin {
     /// Whether an action of the core has to wait, because it would copy the leader's log while a
     /// snapshot is being fetched, or into an empty recording.
     ///
-    /// A copy into an empty recording begins wherever the leader's recording does. So that copy
-    /// waits until it is known that no part of the log would be missing before it.
+    /// A copy into an empty recording begins where the leader's recording begins, which would leave
+    /// a gap if the leader has purged its log. So that copy waits until a fetch has checked where
+    /// the leader's log begins.
     pub(super) fn delays(&self, action: &ArchiveAction, log: &LogArchive, now: Now) -> bool {
         let is_checked = now.mono < self.checked_until;
         matches!(action, ArchiveAction::Replicate { .. })
@@ -159,7 +160,8 @@ impl Module {
         match result {
             FetchResult::Unnecessary => {}
             FetchResult::Fetched => join.progress.phase = JoinPhase::Restarting,
-            // A leader that has just died is no news for the error log.
+            // The leader has sent nothing since the fetch began, so it has probably died. That
+            // needs no entry in the error log.
             FetchResult::Failed(_) if !was_needed && join.leader.is_none() => {}
             FetchResult::Failed(error) => {
                 join.failed_attempts += usize::from(was_needed);

@@ -16,8 +16,9 @@ const COUNTERS: [(CounterTypeId, &str); 2] = [
     (CounterTypeId(941), "Cluster state hash comparison count"),
 ];
 
-/// Minimum time between two hashes of a service that are sent. A service that replays a log reports
-/// many hashes in a second, and they must not displace the messages of an election.
+/// Minimum interval at which a service's hashes are sent to the other members. A service that
+/// replays a log reports many hashes in a second, and they must not displace the messages of an
+/// election.
 const SEND_INTERVAL: Nanos = Nanos::from_millis(100);
 
 /// What the module keeps between its passes, once a service has reported a hash.

@@ -32,7 +32,7 @@ impl Module {
             let (stream_id, term) = (config.channels.log_stream_id, core.leadership_term_id());
             let slowest =
                 state.transfer.service_positions.slowest(&client.handle(), stream_id, term);
-            // Without counters of services, only the module's own position counts.
+            // If the services have no position counters, only the module's own position counts.
             core.set_service_position(slowest.unwrap_or_else(|| core.log_position()));
         }
         while let Some(message) = peers.next_transfer_message() {

@@ -114,7 +114,7 @@ impl Options {
     /// members that `from` has sent, in the format of `text`.
     ///
     /// Different host names are accepted, because a host may have several names. But if both lists
-    /// have the same names in another order, the same id means different members.
+    /// have the same names in another order, the two members use one id for different hosts.
     fn difference(&self, from: MemberId, cluster_id: i32, theirs: &str) -> Option<Difference> {
         let from = from.0;
         if cluster_id != self.cluster_id {

@@ -19,15 +19,15 @@ use crate::replacement::{Machines, Notice, is_endpoint};
 
 /// Maximum number of events that wait for the caller. Senders repeat what is dropped.
 const EVENTS_MAX: usize = 64;
-/// Maximum number of machines outside of the list of members that are answered at a time.
+/// Maximum number of publications for answers to machines that are not in the list of members.
 const OUTSIDERS_MAX: usize = 4;
-/// The publication to such a machine is closed after this time without an answer.
+/// The publication to such a machine is closed if no answer was sent on it for this time.
 const OUTSIDER_TIMEOUT: Nanos = Nanos::from_secs(5);
 
 /// What [`Peers::receive`] has found out about machines.
 pub(crate) enum MachineEvent {
     Notice(Notice),
-    /// A machine with this consensus endpoint sends as a member that is elsewhere.
+    /// A machine with this consensus endpoint uses the member id of another machine.
     Refused(MemberId, String),
 }
 
@@ -58,7 +58,7 @@ impl MachineState {
         });
     }
 
-    /// Queues a message if it is a notice with the required proof of the secret.
+    /// Queues a message if it is a notice, and has a valid proof in case the cluster has a secret.
     pub(super) fn receive_notice(
         &mut self,
         (bytes, session): (&[u8], SessionId),
@@ -118,13 +118,13 @@ impl Peers {
         self.machines.events.pop_front()
     }
 
-    /// Whether a process receives the messages to this member.
+    /// Whether the publication to `member` has a subscriber.
     pub(crate) fn is_connected(&self, member: MemberId) -> bool {
         matches!(self.links.get(&member), Some((_, Link::Open(it))) if it.is_connected())
     }
 
-    /// Sends to the endpoints in `settings` from now on. Of a member that is in `machines`, accepts
-    /// only the messages of that machine.
+    /// Sends to the endpoints in `settings` from now on. If `machines` names a new machine for a
+    /// member, accepts messages with that member id only from this machine.
     pub(crate) fn set_members(
         &mut self,
         settings: &Settings,
@@ -146,7 +146,7 @@ impl Peers {
         }
     }
 
-    /// Sends a notice to all other members, as far as that is possible now.
+    /// Sends a notice to all other members. Skips those to which it cannot be sent now.
     pub(crate) fn broadcast(&mut self, notice: &Notice) -> Result<(), PeerError> {
         let bytes = notice.encode(self.proofs.cluster_id())?;
         for (&member, (_, link)) in &mut self.links {
@@ -155,8 +155,8 @@ impl Peers {
         Ok(())
     }
 
-    /// Sends a notice to the machine that sends as `member` from `endpoint`. The first notices are
-    /// dropped, until the publication to that machine is connected.
+    /// Sends a notice to the machine at `endpoint`, which uses the id `member`. The first notices
+    /// are dropped, until the publication to that machine is connected.
     pub(crate) fn answer(
         &mut self,
         (member, endpoint): (MemberId, String),

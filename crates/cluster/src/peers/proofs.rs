@@ -123,7 +123,8 @@ impl Proofs {
     }
 
     /// Like [`Proofs::accept`], for a notice about replaced machines. A member with a secret
-    /// demands a proof even from exempt members: these run Aeron, which sends no such notices.
+    /// demands a proof for every notice. Exempt members lose nothing by that: they run Aeron, which
+    /// sends no such notices.
     pub(super) fn accept_notice(
         &mut self,
         from: MemberId,

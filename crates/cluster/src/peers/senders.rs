@@ -2,7 +2,7 @@
 //!
 //! A second machine sends under the same id if a replaced machine comes back, or if an operator has
 //! started a node with a wrong id. Each introduction names the consensus endpoint of its sender.
-//! Messages without one are recognised by the session id of their publication.
+//! Messages without an introduction are recognised by the session id of their publication.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use consensus::MemberId;
 use runtime::Nanos;
 use wire::position::SessionId;
 
-/// The machine at a member's listed endpoint excludes other senders for this time after its last
-/// message.
+/// For this time after a message from a member's listed endpoint, messages with the same member id
+/// from other endpoints are refused.
 const EXCLUSION_TIME: Nanos = Nanos::from_secs(1);
 
 #[derive(Default)]
@@ -21,8 +21,8 @@ pub(super) struct Senders(BTreeMap<MemberId, Sender>);
 struct Sender {
     /// The member's consensus endpoint in this member's list.
     endpoint: String,
-    /// Whether the member's machine has announced `endpoint` itself. If not, the machine may know
-    /// its host by another name.
+    /// Whether `endpoint` comes from the announcement of a replacement. If it comes from the
+    /// configuration, the machine may know its host by another name.
     is_announced: bool,
     /// The last publication whose introduction was accepted, and the endpoint that it named.
     accepted: Option<(SessionId, Option<String>)>,
@@ -54,8 +54,8 @@ impl Senders {
         sender.is_announced = is_announced;
     }
 
-    /// `named` is the endpoint that the introduction names for its sender. Members of Aeron send no
-    /// introduction, and so name none.
+    /// `named` is the endpoint that the introduction names for its sender. Members that run Aeron
+    /// send no introduction, and so name none.
     pub(super) fn on_introduction(
         &mut self,
         (member, session): (MemberId, SessionId),

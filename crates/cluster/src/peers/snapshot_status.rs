@@ -6,7 +6,8 @@ use super::Peers;
 use crate::retention::status::Status;
 
 impl Peers {
-    /// Removes and returns the last status of any member that [`Peers::receive`] has read.
+    /// Removes and returns a status that [`Peers::receive`] has read. Only the newest status of
+    /// each member is kept.
     pub(crate) fn next_snapshot_status(&mut self) -> Option<Status> {
         self.snapshot_statuses.pop_first().map(|(_, status)| status)
     }

@@ -35,7 +35,7 @@ impl QueryCounters {
         self.counts[index] += 1;
     }
 
-    /// Queries also work if the driver has refused the counters.
+    /// Writes the counts to the counters. Skips counters that the driver has refused.
     pub(super) fn publish(&mut self) {
         let Self { handle, cluster_id, counts, counters } = self;
         let request = |(type_id, name)| {

@@ -21,7 +21,8 @@ const QUERIES_MAX: usize = 16_384;
 const QUEUED_BYTES_MAX: usize = 8 << 20;
 /// A query that has not reached its service after this time fails as unavailable.
 const QUERY_TIMEOUT: Nanos = Nanos::from_secs(1);
-/// A container that has not subscribed to its new stream after this time does not know queries.
+/// If a service container has not subscribed to its new query stream after this time, it is assumed
+/// not to support queries.
 const SUBSCRIBER_TIMEOUT: Nanos = Nanos::from_millis(200);
 /// Maximum number of fragments of answers that one pass reads.
 const FRAGMENT_LIMIT: usize = 256;
@@ -76,7 +77,8 @@ impl QueryServices {
         self.queues.values().all(|queue| queue.queries.is_empty())
     }
 
-    /// The error has the status and the reason for the client.
+    /// Queues a query for its service. An error has the status and the reason to send to the
+    /// client.
     pub(super) fn enqueue(
         &mut self,
         request: &QueryRequest<'_>,

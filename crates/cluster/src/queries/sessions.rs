@@ -1,5 +1,5 @@
 //! The clients that send queries to this member: their authentication, and the publications for
-//! their answers. A session ends when its client does not receive any more.
+//! their answers. A session ends when its publication is no longer connected.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,12 +20,14 @@ use crate::config::{ChannelsConfig, Settings};
 
 /// Time limit for connecting to a client and authenticating it.
 const OPENING_TIMEOUT: Nanos = Nanos::from_secs(5);
-/// Number of clients beyond the limit that are told of the limit. Further ones get no response.
+/// Maximum number of clients beyond the session limit that are being sent a refusal. Further
+/// clients get no response.
 const REFUSALS_MAX: usize = 16;
 /// Answers are dropped while this many bytes wait for a slow client, which then asks again.
 const BACKLOG_BYTES_MAX: usize = 8 << 20;
 /// The authenticator sees query sessions with ids from here upwards, far above those of other
-/// clients. They must be positive, because an authenticator takes negative ids for backups.
+/// clients. They must be positive, because an authenticator treats negative ids as those of
+/// backups.
 const FIRST_AUTHENTICATOR_ID: i64 = 1 << 62;
 const CLIENT_REFUSED: &str = "refused a client of queries: its credentials were rejected";
 
@@ -48,7 +50,7 @@ struct Session {
     /// The session ends at this time unless it is open.
     deadline: Nanos,
     publication: Resource<ExclusivePublication>,
-    /// Messages that met back pressure, and the sum of their lengths.
+    /// Messages that wait because of back pressure, and the sum of their lengths.
     backlog: VecDeque<Vec<u8>>,
     backlog_bytes: usize,
 }
@@ -64,7 +66,7 @@ enum Phase {
     Responded {
         credentials: Vec<u8>,
     },
-    /// The client is told with the next pass that the session is open.
+    /// If `is_event_due`, the next pass sends the client the event `Open` again.
     Open {
         principal: Vec<u8>,
         is_event_due: bool,
@@ -174,7 +176,7 @@ impl QuerySessions {
         if session.send(&self.buffer) { status } else { AnswerStatus::Unavailable }
     }
 
-    /// Authenticates new clients, sends what met back pressure, and removes sessions that are over.
+    /// Authenticates new clients, sends the backlogs, and removes sessions that have ended.
     pub(super) fn do_work(
         &mut self,
         authenticator: &mut dyn Authenticator,

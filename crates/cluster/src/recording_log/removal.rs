@@ -1,7 +1,8 @@
 //! Removes the entries of old snapshots from `recording.log`.
 //!
-//! An entry is removed by a change of its type, which cannot be torn. The entry of a later snapshot
-//! takes its place, so the file does not grow. Readers sort the entries, as Aeron does.
+//! An entry is removed by overwriting its type field, a write too short to be torn. The entry of a
+//! later snapshot takes its place, so the file does not grow. Readers sort the entries, as Aeron
+//! does.
 
 use std::io;
 

@@ -6,10 +6,10 @@ use consensus::MemberId;
 
 use crate::members::ClusterMember;
 
-/// Maximum number of former endpoints that are kept for one member.
+/// Maximum number of former machines whose endpoints are kept for one member.
 const FORMER_MAX: usize = 4;
-/// A generation that is further above the known one is ignored, so that one faulty message cannot
-/// use up the generations.
+/// A generation that exceeds the known one by more than this is ignored, so that one faulty message
+/// cannot raise the generation to `i32::MAX` and prevent further replacements.
 const GENERATION_STEP_MAX: i32 = 1024;
 
 /// The machine that has last replaced another one as a member.
@@ -66,7 +66,8 @@ impl Machines {
         self.0.insert(id, Entry { machine, former: all });
     }
 
-    /// Replaces the endpoints in the configured `members` that are from before a replacement.
+    /// Updates those of the configured `members` that still have the endpoints of a replaced
+    /// machine.
     ///
     /// Forgets the machine of a member that is not configured, or is configured with endpoints that
     /// it never had. The operator has then changed the cluster, or has copied the directory to

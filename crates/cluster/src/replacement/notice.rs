@@ -50,7 +50,7 @@ impl Notice {
         Ok(bytes)
     }
 
-    /// `Ok(None)` for another message, a notice of another cluster, or a kind of a later version.
+    /// `Ok(None)` for another message, a notice of another cluster, or an unknown kind of notice.
     ///
     /// # Errors
     /// The notice is invalid. The text is for the error log.
@@ -74,7 +74,8 @@ impl Notice {
     }
 }
 
-/// The error names no value: the error log keeps each different text, so a sender could fill it.
+/// Parses a member with its endpoints. The error does not quote the input: the error log keeps each
+/// distinct text, so a sender could otherwise fill that log.
 fn member(bytes: &[u8]) -> Result<ClusterMember, String> {
     let text = std::str::from_utf8(bytes).ok();
     let member = text.and_then(|text| ClusterMember::parse(text).ok());

@@ -8,7 +8,7 @@ use runtime::Nanos;
 use super::{Notice, NoticeKind};
 use crate::members::ClusterMember;
 
-/// An answer counts for this time. The request is repeated, so members that run answer again.
+/// An answer is valid for this time. The request is repeated, so running members answer again.
 const ANSWER_LIFETIME: Nanos = Nanos::from_secs(2);
 /// Once enough members consent, the others have this time to object.
 const OBJECTION_WAIT: Nanos = Nanos::from_secs(2);
@@ -23,7 +23,7 @@ pub(super) struct Request {
     id: i64,
     /// For each member, whether it consents, and when it last answered.
     answers: BTreeMap<MemberId, (bool, Nanos)>,
-    /// The highest generation of this member's machine that an answer has named.
+    /// The highest generation that an answer has named for the requested member id.
     generation: i32,
     objected_since: Option<Nanos>,
     has_quorum_since: Option<Nanos>,
@@ -62,8 +62,9 @@ impl Request {
         self.generation = replaced.map(|it| it.generation).fold(self.generation, i32::max);
     }
 
-    /// The request is granted if no member objects, and as many consent as an election needs to
-    /// take in a new directory: a majority of all members, or the other one of two.
+    /// The request is granted if no member objects, and enough members consent: a majority of all
+    /// members, or the other member in a cluster of two. An election needs the same number to admit
+    /// a member with a new disk.
     pub(super) fn progress(
         &mut self,
         own: MemberId,

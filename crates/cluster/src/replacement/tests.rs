@@ -22,8 +22,8 @@ fn requester(hosts: &str) -> Replacements {
     start(2, hosts, &Machines::default(), Some(7))
 }
 
-/// Runs the members for 20 s. Each gets the notices of all. `reach_old` have the ids of those that
-/// are connected to the old machine of member 2. Returns all reports and errors.
+/// Runs the members for 20 s. Each gets the notices of all. `reach_old` has the ids of the members
+/// that are connected to the old machine of member 2. Returns all reports and errors.
 fn run(all: &mut [&mut Replacements], reach_old: &[i32]) -> String {
     let mut texts = String::new();
     for now in (1..80).map(|step| Nanos::from_millis(250 * step)) {

@@ -51,7 +51,7 @@ impl Setting for Interval {
             let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
             i64::from(count).checked_mul(nanos).map(Nanos)
         });
-        // Other durations count nanoseconds without a unit, which nobody means here.
+        // Requires a unit: `Nanos::parse` would read a bare number as nanoseconds.
         let has_unit = text.ends_with('s') || text == "0";
         let parsed = long.or_else(|| Nanos::parse(text).ok().filter(|_| has_unit));
         let expected = "expected a duration such as 10m, with ms, s, m, h or d, or 0 for never";

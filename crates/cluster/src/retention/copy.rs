@@ -19,13 +19,13 @@ use crate::members::ClusterMember;
 /// Pause after the first failed copy. It doubles with each further failure in a row.
 const FIRST_PAUSE: Nanos = Nanos::from_millis(200);
 const DOUBLINGS_MAX: u32 = 8;
-/// Failures are reported from this number on. A single one is usual: the source may not have
-/// stopped its recording yet.
+/// Failures are reported once there were this many in a row. A single one is normal: the source may
+/// not have stopped its recording yet.
 const FAILURES_UNTIL_REPORT: u32 = 3;
 /// How long the archive may refuse to delete an incomplete copy.
 const DELETION_TIMEOUT: Nanos = Nanos::from_secs(10);
 
-/// The copy in progress. It belongs to one session with this member's archive.
+/// Copies one snapshot at a time. Valid for one session with this member's archive.
 #[derive(Default)]
 pub(super) struct Copier {
     current: Option<Current>,

@@ -20,14 +20,14 @@ pub enum SnapshotCounter {
     Purges = 911,
     /// Number of old snapshots that this member has removed.
     Removed = 912,
-    /// Number of snapshots that this member has taken alone, as a follower.
+    /// Number of snapshots that this member has taken as a follower, while the others served.
     TakenAlone = 913,
     /// Number of snapshots that this member has copied from another one.
     Copied = 914,
     /// Requests a snapshot by a follower: see [`TOGGLE_REQUESTED`].
     FollowerToggle = 915,
     /// The result of the last request in the toggle: the position of the snapshot if a quorum has
-    /// it, otherwise -1. It is 0 before the first result of a leadership.
+    /// it, otherwise -1. It is 0 until the first result after this member became the leader.
     FollowerResult = 916,
 }
 
@@ -53,7 +53,8 @@ impl SnapshotCounter {
     }
 }
 
-/// All these counters. Their values are also kept while the driver still creates them.
+/// One slot for each `SnapshotCounter`. A slot holds the value while the driver has not created the
+/// counter.
 pub(super) struct SnapshotCounters {
     slots: [(Slot, i64); LABELS.len()],
 }

@@ -1,12 +1,13 @@
 //! Removes old snapshots and the old log from recording.log and from the archive, one request at a
 //! time. The archive deletes the files in the background.
 //!
-//! Each step follows from the files alone, so the next start continues after a crash:
+//! The next step depends only on recording.log and the archive, so a removal continues after a
+//! crash:
 //!
 //! | step | after a crash |
 //! |---|---|
 //! | mark the entries of old snapshots as invalid, and sync | the member starts from a newer snapshot |
-//! | purge each recording that an invalid entry names | the archive no longer knows some of them |
+//! | purge each recording that an invalid entry names | an unknown recording counts as purged |
 //! | remove that entry | the entry is removed later |
 //! | purge the segments of the log | the next purge also deletes segments that were left |
 //! | purge snapshots that no entry names, which a crash or a failure has left | they are found again |
@@ -32,7 +33,7 @@ const DELETION_TIMEOUT: Nanos = Nanos::from_secs(10);
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
 /// A refusal is reported once there were this many in a row.
 const REFUSALS_UNTIL_REPORT: u32 = 60;
-/// How often the newest recordings of the archive are searched for unnamed snapshots.
+/// How often the archive is searched for snapshots that recording.log does not name.
 const SEARCH_INTERVAL: Nanos = Nanos::from_secs(5);
 const LISTING_LENGTH: usize = 32;
 
@@ -66,7 +67,7 @@ pub(crate) struct Removal {
     log: Option<Recording>,
     snapshot_refusals: Refusals,
     log_refusals: Refusals,
-    /// All recordings with lower ids were searched for unnamed snapshots.
+    /// All recordings with lower ids were searched for snapshots that recording.log lacks.
     search_from: i64,
     next_search: Nanos,
 }
@@ -195,7 +196,8 @@ impl Removal {
             let mut ids = old.iter().map(|entry| entry.recording_id);
             persister.edit_snapshots(|log| ids.try_for_each(|id| log.invalidate(id).map(drop)))?;
             let count = old.iter().filter(|entry| entry.service_id == -1).count();
-            // A recording that was searched may have lost its entry to a copy since then.
+            // Searches all recordings again: a copied snapshot may have overwritten the entry of a
+            // recording that an earlier search has passed.
             self.search_from = 0;
             return Ok(Some(Event::Removed(count)));
         }
@@ -229,7 +231,8 @@ impl Removal {
         let Some(log) = self.log.as_ref().filter(|log| log.id == id) else {
             return Some(Step::DescribingLog(archive.list_recording(id)));
         };
-        // After a refusal only one segment is tried, because a replay may have passed that one.
+        // After a refusal, tries only the first segment: the replay that caused the refusal may no
+        // longer need it.
         let length_max = if self.log_refusals.count > 0 { 0 } else { PURGE_LENGTH_MAX };
         let first_base = log.start_position.0 & -i64::from(log.term_length);
         let start = new_start(first_base, log.segment_length.into(), limits.log, length_max)?;

@@ -17,11 +17,11 @@ use super::status::Status;
 
 /// How long the leader waits for a follower that can take the snapshot.
 const CHOICE_TIMEOUT: Nanos = Nanos::from_secs(3);
-/// How long the chosen follower may apply nothing of the log before it has reached the request.
+/// How long the chosen follower may make no progress in the log, until it reaches the request.
 const READING_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// How long the chosen follower may write its snapshot: about 112 GiB at the default rate.
 const WRITING_TIMEOUT: Nanos = Nanos::from_secs(30 * 60);
-/// A follower's snapshot has failed if no quorum has it, and no member has copied it for this long.
+/// A follower's snapshot has failed if no quorum has it, and no member was copying for this long.
 const COPY_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// Shortest time from a failed snapshot to the next automatic one.
 const FAILURE_PAUSE: Nanos = Nanos::from_secs(5);
@@ -29,7 +29,7 @@ const FAILURE_PAUSE: Nanos = Nanos::from_secs(5);
 /// What the leader knows now.
 pub(super) struct Facts<'a> {
     pub(super) now: Nanos,
-    /// The time of the log, and of the newest snapshot of any member, since 1970.
+    /// The cluster time now, and that of the newest snapshot of any member, both since 1970.
     pub(super) log_time: Nanos,
     pub(super) snapshot_time: Option<Nanos>,
     pub(super) own: &'a Status,
@@ -41,7 +41,7 @@ pub(super) struct Facts<'a> {
     pub(super) is_neutral: bool,
     /// Whether an operator waits for a snapshot by a follower.
     pub(super) is_requested: bool,
-    /// Where the last request to a follower ends, once it is in the log.
+    /// The log position after the last request to a follower; `None` until it is in the log.
     pub(super) request_position: Option<Position>,
     /// The result of the last snapshot that all members took.
     pub(super) result_by_all: Option<&'a SnapshotResult>,
@@ -67,7 +67,7 @@ enum Phase {
     Choosing {
         deadline: Nanos,
     },
-    /// The follower has been at the position `applied` since that time.
+    /// The follower has been at the position `applied` since the time `since`.
     Taking {
         follower: MemberId,
         applied: Position,
@@ -83,7 +83,7 @@ enum Phase {
     },
 }
 
-/// The state of a leader's automatic snapshots. A new leadership begins with the default.
+/// The state of a leader's automatic snapshots. It is reset at each election.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     phase: Phase,
@@ -94,7 +94,7 @@ pub(super) struct Schedule {
     last_follower: Option<MemberId>,
     /// Where the log ended when the last snapshot was due.
     due_position: Position,
-    /// Time of the log from which the interval counts, unless a snapshot is newer.
+    /// Cluster time from which the interval counts, unless a snapshot is newer.
     interval_start: Option<Nanos>,
     paused_until: Nanos,
 }
@@ -217,8 +217,8 @@ impl Schedule {
         None
     }
 
-    /// The next interval begins only now, so that the cluster also serves between snapshots that
-    /// take longer than the interval.
+    /// Ends the snapshot. The next interval counts from this end, so that the cluster also serves
+    /// between snapshots that take longer than the interval.
     fn end(&mut self, taken: Option<Position>, facts: &Facts<'_>) -> Decision {
         (self.phase, self.interval_start) = (Phase::Idle, Some(facts.log_time));
         match taken {
