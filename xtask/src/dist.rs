@@ -1,4 +1,5 @@
-//! `dist`: builds the program `coracle` as a static binary, and a Debian package with it.
+//! `dist`: builds the program `coracle` as a static binary, a Debian package with it, and the
+//! packages of the public crates.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,17 +18,18 @@ const FILES: [(&str, &str); 7] = [
     ("docs/monitoring/grafana-dashboard.json", "usr/share/doc/coracle/examples"),
 ];
 
-/// Builds the binary and the package for this machine's architecture. Returns their paths, which
-/// are in `target/dist`. `maintainer` is the field of that name in the package.
-pub(crate) fn run(root: &Path, maintainer: &str) -> Result<[PathBuf; 2], String> {
+/// Builds the binary and the packages for this machine's architecture. Returns their paths, which
+/// are in `target/dist`. `maintainer` is the field of that name in the Debian package.
+pub(crate) fn run(root: &Path, maintainer: &str) -> Result<Vec<PathBuf>, String> {
     let architecture = std::env::consts::ARCH;
     let control = control_file(architecture, maintainer)?;
     let target = format!("{architecture}-unknown-linux-musl");
-    let mut build = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".into()));
+    let mut build = cargo(root);
     build.args(["build", "--release", "--locked", "--package", "coracle-cli"]);
-    build.args(["--target", &target, "--target-dir", "target"]).current_dir(root);
-    execute(&mut build)
-        .map_err(|cause| format!("{cause}; it needs `rustup target add {target}`"))?;
+    build.args(["--target", &target, "--target-dir", "target"]);
+    execute(&mut build).map_err(|cause| {
+        format!("{cause}; if the target is missing, run `rustup target add {target}`")
+    })?;
 
     let program = root.join("target").join(&target).join("release/coracle");
     let (output, content) = (root.join("target/dist"), root.join("target/debian"));
@@ -46,7 +48,40 @@ pub(crate) fn run(root: &Path, maintainer: &str) -> Result<[PathBuf; 2], String>
     let package = output.join(format!("coracle_{VERSION}_{}.deb", debian_name(architecture)?));
     let mut pack = Command::new("dpkg-deb");
     execute(pack.args(["--root-owner-group", "--build"]).arg(&content).arg(&package))?;
-    Ok([binary, package])
+    Ok([vec![binary, package], package_crates(root, &output)?].concat())
+}
+
+/// Writes the .crate file of each public crate into `output`. CI checks that they compile.
+fn package_crates(root: &Path, output: &Path) -> Result<Vec<PathBuf>, String> {
+    let names = public_crates(root).map_err(|error| format!("crates: {error}"))?;
+    let mut package = cargo(root);
+    package.args(["package", "--quiet", "--no-verify", "--allow-dirty", "--target-dir", "target"]);
+    execute(package.args(names.iter().flat_map(|name| ["--package", name])))?;
+    let copy = |name: &String| {
+        let file = format!("{name}-{VERSION}.crate");
+        let destination = output.join(&file);
+        install(&root.join("target/package").join(file), &destination, "644").map(|()| destination)
+    };
+    names.iter().map(copy).collect()
+}
+
+fn public_crates(root: &Path) -> std::io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(root.join("crates"))? {
+        let manifest = fs::read_to_string(entry?.path().join("Cargo.toml"))?;
+        if !manifest.lines().any(|line| line == "publish = false") {
+            let name = manifest.lines().find_map(|line| line.strip_prefix("name = "));
+            names.extend(name.map(|name| name.trim_matches('"').to_string()));
+        }
+    }
+    names.sort();
+    Ok(names)
+}
+
+fn cargo(root: &Path) -> Command {
+    let mut command = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".into()));
+    command.current_dir(root);
+    command
 }
 
 fn debian_name(architecture: &str) -> Result<&'static str, String> {
@@ -93,6 +128,13 @@ mod tests {
         for (file, _) in FILES {
             assert!(crate::tidy::root().join(file).is_file(), "{file}");
         }
+    }
+
+    #[test]
+    fn only_public_crates_are_packaged() {
+        let names = public_crates(&crate::tidy::root()).unwrap();
+        let has = |name: &str| names.iter().any(|it| it == name);
+        assert!(has("coracle") && has("coracle-cli") && !has("coracle-chaos"), "{names:?}");
     }
 
     #[test]

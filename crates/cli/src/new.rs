@@ -2,6 +2,8 @@
 //! members. The files come from the directory `template`, whose sources the crate `new-project`
 //! compiles and tests.
 
+mod packages;
+
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -34,6 +36,10 @@ pub(crate) struct Arguments {
     /// built].
     #[arg(long, value_name = "DIRECTORY")]
     path: Option<PathBuf>,
+    /// Copy Coracle into the project from the .crate files that `cargo package` has written into
+    /// this directory.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["git", "path"])]
+    packages: Option<PathBuf>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -41,12 +47,26 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (name, source) = (package_name(directory)?, source(arguments)?);
     let shown = directory.display();
     fs::create_dir(directory).map_err(|error| format!("cannot create {shown}: {error}"))?;
-    write_files(directory, name, &source).map_err(|error| format!("{shown}: {error}"))?;
+    if let Err(cause) = fill(arguments, name, &source) {
+        // An incomplete project would be in the way of the next attempt.
+        let _ = fs::remove_dir_all(directory);
+        return Err(cause.into());
+    }
+    let source = if arguments.packages.is_some() { "its directory vendor" } else { &source };
     output::print(format_args!(
         "Created {shown}, with Coracle from {source}. Next:\n\n    cd {shown}\n    \
          cargo test    # three simulated nodes under faults\n    \
          cargo run     # three real members on this machine\n"
     ))
+}
+
+/// Writes all files into the new, empty directory of the project.
+fn fill(arguments: &Arguments, name: &str, source: &str) -> Result<(), String> {
+    let directory = &arguments.directory;
+    let patches = arguments.packages.as_ref().map(|it| packages::unpack(it, directory));
+    let patches = patches.transpose()?.unwrap_or_default();
+    write_files(directory, name, source, &patches)
+        .map_err(|error| format!("{}: {error}", directory.display()))
 }
 
 /// The last part of `directory`. It must be valid as the name of a Cargo package and of a Docker
@@ -66,6 +86,9 @@ fn package_name(directory: &Path) -> Result<&str, String> {
 
 /// The key and value in Cargo.toml that locate the crate `coracle`.
 fn source(arguments: &Arguments) -> Result<String, Failure> {
+    if arguments.packages.is_some() {
+        return Ok(format!("version = \"={}\"", packages::VERSION));
+    }
     // Quotes the value as a JSON string, which is also a valid TOML string.
     if let Some(url) = &arguments.git {
         if !url.contains("://") {
@@ -80,13 +103,13 @@ fn source(arguments: &Arguments) -> Result<String, Failure> {
         Some(_) => {
             format!("--path: expected Coracle's repository: {}: {error}", manifest.display())
         }
-        None => "say where Coracle's source is, with --git URL or --path DIRECTORY".to_string(),
+        None => "say where Coracle's source is, with --git, --path or --packages".to_string(),
     })?;
     path.pop();
     Ok(format!("path = {}", serde_json::to_string(&path)?))
 }
 
-fn write_files(directory: &Path, name: &str, source: &str) -> io::Result<()> {
+fn write_files(directory: &Path, name: &str, source: &str, patches: &str) -> io::Result<()> {
     fs::create_dir_all(directory.join("src/bin"))?;
     fs::create_dir(directory.join("tests"))?;
     for (path, content) in FILES {
@@ -95,7 +118,7 @@ fn write_files(directory: &Path, name: &str, source: &str) -> io::Result<()> {
         if !path.ends_with(".rs") {
             let version = env!("CARGO_PKG_RUST_VERSION");
             content = content.replace("{name}", name).replace("{rust_version}", version);
-            content = content.replace("{source}", source);
+            content = content.replace("{patches}", patches).replace("{source}", source);
         }
         fs::write(directory.join(path), content)?;
     }

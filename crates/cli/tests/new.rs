@@ -7,6 +7,8 @@ use std::process::Command;
 
 use coracle::NodeOptions;
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 /// Dropping this removes the directory.
 struct Directory(PathBuf);
 
@@ -26,6 +28,18 @@ impl Directory {
             .success()
             .then_some(())
             .ok_or_else(|| String::from_utf8(output.stderr).unwrap())
+    }
+
+    /// Writes a package with an empty library here. `more` is the end of its manifest.
+    fn write_package(&self, name: &str, more: &str) {
+        let stem = format!("{name}-{VERSION}");
+        std::fs::create_dir_all(self.0.join(&stem).join("src")).unwrap();
+        std::fs::write(self.0.join(&stem).join("src/lib.rs"), "").unwrap();
+        let manifest = format!("[package]\nname = \"{name}\"\nversion = \"{VERSION}\"\n{more}");
+        std::fs::write(self.0.join(&stem).join("Cargo.toml"), manifest).unwrap();
+        let mut tar = Command::new("tar");
+        tar.current_dir(&self.0).args(["-c", "-z", "-f", &format!("{stem}.crate"), &stem]);
+        assert!(tar.status().unwrap().success());
     }
 }
 
@@ -70,10 +84,41 @@ fn invalid_arguments_create_nothing_and_an_existing_project_is_kept() {
         (&["coracle"], "a package of that name"),
         (&["other", "--git", "host:coracle"], "expected a URL"),
         (&["other", "--path", "."], "expected Coracle's repository"),
+        (&["other", "--packages", "."], "expected a file made by `cargo package`"),
     ] {
         assert!(directory.run(arguments).unwrap_err().contains(error), "{arguments:?}");
     }
     assert_eq!(std::fs::read_dir(&directory.0).unwrap().count(), 1);
     let manifest = std::fs::read_to_string(directory.0.join("ledger/Cargo.toml")).unwrap();
     assert!(manifest.contains("coracle = { git = \"file:///coracle\" }"));
+}
+
+#[test]
+fn a_project_from_packages_has_the_needed_ones_and_needs_no_registry_for_them() {
+    let directory = Directory::new("packages");
+    let table = |kind: &str, name: &str| {
+        format!("\n[{kind}.{name}]\nversion = \"{VERSION}\"\npackage = \"coracle-{name}\"\n")
+    };
+    let features = "\n[features]\ntestkit = []\n".to_string();
+    directory.write_package("coracle", &(features + &table("dependencies", "node")));
+    let tables = table("dependencies", "wire") + &table("dev-dependencies", "order-book");
+    directory.write_package("coracle-node", &tables);
+    directory.write_package("coracle-wire", "");
+    directory.write_package("coracle-order-book", "");
+    directory.run(&["ledger", "--packages", "."]).unwrap();
+    let mut cargo = Command::new(env!("CARGO"));
+    let output = cargo.current_dir(directory.0.join("ledger")).args(["tree", "--offline"]).output();
+    let output = output.unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(String::from_utf8(output.stdout).unwrap().contains("ledger/vendor/coracle-wire-"));
+    assert_eq!(std::fs::read_dir(directory.0.join("ledger/vendor")).unwrap().count(), 3);
+}
+
+#[test]
+fn a_damaged_package_is_named_and_leaves_no_project() {
+    let directory = Directory::new("damaged");
+    let file = format!("coracle-{VERSION}.crate");
+    std::fs::write(directory.0.join(&file), "no archive").unwrap();
+    assert!(directory.run(&["ledger", "--packages", "."]).unwrap_err().contains(&file));
+    assert!(!directory.0.join("ledger").exists());
 }

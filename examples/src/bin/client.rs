@@ -17,7 +17,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let members = arguments.next().ok_or("give the members: host:port,host:port")?;
 
-    // Without numbers, the client works with every service.
+    // Sends no header for exactly-once execution, so that the client works with every service.
     let cluster = ClusterConnection::connect_with(&members, ConnectOptions::new().numbered(false))?;
     println!("{}", cluster.status());
 

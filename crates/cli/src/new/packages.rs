@@ -1,0 +1,56 @@
+//! Unpacks the packages of Coracle, as `cargo package` makes them, into a new project. The project
+//! then builds without Coracle's repository and without a registry that has its crates.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+/// The packages must have the version of this program, because its templates are written for it.
+pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Unpacks the package `coracle` and those of its own crates that it needs from `packages` into
+/// `project/vendor`. Returns the section of Cargo.toml that makes Cargo use them.
+pub(super) fn unpack(packages: &Path, project: &Path) -> Result<String, String> {
+    let vendor = project.join("vendor");
+    fs::create_dir(&vendor).map_err(|error| format!("{}: {error}", vendor.display()))?;
+    let (mut unpacked, mut missing) = (BTreeSet::new(), vec!["coracle".to_string()]);
+    while let Some(name) = missing.pop() {
+        if unpacked.insert(name.clone()) {
+            missing.extend(own_dependencies(&unpack_one(packages, &name, &vendor)?));
+        }
+    }
+    let mut section = "\n[patch.crates-io]\n".to_string();
+    for name in unpacked {
+        let _ = writeln!(section, "{name} = {{ path = \"vendor/{name}-{VERSION}\" }}");
+    }
+    Ok(section)
+}
+
+/// Returns the manifest of the package.
+fn unpack_one(packages: &Path, name: &str, vendor: &Path) -> Result<String, String> {
+    let path = packages.join(format!("{name}-{VERSION}.crate"));
+    let invalid = |cause: &dyn std::fmt::Display| {
+        format!("--packages: expected a file made by `cargo package`: {}: {cause}", path.display())
+    };
+    let file = fs::File::open(&path).map_err(|error| invalid(&error))?;
+    let mut tar = Command::new("tar");
+    let output = tar.args(["-x", "-z", "-f", "-"]).current_dir(vendor).stdin(file).output();
+    let output = output.map_err(|error| format!("--packages needs the program tar: {error}"))?;
+    if !output.status.success() {
+        let text = String::from_utf8_lossy(&output.stderr);
+        return Err(invalid(&text.trim().lines().next().unwrap_or("tar has failed")));
+    }
+    fs::read_to_string(vendor.join(format!("{name}-{VERSION}/Cargo.toml")))
+        .map_err(|error| invalid(&format_args!("its Cargo.toml: {error}")))
+}
+
+/// The crates of Coracle that a package needs outside of its tests. `cargo package` writes each
+/// dependency as a table of its own, and all crates of Coracle are imported under shorter names.
+fn own_dependencies(manifest: &str) -> Vec<String> {
+    let tables = manifest.split("\n[").filter(|table| table.starts_with("dependencies."));
+    let names = tables.flat_map(str::lines).filter_map(|line| line.strip_prefix("package = "));
+    let names = names.map(|name| name.trim_matches('"'));
+    names.filter(|name| name.starts_with("coracle-")).map(str::to_string).collect()
+}
