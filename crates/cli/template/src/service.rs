@@ -70,7 +70,8 @@ impl ClusteredService for Ledger {
         let Some(session) = session else { return };
         let answer = match self.deduplication.admit(message) {
             Admission::Execute { header, payload } => {
-                let answer = match self.execute(&String::from_utf8_lossy(payload)) {
+                let request = str::from_utf8(payload).map_err(|_| "the request is not UTF-8");
+                let answer = match request.and_then(|request| self.execute(request)) {
                     Ok(balance) => format!("balance {balance}"),
                     Err(reason) => format!("refused: {reason}"),
                 };
