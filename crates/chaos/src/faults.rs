@@ -243,8 +243,10 @@ fn begin(fault: &Fault, world: &mut World) -> Result<(), String> {
         FaultKind::DropRandom => {
             (0..MEMBERS).try_for_each(|id| world.network.drop_random(id, percent))
         }
-        FaultKind::Snapshot => world.nodes.request(id, &["snapshot"]),
-        FaultKind::FollowerSnapshot => world.nodes.request(id, &["snapshot", "--follower"]),
+        FaultKind::Snapshot => world.nodes.request(id, &["snapshot", "--timeout=5"]),
+        FaultKind::FollowerSnapshot => {
+            world.nodes.request(id, &["snapshot", "--follower", "--timeout=5"])
+        }
         FaultKind::Transfer => world.nodes.request(id, &["cluster", "transfer-leadership"]),
         FaultKind::Terminate => world.nodes.terminate(id),
         FaultKind::ReplaceDisk => world.nodes.replace_disk(id),

@@ -375,7 +375,7 @@ impl Nodes {
                 ));
             }
         }
-        Ok(())
+        self.operator.check()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::io::Read as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -32,12 +33,29 @@ impl Operator {
         arguments: &[&str],
         place: &Path,
     ) -> Result<(), String> {
-        self.commands.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
+        self.check()?;
         let mut command = Command::new(program);
-        command.args(arguments).arg(place).args(["--timeout", "5"]);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command.args(arguments).arg(place);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         self.commands.push(command.spawn().map_err(|error| error.to_string())?);
         Ok(())
+    }
+
+    /// Forgets the commands that have ended.
+    ///
+    /// # Errors
+    /// The program has refused the arguments of a command, which then has tested nothing.
+    pub(crate) fn check(&mut self) -> Result<(), String> {
+        let mut errors = String::new();
+        self.commands.retain_mut(|child| {
+            let is_running = matches!(child.try_wait(), Ok(None));
+            if let Some(mut output) = child.stderr.take_if(|_| !is_running) {
+                let _ = output.read_to_string(&mut errors);
+            }
+            is_running
+        });
+        // The exit code would not do: `coracle cluster` has the same one for its other errors.
+        if errors.contains("Usage:") { Err(format!("invalid command: {errors}")) } else { Ok(()) }
     }
 }
 
@@ -68,6 +86,16 @@ pub(crate) fn count_events(output: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refused_arguments_fail_the_run_but_a_failed_command_does_not() {
+        for (script, is_ok) in [("echo no leader >&2; exit 2", true), ("echo Usage: >&2", false)] {
+            let mut operator = Operator::default();
+            operator.run(Path::new("sh"), &["-c", script], Path::new("place")).unwrap();
+            operator.commands[0].wait().unwrap();
+            assert_eq!(operator.check().is_ok(), is_ok, "{script}");
+        }
+    }
 
     #[test]
     fn events_are_counted_by_their_name_and_not_by_their_text() {
