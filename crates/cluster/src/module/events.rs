@@ -176,7 +176,7 @@ impl Module {
         }
         let authenticator = &mut *self.authenticator;
         let findings = &mut state.findings;
-        let limit = usize::try_from(self.config.limits.ingress_fragment_limit).unwrap_or(1);
+        let limit = usize::try_from(self.config.limits.ingress_fragment_limit.max(1)).unwrap_or(1);
         let mut handler = ClientMessageHandler {
             core,
             log: self.log.publisher(),
@@ -206,7 +206,7 @@ impl Module {
     pub(super) fn read_log(&mut self, now: Now) -> Result<usize, Halt> {
         let skipped = if self.core.skips_live_log() { self.log.skip_live_log() } else { 0 };
         let Some((image, follower)) = self.log.reader() else { return Ok(skipped) };
-        let limit = usize::try_from(self.config.limits.log_fragment_limit).unwrap_or(1);
+        let limit = usize::try_from(self.config.limits.log_fragment_limit.max(1)).unwrap_or(1);
         let mut timed_core = TimedCore { core: &mut self.core, now };
         Ok(skipped + follower.poll(image, limit, &mut timed_core).map_err(failed)?)
     }
