@@ -48,13 +48,16 @@ pub(super) struct MemberList {
     files: Arc<dyn Files>,
     directory: PathBuf,
     members: Vec<ClusterMember>,
+    /// Whether the file has `members`. False after a failed write.
+    is_stored: bool,
 }
 
 impl MemberList {
     /// Also removes a request to end that was meant for an earlier process.
     pub(super) fn open(files: &Arc<dyn Files>, directory: &Path) -> io::Result<Self> {
         let members = read_members(&**files, directory)?;
-        let list = Self { files: files.clone(), directory: directory.to_path_buf(), members };
+        let (files, directory) = (files.clone(), directory.to_path_buf());
+        let list = Self { files, directory, members, is_stored: true };
         list.remove(STOP_FILE_NAME)?;
         Ok(list)
     }
@@ -79,10 +82,10 @@ impl MemberList {
 
     /// If the list has changed, writes it to the file and blocks until it is durable.
     pub(super) fn update(&mut self, members: &[ClusterMember]) -> io::Result<()> {
-        if self.members == members {
+        if self.members == members && self.is_stored {
             return Ok(());
         }
-        self.members = members.to_vec();
+        (self.members, self.is_stored) = (members.to_vec(), false);
         let name = format!("{MEMBERS_FILE_NAME}.new");
         self.remove(&name)?;
         let path = self.directory.join(name);
@@ -90,7 +93,9 @@ impl MemberList {
         write_all_at(&*file, format!("{}\n", members::to_text(members)).as_bytes(), 0)?;
         file.sync(SyncKind::All)?;
         self.files.rename(&path, &self.directory.join(MEMBERS_FILE_NAME))?;
-        self.files.sync_directory(&self.directory)
+        self.files.sync_directory(&self.directory)?;
+        self.is_stored = true;
+        Ok(())
     }
 
     pub(super) fn is_stop_requested(&self) -> bool {
