@@ -16,7 +16,7 @@ use runtime::config::OptionRow;
 use crate::monitor::{EventFormat, Monitor, MonitorOptions, Observer, Place};
 use crate::node_options::NodeOptions;
 use crate::node_threads::{Node, NodeStartError, standby};
-use crate::own_name::own_name_warning;
+use crate::own_name::name_warning;
 use crate::port_warning::port_warning;
 use crate::properties::{GivenOptions, OptionsError, Sources, aeron, options_of_all};
 use merged::MergedOptions;
@@ -80,7 +80,10 @@ impl NodeConfiguration {
             return Err(option.error(&format!("{} is empty: expected host:port,...", option.name)));
         }
         merged.given.warnings.extend(port_warning(&config));
-        merged.given.warnings.extend(own_name_warning(&config));
+        merged
+            .given
+            .warnings
+            .extend(name_warning(&config, run.standby_of.as_deref().unwrap_or("")));
         Ok(Self { config, run, merged })
     }
 
@@ -164,7 +167,7 @@ impl NodeConfiguration {
         };
         let mut node = match &standby_of {
             Some(members) => {
-                Node::launch_standby(config, (members, run.standby_interval), services)?
+                Node::launch_standby(config, (members, run.standby_interval), services, &run)?
             }
             None => Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)?,
         };

@@ -124,7 +124,7 @@ impl Node {
         // After a pause of the whole process, the clock of the node's agents has advanced by at
         // most this much. That is well below the heartbeat timeout, so no election begins.
         let step_max = Nanos(config.cluster.timeouts.leader_heartbeat_timeout.0 / 4);
-        let (ports, now) = (&with_reachable_names(ports, &config), os::clock::now());
+        let (ports, now) = (&with_reachable_names(ports, &config, ""), os::clock::now());
         let clock = Arc::new(ActiveClock::new(step_max, now));
         let agents = node::launch(config, services, authenticator, ports, now)?;
         let close_handle = Some(agents.module.close_handle());

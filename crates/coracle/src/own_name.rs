@@ -18,7 +18,13 @@ use runtime::event_log::EventLog;
 /// loopback address on this host. Blocks while it resolves the names of the members.
 #[must_use]
 pub fn own_name_warning(config: &Config) -> Option<String> {
-    let (name, address) = loopback_names(config, addresses_of).into_iter().next()?;
+    name_warning(config, "")
+}
+
+/// Like [`own_name_warning`]. `followed` has the endpoints of the members that a standby follows,
+/// separated by commas, and is empty for a member.
+pub(crate) fn name_warning(config: &Config, followed: &str) -> Option<String> {
+    let (name, address) = loopback_names(config, followed, addresses_of).into_iter().next()?;
     Some(format!(
         "warning: {name} resolves to {address} on this host, which other hosts cannot reach: this \
          node listens on all addresses instead (see docs/node.md, \"Names\")"
@@ -26,9 +32,10 @@ pub fn own_name_warning(config: &Config) -> Option<String> {
 }
 
 /// Returns `ports` with a changed name resolution. If a name of this member has a loopback address,
-/// it resolves to 0.0.0.0 or `::` instead. The member then listens on all addresses.
-pub(crate) fn with_reachable_names(ports: &Ports, config: &Config) -> Ports {
-    let names = loopback_names(config, addresses_of);
+/// it resolves to 0.0.0.0 or `::` instead. The member then listens on all addresses. For
+/// `followed`, see [`name_warning`].
+pub(crate) fn with_reachable_names(ports: &Ports, config: &Config, followed: &str) -> Ports {
+    let names = loopback_names(config, followed, addresses_of);
     if names.is_empty() {
         return ports.clone();
     }
@@ -43,7 +50,7 @@ type Names = BTreeSet<(String, IpAddr)>;
 /// Returns the names of this member that have a loopback address. Returns none if all other members
 /// have loopback addresses too: then the whole cluster is on this host, and its members can reach
 /// each other. A member whose name cannot be resolved counts as being on another host.
-fn loopback_names(config: &Config, resolve: impl Fn(&str) -> Vec<IpAddr>) -> Names {
+fn loopback_names(config: &Config, followed: &str, resolve: impl Fn(&str) -> Vec<IpAddr>) -> Names {
     let member = &config.cluster.member;
     // An invalid list counts as empty here. The consensus module refuses it when the node starts.
     let members = members::parse(&member.members).unwrap_or_default();
@@ -54,7 +61,9 @@ fn loopback_names(config: &Config, resolve: impl Fn(&str) -> Vec<IpAddr>) -> Nam
     let names: Names =
         hosts.filter_map(|host| Some((host.to_string(), loopback_of(host)?))).collect();
     let is_elsewhere = |host| loopback_of(host).is_none();
-    if names.is_empty() || !others.into_iter().flat_map(hosts_of).any(is_elsewhere) {
+    let mut other_hosts =
+        others.into_iter().flat_map(hosts_of).chain(followed.split(',').filter_map(host_of));
+    if names.is_empty() || !other_hosts.any(is_elsewhere) {
         return Names::new();
     }
     names
@@ -63,8 +72,12 @@ fn loopback_names(config: &Config, resolve: impl Fn(&str) -> Vec<IpAddr>) -> Nam
 fn hosts_of(member: &ClusterMember) -> BTreeSet<&str> {
     let endpoints =
         [&member.ingress, &member.consensus, &member.log, &member.catchup, &member.archive];
-    let hosts = endpoints.into_iter().filter_map(|endpoint| endpoint.rsplit_once(':'));
-    hosts.map(|(host, _)| host.trim_start_matches('[').trim_end_matches(']')).collect()
+    endpoints.into_iter().filter_map(|endpoint| host_of(endpoint)).collect()
+}
+
+fn host_of(endpoint: &str) -> Option<&str> {
+    let (host, _) = endpoint.trim().rsplit_once(':')?;
+    Some(host.trim_start_matches('[').trim_end_matches(']'))
 }
 
 fn addresses_of(host: &str) -> Vec<IpAddr> {
@@ -126,10 +139,14 @@ mod tests {
 
     /// The loopback names of member 0 in a cluster with one member on each of these hosts.
     fn names(hosts: &[&str]) -> Names {
+        names_following(hosts, "")
+    }
+
+    fn names_following(hosts: &[&str], followed: &str) -> Names {
         let hosts = hosts.iter().map(ToString::to_string).collect();
         let members = Members::Hosts { hosts, base_port: 9_000 };
         let config = Settings::new("/node", 0, members).config().unwrap();
-        loopback_names(&config, |host| match host {
+        loopback_names(&config, followed, |host| match host {
             "own" => vec![IpAddr::from([127, 0, 1, 1])],
             "other" => vec![IpAddr::from([10, 0, 0, 2])],
             "unknown" => vec![],
@@ -144,6 +161,13 @@ mod tests {
             assert_eq!(substitute(&names, "own".to_string()), "0.0.0.0");
             assert_eq!(substitute(&names, "other".to_string()), "other");
         }
+    }
+
+    #[test]
+    fn a_standby_listens_on_all_addresses_only_if_it_follows_members_on_other_hosts() {
+        let names = names_following(&["own"], "127.0.0.1:9003, other:9103");
+        assert_eq!(substitute(&names, "own".to_string()), "0.0.0.0");
+        assert_eq!(names_following(&["own"], "127.0.0.1:9003,own:9103"), Names::new());
     }
 
     #[test]

@@ -10,6 +10,8 @@ use runtime::Nanos;
 use runtime::active_clock::{ActiveClock, ActiveClockAgent};
 
 use super::{Node, NodePart, NodeStartError};
+use crate::node_configuration::run_options::RunOptions;
+use crate::own_name::with_reachable_names;
 use crate::relief_thread::ReliefThread;
 
 /// The most by which the clock of the agents advances during a pause of the whole process.
@@ -22,13 +24,15 @@ impl Node {
         config: Config,
         source: (&str, Nanos),
         services: Vec<Box<dyn ClusteredService>>,
+        run: &RunOptions,
     ) -> Result<Self, NodeStartError> {
         let directory = config.driver.directory.path.clone();
         let follows_umask = config.driver.directory.follows_umask.unwrap_or(false);
         os::permissions::follow_umask(&directory, follows_umask);
         // `true`: the thread has sockets, on which it may wait.
-        let strategy = config.idle.strategy(true);
-        let (ports, now) = (os::ports(None)?, os::clock::now());
+        let strategy = run.cluster_idle.unwrap_or_else(|| config.idle.strategy(true));
+        let (ports, now) =
+            (with_reachable_names(&os::ports(None)?, &config, source.0), os::clock::now());
         let standby =
             node::standby::launch(config, source, services, Box::new(report), &ports, now);
         let standby = standby.map_err(io::Error::other)?;
