@@ -126,10 +126,10 @@ pub(crate) fn exit_code(
 fn execute_again() -> io::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
-    match std::env::current_exe() {
-        Ok(program) => Command::new(program).arg0(name).args(arguments).exec(),
-        Err(error) => error,
-    }
+    // The path keeps the name that `ps` shows. If an upgrade has replaced the file, Linux appends
+    // " (deleted)" to the path, and only its link in /proc still leads to the running program.
+    let path = std::env::current_exe().ok().filter(|path| path.exists());
+    Command::new(path.unwrap_or_else(|| "/proc/self/exe".into())).arg0(name).args(arguments).exec()
 }
 
 /// Writes a line to standard error. If the terminal was closed, the line is dropped.
