@@ -373,7 +373,8 @@ config! {
         status_poll_ratio: u32 = 6, "aeron.send.to.status.poll.ratio";
         /// Largest number of datagrams of one publication in one system call.
         send_batch: usize = 64, "coracle.sender.batch";
-        /// Largest number of datagrams taken from one socket in one pass.
+        /// Largest number of datagrams taken from one socket in one pass, for each 32 of its
+        /// images.
         receive_batch: usize = 64, "coracle.receiver.batch";
         /// Largest number of sessions of one stream that subscriptions on one channel receive.
         stream_session_limit: i32 = i32::MAX, "aeron.driver.stream.session.limit";

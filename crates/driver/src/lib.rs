@@ -16,6 +16,7 @@ pub mod config;
 mod driver_names;
 pub mod launch;
 mod messages;
+mod poll_limit;
 mod ports;
 mod queue;
 mod receiver;

@@ -19,6 +19,7 @@ use super::image::{Feedback, ReceiverImage};
 use super::images::Images;
 use super::loss_generator::LossGenerators;
 use crate::messages::{ConductorEvent, EndpointId, ImageChange};
+use crate::poll_limit::datagrams_per_poll;
 use crate::queue::Outbox;
 use crate::shared::ImageState;
 use crate::system::SystemCounters;
@@ -57,7 +58,7 @@ pub(crate) struct EndpointSettings {
     pub(crate) group_tag: Option<i64>,
     /// Largest number of images per stream.
     pub(crate) session_limit: i32,
-    /// Largest number of datagrams taken from a socket in one pass.
+    /// Largest number of datagrams taken from a socket in one pass, if there are few images.
     pub(crate) batch: usize,
 }
 
@@ -246,6 +247,7 @@ impl ReceiveEndpoint {
             time_stamps.set_time(time.epoch);
         }
         let (now, mut count) = (time.mono, 0);
+        let limit = datagrams_per_poll(self.settings.batch, self.images.len());
         for transport in &mut self.transports {
             let mut bytes = 0;
             let mut handler = DatagramHandler {
@@ -269,11 +271,11 @@ impl ReceiveEndpoint {
                 bytes += datagram.bytes.len();
                 handler.on_datagram(&datagram);
             };
-            let (socket, batch) = (&mut transport.socket, self.settings.batch);
+            let socket = &mut transport.socket;
             // Without artificial loss, there is no check for each datagram.
             let received = match &mut loss {
-                None => socket.receive(batch, &mut on_datagram),
-                Some(loss) => socket.receive(batch, &mut |datagram| {
+                None => socket.receive(limit, &mut on_datagram),
+                Some(loss) => socket.receive(limit, &mut |datagram| {
                     if !loss.drops(datagram.bytes) {
                         on_datagram(datagram);
                     }

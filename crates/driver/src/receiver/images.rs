@@ -53,6 +53,10 @@ impl Images {
         Some(self.list.remove(index))
     }
 
+    pub(crate) const fn len(&self) -> usize {
+        self.list.len()
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Key, &ReceiverImage)> {
         self.list.iter().map(|image| (image.key(), image))
     }

@@ -17,6 +17,7 @@ use super::destinations::{DESTINATION_TIMEOUT, Destination, Destinations};
 use super::publication::{DatagramSender, SenderPublication};
 use super::refusals::{Refusals, publication_error};
 use crate::messages::{ConductorEvent, DestinationKey, EndpointId, ReceivedError};
+use crate::poll_limit::datagrams_per_poll;
 use crate::queue::Outbox;
 use crate::receiver::loss_generator::LossGenerators;
 use crate::system::SystemCounters;
@@ -26,7 +27,7 @@ use crate::time_stamps::TimeStamps;
 /// Aeron allows, so that no valid frame fails the check.
 const TERM_LENGTH_UNKNOWN: i32 = 1 << 30;
 /// Number of datagrams after which a poll stops reading, so that received datagrams do not delay
-/// data.
+/// data. Endpoints with many publications read more.
 const RECEIVE_BATCH: usize = 64;
 
 /// Maximum number of destinations in one call of [`Socket::send`]. It sets the length of arrays on
@@ -288,7 +289,8 @@ impl SendEndpoint {
         let mut inbox = std::mem::take(&mut self.inbox);
         let socket = self.control.as_mut().unwrap_or(&mut self.transport.socket);
         let system = &self.system;
-        let received = socket.receive(RECEIVE_BATCH, &mut |datagram| {
+        let limit = datagrams_per_poll(RECEIVE_BATCH, self.publications.len());
+        let received = socket.receive(limit, &mut |datagram| {
             if loss.as_mut().is_some_and(|loss| loss.drops(datagram.bytes)) {
                 return;
             }
