@@ -61,7 +61,8 @@ messages! {
             log_position: i64,
             timestamp: i64,
             action: ClusterAction,
-            /// 0 or [`CLUSTER_ACTION_FLAGS_STANDBY_SNAPSHOT`].
+            /// 0, [`CLUSTER_ACTION_FLAGS_STANDBY_SNAPSHOT`], or the flags that name the follower
+            /// that takes a snapshot alone.
             flags: i32 = 0,
         }
         /// The first message of every leadership term.
