@@ -467,7 +467,8 @@ fn decode_control_response(
         };
     }
     let cause = archive_error(response);
-    // With another major version the relevant id is the session id, not an error code.
+    // If the archive has a different major version, `relevant_id` holds the control session id
+    // instead of an error code.
     if response.version.major() != CONTROL_PROTOCOL_VERSION.major() {
         return DecodedResponse::Failed(ConnectError::Version { channel, message: cause.message });
     }
@@ -519,7 +520,8 @@ fn add_subscription(
     handle.add_subscription(&channel.to_string(), StreamId(config.response_stream_id))
 }
 
-/// Describes this client in the format of Aeron's clients, which name a Git commit.
+/// Describes this client in the format of Aeron's clients. They put a Git commit id after
+/// `commit=`; this client puts `coracle` there.
 fn client_info(name: &str) -> String {
     let name: String = name.chars().filter(char::is_ascii).take(NAME_LENGTH_MAX).collect();
     format!("name={name} version={} commit=coracle", env!("CARGO_PKG_VERSION"))

@@ -7,7 +7,8 @@
 /// Number of streams that share one batch.
 const STREAMS_PER_BATCH: usize = 32;
 
-/// The limit for a socket with this number of publications or images. `batch` is the limit for few.
+/// The limit for a socket with `streams` publications or images: `batch` datagrams for every
+/// `STREAMS_PER_BATCH` streams, rounded up, and at least one batch.
 pub(crate) fn datagrams_per_poll(batch: usize, streams: usize) -> usize {
     batch.saturating_mul(streams.div_ceil(STREAMS_PER_BATCH).max(1))
 }

@@ -10,8 +10,9 @@ use std::process::Command;
 /// The packages must have the version of this program, because its templates are written for it.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Unpacks the package `coracle` and those of its own crates that it needs from `packages` into
-/// `project/vendor`. Returns the section of Cargo.toml that makes Cargo use them.
+/// Unpacks the package `coracle` and the `coracle-*` packages that it depends on. Reads them from
+/// the directory `packages`, and writes them to `project/vendor`. Returns the section of Cargo.toml
+/// that makes Cargo use the unpacked copies.
 pub(super) fn unpack(packages: &Path, project: &Path) -> Result<String, String> {
     let vendor = project.join("vendor");
     fs::create_dir(&vendor).map_err(|error| format!("{}: {error}", vendor.display()))?;
@@ -47,7 +48,8 @@ fn unpack_one(packages: &Path, name: &str, vendor: &Path) -> Result<String, Stri
 }
 
 /// The crates of Coracle that a package needs outside of its tests. `cargo package` writes each
-/// dependency as a table of its own, and all crates of Coracle are imported under shorter names.
+/// dependency as a separate table. Every crate of Coracle is imported under a shorter name, so its
+/// table has a line `package = "coracle-..."` with the full name.
 fn own_dependencies(manifest: &str) -> Vec<String> {
     let tables = manifest.split("\n[").filter(|table| table.starts_with("dependencies."));
     let names = tables.flat_map(str::lines).filter_map(|line| line.strip_prefix("package = "));

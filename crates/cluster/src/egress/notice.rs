@@ -25,9 +25,10 @@ impl Egress {
         let (own, buffer) = (&settings.own, &mut self.buffer);
         let is_encoded = match *notice {
             ClientNotice::Transfer(message) => encode(&message, buffer),
-            // Makes the client stop sending: the consensus endpoint has no subscription for
-            // ingress, so the client's new publication never connects. Unlike an arbitrary port,
-            // this endpoint is known to belong to this member.
+            // Makes the client stop sending, by announcing this member's consensus endpoint as the
+            // leader's ingress endpoint. Nothing subscribes to ingress there, so the client's new
+            // publication never connects. Unlike an arbitrary port, the consensus endpoint is known
+            // to belong to this member.
             ClientNotice::Divert(term) => {
                 encode_new_leader(session, term, &own.consensus, settings, buffer)
             }

@@ -6,7 +6,7 @@ use core::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TransferError {
-    /// This member is not a leader in service.
+    /// This member is not the leader, or its election is not complete yet.
     NotLeader = 1,
     /// The cluster has only one member.
     OnlyMember = 2,
@@ -16,13 +16,13 @@ pub enum TransferError {
     UnknownMember = 4,
     /// The cluster is suspended.
     Suspended = 5,
-    /// The cluster shuts down.
+    /// The cluster is shutting down.
     Terminating = 6,
     /// A snapshot did not end in time.
     SnapshotUnderWay = 7,
     /// No possible successor answers readiness queries.
     NoAnswer = 8,
-    /// The leader closes, and too few other members run to form a quorum.
+    /// The leader is shutting down, and too few other members are running to form a quorum.
     NoQuorum = 9,
     /// No possible successor caught up in time, or too few other followers did.
     Behind = 10,

@@ -20,7 +20,7 @@ use super::counters::Counters;
 use super::status::Follower;
 
 /// How many bytes at the end of an image are searched. A `CommitPosition` takes 64 bytes, or 96
-/// with a proof of the secret.
+/// if the sender authenticates its messages with the cluster's secret.
 const TAIL_LENGTH: u64 = 1024;
 /// Members beyond this number are ignored. The limit is needed because their ids come from the
 /// network.

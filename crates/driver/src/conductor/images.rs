@@ -584,7 +584,7 @@ impl Conductor {
         Ok(())
     }
 
-    /// Creates the log of an image with the terms and lengths of its setup.
+    /// Initialises the log buffer of an image in `file`, with the metadata in `description`.
     pub(super) fn make_image_log(
         &self,
         plan: &ImagePlan,
