@@ -38,8 +38,8 @@ use crate::segment::{self, Layout};
 pub(crate) use spares::KeptSpares;
 use spares::{NextSegment, Spare};
 
-/// The next segment is prepared once an eighth of the current one is used, so that it usually
-/// exists before it is needed.
+/// Divisor of the segment length: the next segment is prepared once an eighth of the current one is
+/// used, so that it usually exists before it is needed.
 const PREPARE_AFTER: i64 = 8;
 
 /// Where the files of an archive are, and how they are written.
@@ -159,8 +159,8 @@ impl Writer {
             is_directory_unsynced: true,
             scratch: AlignedBytes::default(),
             header_checksums: checksums,
-            // Without header checksums, the frame before `position` may look torn. A file with
-            // header checksums already shows that the frame is synced.
+            // Without header checksums, the frame before `position` may look torn. With them, the
+            // synced position in the `.rec.sum` file already shows that the frame is complete.
             looks_torn: store.is_synced && !store.has_sums && position > recording.start_position,
             page_cache: PageCacheTracker::new(recording.id, layout, position),
             uses_large_folios: false,
@@ -294,7 +294,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Ends the header checksums of the current segment, and adds their file to the next sync.
+    /// Stops writing header checksums for the current segment. Adds their file to the next sync.
     pub(crate) fn finish_checksums(&mut self) {
         if let Some(checksums) = self.header_checksums.take() {
             self.unsynced.push(checksums.file().clone());

@@ -46,8 +46,8 @@ const SPACE_INTERVAL: Nanos = Nanos::from_millis(500);
 /// An [`Agent`] that runs one service and never blocks. A node with several services has a
 /// container for each.
 ///
-/// The container has its own client of the driver, and calls that client's `do_work`. While a call
-/// of the service takes long, another thread has to call `do_work`: see [`ServiceClient`]. The
+/// The container has its own client of the driver, and calls that client's `do_work`. During a slow
+/// callback of the service, another thread has to step the client: see [`ServiceClient`]. The
 /// container ends with [`Halt::Terminated`] when the consensus module requests the termination or
 /// has ended, and with [`Halt::Failed`] when an error prevents the container from continuing.
 pub struct Container {
@@ -171,8 +171,8 @@ impl Container {
         Ok(Self { config, aeron, ports, name, mark, events, host, client, phase, pending_errors })
     }
 
-    /// The container's client of the driver, for the thread that steps it while a call of the
-    /// service takes long.
+    /// The container's client of the driver, for the thread that steps it during a slow callback of
+    /// the service.
     #[must_use]
     pub fn client(&self) -> ServiceClient {
         self.client.clone()
@@ -328,9 +328,9 @@ impl Container {
         }
     }
 
-    /// A short pass: only reads the log and lets the service do its background work. The latency
-    /// for clients does not depend on the other work of a full pass. Returns `None` if a full pass
-    /// has to do other work first.
+    /// A short pass: only reads the log and lets the service do its background work. The other
+    /// work of a full pass can wait, because it is not latency-critical. Returns `None` if
+    /// a full pass is needed first.
     fn try_read_log(&mut self, running: &mut Running, now: Now) -> Result<Option<Work>, Halt> {
         let Running { handle, counters, link, stage, .. } = running;
         let Stage::Active(active) = stage else { return Ok(None) };

@@ -67,7 +67,7 @@ impl EventLog {
     }
 
     /// Logs an event, if the log is on and includes it. Only then calls `describe`, which returns
-    /// the values of the event. They may contain text of users, but no credentials.
+    /// the values of the event. The values may contain user-supplied text, but no credentials.
     #[inline]
     pub fn log(&self, code: EventCode, describe: impl FnOnce() -> String) {
         if self.is_on() {
@@ -102,8 +102,8 @@ fn line(at: EpochNanos, code: EventCode, values: &str) -> String {
     format!("{time} {} {}: {values}", code.part_name(), code.name())
 }
 
-/// Text of a user or of another program, such as a channel, for a terminal or a log. Control
-/// characters except tabs are escaped, so that the text cannot change the rest of the output.
+/// Makes untrusted text, such as a client's channel URI, safe to print to a terminal or a log.
+/// Escapes control characters except tabs, so that the text cannot change the rest of the output.
 #[must_use]
 pub fn printable(text: &str) -> String {
     let mut printable = String::with_capacity(text.len());

@@ -33,7 +33,8 @@ impl MemberService {
             Ok(observation) => lock(&self.history).on_event(self.member, entry, observation),
             Err(problem) => {
                 let problem = problem.at(&entry, self.instance.service());
-                // The experiments need the event to find out why only this member has failed.
+                // Keeps the event in the history's log. `experiments.rs` later executes that log
+                // under changed conditions, to find out why only this member has failed.
                 lock(&self.history).on_failed_event(self.member, entry);
                 self.fail(cluster, problem);
             }

@@ -89,7 +89,7 @@ impl ConnectOptions {
 
     /// The file from which the connection reads the secret: a copy of the nodes' `secret_file`.
     pub fn secret_file(self, path: impl Into<PathBuf>) -> Self {
-        // As an option's value, a secret is the path of its file. Every path is valid.
+        // `Secret::parse` takes the path of the secret's file, and never fails.
         let secret = Secret::parse(&path.into().to_string_lossy()).unwrap_or_default();
         Self { secret, ..self }
     }
@@ -123,8 +123,8 @@ impl ConnectOptions {
     }
 
     /// The term buffer length in bytes of the streams to and from the cluster. Messages and answers
-    /// must be shorter than an eighth of it. By default it is 16 MiB to the cluster, and the
-    /// cluster chooses it for answers.
+    /// must be shorter than an eighth of it. By default the ingress stream uses 16 MiB, and the
+    /// cluster chooses the length for the egress stream.
     pub fn term_length(self, length: i32) -> Self {
         Self { term_length: Some(length), ..self }
     }
