@@ -350,7 +350,8 @@ impl PersistentSubscription {
         let begin_again = State::Connect { at: now.mono };
         let Some(archive) = self.link.archive() else { return Ok((begin_again, 1)) };
         let Some(answer) = archive.take(request) else {
-            // A request that was made in an earlier session is not open.
+            // If the request is not open, it was made in an earlier session with the archive, and
+            // no answer will come.
             let is_open = archive.is_open(request);
             return Ok((if is_open { State::Describe(request) } else { begin_again }, 0));
         };

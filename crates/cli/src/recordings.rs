@@ -55,14 +55,14 @@ struct ArchiveSelector {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// List the recordings in service, or describe one recording in any state.
+    /// List the valid recordings, or describe one recording in any state.
     Describe {
         #[command(flatten)]
         archive: ArchiveSelector,
         /// Id of the recording.
         recording: Option<i64>,
     },
-    /// List all recordings, also those that are out of service or deleted.
+    /// List all recordings, also those that are invalid or deleted.
     DescribeAll {
         #[command(flatten)]
         archive: ArchiveSelector,
@@ -101,7 +101,7 @@ enum Command {
         #[arg(long, value_name = "NAME", value_parser = parse_checksum)]
         checksum: Option<Checksum>,
     },
-    /// Print the number of recordings in service.
+    /// Print the number of valid recordings.
     CountEntries {
         #[command(flatten)]
         archive: ArchiveSelector,
@@ -132,7 +132,7 @@ enum Command {
         #[arg(short, long)]
         all: bool,
     },
-    /// Delete all recordings that are out of service, and remove them from the catalog.
+    /// Delete all recordings that are marked invalid, and remove them from the catalog.
     Compact {
         #[command(flatten)]
         archive: ArchiveSelector,
@@ -148,14 +148,14 @@ enum Command {
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Put a recording back into service.
+    /// Mark an invalid recording as valid, so that the archive uses it again.
     MarkValid {
         #[command(flatten)]
         archive: ArchiveSelector,
         /// Id of the recording.
         recording: i64,
     },
-    /// Take a recording out of service. Its files stay.
+    /// Mark a recording as invalid, so that the archive does not use it. Its files stay.
     MarkInvalid {
         #[command(flatten)]
         archive: ArchiveSelector,

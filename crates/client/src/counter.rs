@@ -78,7 +78,7 @@ impl Counter {
 
 impl Drop for Counter {
     fn drop(&mut self) {
-        // `set` returns whether the counter was still open.
+        // `closed.set()` returns whether the counter was still open.
         if self.closed.set() && !self.is_static {
             self.handle.remove(self.registration_id, Resource::Counter, false);
         }

@@ -25,15 +25,17 @@ pub(crate) struct Member {
     /// As the leader: the same position, for the check whether a quorum is ready (L3). The two
     /// differ only in tests that switch off L2 or L3.
     pub(crate) ready_position: Option<Position>,
-    /// When its last canvass position, vote or append position arrived. If the local member began
-    /// to lead after that, the time at which it did so.
+    /// When its last canvass position, vote or append position arrived. Also set to the current
+    /// time when the local member becomes leader.
     pub(crate) last_report_at: Option<Nanos>,
     /// As the leader: when the member last acknowledged the log.
     pub(crate) followed_at: Option<Nanos>,
-    /// As the leader: when the member last reported with a new directory. With such a directory it
-    /// counts for no quorum before the next election.
+    /// As the leader: when the member last sent a canvass position as a newcomer. A newcomer is a
+    /// member whose cluster directory was replaced, so that its incarnation differs from the one in
+    /// the membership. It counts for no quorum before the next election.
     pub(crate) newcomer_at: Option<Nanos>,
-    /// The last introduction that it sent: its directory, and the memberships that it knows.
+    /// The last introduction that it sent: the incarnation of its cluster directory, and the
+    /// memberships that it knows.
     pub(crate) introduction: Option<Introduction>,
     /// As the leader: the member's catch-up request, while the log is being replayed to that
     /// member.
@@ -209,7 +211,7 @@ impl Members {
     }
 
     /// Whether every member except `except` has reported a log that is not newer than `own`, and
-    /// these are a quorum. `except` is the last leader, if it has ended (`closed_leader`).
+    /// these are a quorum. `except` is the last leader, if it has shut down or probably crashed.
     ///
     /// If so, this member need not wait for the end of the canvass. Members with another member
     /// list count here, although they do not vote for this one: waiting would not change that. The
@@ -242,7 +244,7 @@ impl Members {
     }
 
     /// Whether every member except `except` voted for this one in `term`, and these are a quorum.
-    /// `except` is the last leader, if it has ended (`closed_leader`).
+    /// `except` is the last leader, if it has shut down or probably crashed.
     pub(crate) fn is_unanimous_leader(
         &self,
         term: LeadershipTermId,

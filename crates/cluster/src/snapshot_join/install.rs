@@ -100,8 +100,9 @@ fn prepare_new_log(
     (term, position): (LeadershipTermId, Position),
     now: Now,
 ) -> io::Result<()> {
-    // A log that ends exactly at the snapshot counts too: it may have the record of a later
-    // leadership term, which the member has acknowledged like an entry.
+    // Giving up the old log may lose acknowledged entries after `position`. The loss is recorded
+    // even if that log ends exactly at `position`: a later leadership term may begin there, and the
+    // member may have acknowledged the start of that term as it does an entry.
     if let Some(end) = old_log.and_then(|log| log.stop_position).filter(|&end| end >= position) {
         directory.record_loss(position, end)?;
     }

@@ -121,7 +121,8 @@ impl Conductor {
         if let Some(ip) = self.driver_names().and_then(|names| names.lookup(host)) {
             return self.on_new_address(endpoint, name, SocketAddr::new(ip, port));
         }
-        // Tests can make a host name unknown: see docs/udp.md, "Host names in tests".
+        // `None` if a client has set the name's counter to -1, to simulate an unknown host: see
+        // docs/udp.md, "Host names in tests".
         let Some(ticket) = self.look_up(host) else {
             return self.report_failed_lookup(endpoint, &name, "a client has made it unknown");
         };

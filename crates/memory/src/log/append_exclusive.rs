@@ -144,7 +144,8 @@ impl ExclusiveAppender {
         Ok(DataHeader { reserved_value: reserved(offset, frame_length), ..header })
     }
 
-    /// A separate function, so that the caller needs no list of parts for short messages.
+    /// The slow path of `append_one`. It is a separate function, so that the fast path does not
+    /// build the slice of parts.
     #[cold]
     #[inline(never)]
     fn append_one_in_frames(
