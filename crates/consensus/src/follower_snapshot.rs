@@ -1,9 +1,9 @@
 //! A snapshot that only one follower takes, while the other members serve (docs/snapshots.md).
 //!
 //! The leader appends a snapshot request whose flags name the follower. All other members ignore
-//! the request, and so do all services. If the follower is in service when it reads the request, it
-//! commands its services to take a snapshot at that position. The follower is then said to take the
-//! snapshot *alone*.
+//! the request, and so do all services. If the follower has completed the election and is active
+//! when it reads the request, it commands its services to take a snapshot at that position. The
+//! follower is then said to take the snapshot *alone*.
 //!
 //! ```text
 //! Live --request--> Writing --> Opening --> Joining --> Replaying --request--> Writing ...
@@ -95,8 +95,8 @@ impl FollowerSnapshot {
         }
     }
 
-    /// Called when this member leaves the log, which it has read up to `position`. Cancels the
-    /// snapshot, because this member may be elected, and could not serve before the snapshot ends.
+    /// Called when this member closes the log, which it has read up to `position`. Cancels the
+    /// snapshot: this member may be elected next, and could not serve until the snapshot has ended.
     pub(crate) fn on_log_left(&mut self, position: Position) {
         self.cancel(position);
         (self.stage, self.flags_to_append, self.appended) = (Stage::Live, None, None);
@@ -142,7 +142,8 @@ impl Context {
                 self.out.archive(ArchiveAction::StartReplay { from, to: Position(i64::MAX) });
                 Stage::Opening
             }
-            // The leader waits only a limited time for the termination of its followers.
+            // Cancels the snapshot, because the leader waits only a limited time for its followers
+            // to terminate.
             (Stage::Writing { .. }, _) if self.control.termination.is_some() => {
                 return self.control.follower_snapshot.cancel(from);
             }
@@ -163,10 +164,10 @@ impl Context {
     }
 }
 
-/// Snapshots of one follower, for the agent, which does the I/O.
+/// The methods that the consensus module's agent calls for follower snapshots.
 impl Consensus {
-    /// As the leader in service: asks a follower for a snapshot. Returns false if this member does
-    /// not lead, or if the member id is too high for a request.
+    /// Asks a follower for a snapshot. Returns false if this member is not the leader, if its
+    /// election is not complete, or if the follower's id is too high for the flags of a request.
     pub fn request_follower_snapshot(&mut self, follower: MemberId) -> bool {
         let flags = follower_snapshot_flags(follower.0).filter(|_| self.leads());
         let request = &mut self.ctx.control.follower_snapshot;

@@ -453,12 +453,12 @@ impl Sessions {
         self.sessions.insert(id, session);
     }
 
-    /// Called when only the rest of a message was read in the log: see
-    /// [`crate::Consensus::read_rest`]. This member had appended the message as the leader, and
-    /// lost its leadership when only a part of it was committed. A leader does not read what it
-    /// appends, so the member reads the log only from the end of the committed part on. The message
-    /// ends at `position`. If it is the open event of `first_uncommitted`, this session is opened
-    /// again.
+    /// Opens the session in `first_uncommitted` again, if its open event ends at `position`.
+    ///
+    /// Called when this member has read the end of a message in the log, but not its beginning: see
+    /// [`crate::Consensus::read_rest`]. The member had appended the message as the leader, and lost
+    /// its leadership when only the beginning was committed. A leader does not read what it
+    /// appends, so the member resumed reading in the middle of the message.
     pub(crate) fn on_rest(&mut self, position: Position, now: Nanos) {
         if let Some((id, session)) =
             self.first_uncommitted.take_if(|(_, session)| session.opened == position)

@@ -2,7 +2,7 @@
 //! of atomic accesses.
 //!
 //! Loom has its own atomics, which cannot be placed over raw bytes. So a region is a table of
-//! 8-byte cells. The first load or store of a cell creates it. A copy reads zeros where no cell
+//! 8-byte cells. The first load or store of a cell creates it. `copy_out` reads zeros where no cell
 //! exists, as in a new region. Stores of less than 8 bytes are read-modify-writes of their cell.
 //! Before a model starts its threads, it calls [`Region::touch`] for the memory that they share.
 //! Otherwise loom reports an error if one thread creates a cell and another one uses it.
@@ -324,7 +324,7 @@ impl AtomicBuffer {
     }
 
     /// # Safety
-    /// This version has no condition, because it copies the bytes.
+    /// Always safe to call in loom builds, because it copies the bytes.
     pub(crate) unsafe fn published(&self, offset: usize, length: usize) -> Bytes<'_> {
         let mut bytes = vec![0; length];
         self.copy_out(offset, &mut bytes);
@@ -332,7 +332,7 @@ impl AtomicBuffer {
     }
 
     /// # Safety
-    /// This version has no condition, because `write` gets a copy.
+    /// Always safe to call in loom builds, because `write` gets a copy.
     pub(crate) unsafe fn with_unreachable<R>(
         &self,
         offset: usize,

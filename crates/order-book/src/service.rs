@@ -37,9 +37,9 @@ pub struct OrderBookService {
     book: OrderBook,
     deduplication: Deduplication,
     totals: Totals,
-    /// By client name: the highest number of the client's executed commands, as long as
-    /// `deduplication` remembers the client. Each new command must have a higher number. If not,
-    /// deduplication has failed: see [`Totals::doubled`].
+    /// For each client that `deduplication` remembers: the highest number of the client's executed
+    /// commands. Each new command must have a higher number. If not, deduplication has failed: see
+    /// [`Totals::doubled`].
     last_executed: BTreeMap<i64, i64>,
     gauges: Vec<GaugeId>,
     /// Trades of the present command. Stored here only to reuse the memory.

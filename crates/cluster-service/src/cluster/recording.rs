@@ -28,8 +28,8 @@ impl Cluster<'_> {
         *self.event
     }
 
-    /// Runs `call` with a handle that has the same effects as this one, and returns these effects.
-    /// For tools that wrap a service: every message is copied.
+    /// Runs `call` with a handle that passes all messages and requests on to this one, and returns
+    /// a copy of them. Every message is copied, so this is meant for tools that wrap a service.
     pub fn record(&mut self, call: impl FnOnce(&mut Cluster<'_>)) -> Recording {
         let mut requests = Requests::default();
         requests.set_longest_message(self.requests.longest_message());

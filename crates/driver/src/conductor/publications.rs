@@ -188,8 +188,9 @@ impl PublicationRecord {
     }
 
     /// Position where a new subscriber starts: the sender position of a network publication, or the
-    /// position of the slowest IPC subscriber. Older data may already be zeroed. Without
-    /// subscribers, an IPC publication continues at the highest position that any has reached.
+    /// position of the slowest IPC subscriber. Older data may already be zeroed. If an IPC
+    /// publication has no subscribers, the new one starts at the highest position that an earlier
+    /// subscriber has reached.
     pub(crate) fn join_position(&self) -> i64 {
         let consumer = self.consumer_position();
         match (&self.media, self.bounds()) {
@@ -220,7 +221,7 @@ impl PublicationRecord {
         !self.subscribers.is_empty() || has_receivers()
     }
 
-    /// Adds a subscriber, which connects an IPC publication.
+    /// Adds a subscriber. An IPC publication then counts as connected.
     pub(crate) fn add_subscriber(&mut self, subscriber: Subscriber) {
         self.subscribers.add(subscriber);
         if self.is_ipc() {

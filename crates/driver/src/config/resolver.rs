@@ -31,9 +31,9 @@ config! {
         /// Interval at which the host names of silent bootstrap neighbours are resolved again.
         bootstrap_interval: Nanos = Nanos::from_secs(10),
             "aeron.driver.resolver.bootstrap.neighbor.resolution.interval";
-        /// Host names that stand for one of two hosts, for tests (docs/udp.md). Each name is
-        /// followed by its hosts, as in `a,10.0.0.1,10.0.0.2|b,10.0.0.3,10.0.0.4`. Rows of another
-        /// form have no effect, as in Aeron.
+        /// Host names that a test can switch between two hosts, through a counter (docs/udp.md).
+        /// Rows of a name and its two hosts, as in `a,10.0.0.1,10.0.0.2|b,10.0.0.3,10.0.0.4`. Rows
+        /// of another form have no effect, as in Aeron.
         redirected_names: String = String::new(), "aeron.name.resolver.init.args";
         /// Another name for the option `aeron.name.resolver.threshold`, from Aeron's C driver. If
         /// both are set, the value of this one counts.
