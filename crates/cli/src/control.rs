@@ -135,7 +135,8 @@ fn outcome(control: &ClusterControl, request: Toggle, before: SnapshotCounters) 
     let state = control.value(Gauge::ModuleState);
     let is_active = state == Some(ModuleState::Active as i64);
     match request {
-        // The leader resets the toggle only when the cluster is resumed, so this checks the state.
+        // The toggle is not reset while the cluster is suspended, so only the module's state shows
+        // that the request is done.
         Toggle::Suspend if state == Some(ModuleState::Suspended as i64) => {
             Outcome::Done("the cluster is suspended".to_string())
         }
@@ -153,7 +154,7 @@ fn outcome(control: &ClusterControl, request: Toggle, before: SnapshotCounters) 
     }
 }
 
-/// Whether the snapshot has succeeded. Called when the leader is in service again.
+/// Whether the snapshot has succeeded. Called when the leader's state is `Active` again.
 ///
 /// A leader of Coracle reports whether a quorum has taken the snapshot. A leader of Aeron only
 /// counts its own snapshots.

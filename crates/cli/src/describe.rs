@@ -36,8 +36,8 @@ pub(crate) struct Arguments {
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
-    /// Also exit with 1 if the cluster is suspended, or if a driver or an archive without a member
-    /// does not run.
+    /// Also exit with 1 if the cluster is suspended, or if PLACE is only a driver or an archive and
+    /// does not run. A member that is stopped or in an election always causes exit code 1.
     #[arg(long)]
     check: bool,
     /// Like --check, but first wait up to SECONDS for the check to pass.
@@ -66,7 +66,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         _ => description(&arguments.member.find()?, os::clock::now())?,
     };
     let printed = output::print(format_args!("{text}"));
-    // A failed check takes precedence over a failure to print, for example to `head`.
+    // A failed check takes precedence over a failure to print, such as a pipe that `head` has
+    // closed.
     match &status.problem {
         Some(problem) if arguments.check || arguments.wait.is_some() => {
             Err(format!("not ready: {}", output::printable(problem)).into())
@@ -176,8 +177,8 @@ fn process_state(mark: &Mark, cluster_id: i32, now: Now) -> String {
     let activity = activity(*activity_ms, now);
     let start = utc(*start_ms);
     let member = format!("member {member_id} of cluster {cluster_id}");
-    // A member writes -1 when it begins to start, and its process id when the new mark file is
-    // complete.
+    // A starting member first writes -1 as its process id. It writes the real id once the new mark
+    // file is complete.
     if *process_id == -1 {
         return format!("{member}: the last start failed or is not complete\n");
     }
@@ -217,8 +218,9 @@ fn counters(control: &ClusterControl) -> String {
     )
 }
 
-/// Names the leader, and on the leader lists what the followers have reported. The text avoids the
-/// words "leader" and "follower", because scripts search the output for them to find the role.
+/// Names the leader. If this member leads, also lists what the followers have reported. The text
+/// avoids the words "leader" and "follower", because scripts search the output for them to find the
+/// role.
 fn leadership(consensus: &ConsensusStatus) -> String {
     let mut text = match consensus.leader_member_id {
         Some(id) if consensus.is_leader => format!("led by     member {id} (this member)\n"),

@@ -18,8 +18,8 @@ use crate::output::{No, Report, printable};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// The node's configuration file (.toml) and property files. With the node's directory instead,
-    /// default options are assumed, and ports and names are not checked.
+    /// The node's configuration file (.toml) and property files. If you give the node's directory
+    /// instead, default options are assumed, and ports and host names are not checked.
     #[arg(value_name = "FILE", default_value = ".")]
     paths: Vec<PathBuf>,
     /// Print one JSON object instead of text.

@@ -48,7 +48,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// An error as Aeron's `ErrorStat` prints it. `part` is the component that recorded the error. The
-/// text names it, unless it is the driver.
+/// text names this component, unless it is the driver.
 fn error_text(part: &str, error: &ErrorRecord) -> String {
     let (first, last) = (utc(error.first_seen_ms), utc(error.last_seen_ms));
     let prefix = if part == "driver" { String::new() } else { format!("{part}: ") };

@@ -52,14 +52,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Changes the stored membership so that it contains only this member. If the member has lost a
-/// part of its log, also removes the record of that loss. A member with this record waits for a
+/// part of its log, also removes the record of that loss. Otherwise the member would wait for a
 /// leader that has the lost part.
 fn keep(files: &Arc<dyn Files>, directory: &Path, member: MemberId) -> Result<(), Failure> {
     let has_loss = has_truncated_loss(files, directory)?;
     keep_log(files, directory, member)?;
-    // A member does not vote while it has the record. If the record were removed first and this
-    // command then failed, the member could vote in its old membership. Its vote could help to
-    // elect a leader that lacks committed messages.
+    // The record of the loss is removed last, because it keeps the member from voting. If the
+    // record were removed first and this command then failed, the member could vote in its old
+    // membership. Its vote could help to elect a leader that lacks committed messages.
     if has_loss {
         files.remove(LossFile::new(files, directory).path())?;
         files.sync_directory(directory)?;

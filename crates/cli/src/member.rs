@@ -60,9 +60,9 @@ pub(crate) struct Mark {
     pub(crate) start_ms: i64,
     /// Channel between the consensus module, its services and tools.
     pub(crate) control_channel: String,
-    /// Stream of that channel to the services and tools.
+    /// Id of the stream on `control_channel` that the services and tools read.
     pub(crate) service_stream_id: i32,
-    /// Stream of that channel to the consensus module.
+    /// Id of the stream on `control_channel` that the consensus module reads.
     pub(crate) module_stream_id: i32,
     cluster_id: i32,
     aeron_directory: PathBuf,
@@ -89,7 +89,7 @@ impl Member {
         Ok(cluster_mark_files(cluster, &mark.services_directory)?)
     }
 
-    /// The member's directories, as an observer needs them.
+    /// The member's directories, in the form that the monitor's `Observer` takes.
     pub(crate) fn place(&self) -> Place {
         let mut place = Place::default();
         place.aeron_directory.clone_from(&self.aeron_directory);

@@ -73,8 +73,8 @@ pub(crate) struct Arguments {
     /// Take a snapshot when the log has grown by this much, such as 1g [default: never].
     #[arg(long, value_name = "SIZE", value_parser = u64::parse)]
     snapshot_log_length: Option<u64>,
-    /// Which members take automatic snapshots: all, or one follower while the others serve
-    /// [default: all].
+    /// Which members take automatic snapshots: all of them, or only one follower while the other
+    /// members keep serving [default: all].
     #[arg(long, value_name = "all|follower", value_parser = SnapshotBy::parse)]
     snapshot_by: Option<SnapshotBy>,
     /// Keep this many snapshots. Remove older ones, and the log before the oldest kept one

@@ -36,8 +36,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Runs the requests through a new order book. Describes the result, and for comparison the trades
-/// that the input file reports.
+/// Runs the requests through a new order book. Describes the result. For comparison, also describes
+/// the trades that the input file reports.
 fn report(orders: &Orders) -> String {
     let mut book = OrderBook::new();
     let (mut trades, mut placed) = (Vec::new(), BTreeSet::new());

@@ -28,8 +28,8 @@ impl PlaceSelector {
         Ok(place)
     }
 
-    /// If PLACE has a member, prints the id of its leader on standard error. Call this after the
-    /// command has printed its result.
+    /// If the selected place has a cluster member, prints the id of the cluster's leader on
+    /// standard error. Call this after the command has printed its result.
     ///
     /// # Errors
     /// See [`check_member`].

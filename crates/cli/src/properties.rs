@@ -24,14 +24,14 @@ pub(crate) struct Properties {
     /// Refuse unknown names that begin with aeron. or coracle., instead of printing a warning.
     #[arg(long)]
     strict: bool,
-    /// Property files, as for Aeron: NAME=VALUE on each line. They may have options of other
-    /// programs too. See docs/options.md.
+    /// Property files, as for Aeron: NAME=VALUE on each line. The files may also contain options of
+    /// other programs. See docs/options.md.
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
 }
 
 impl Properties {
-    /// These arguments and the environment.
+    /// Collects the sources of options: these arguments and the environment.
     pub(crate) fn sources(&self) -> Sources {
         let mut sources = Sources::environment();
         sources.files.clone_from(&self.files);

@@ -43,8 +43,8 @@ pub(crate) struct Arguments {
     /// Stop at this log position [default: the end of the log].
     #[arg(long, value_name = "POSITION", value_parser = clap::value_parser!(i64).range(0..))]
     to: Option<i64>,
-    /// Print every event and what the service does, from this log position on [default: only the
-    /// last event].
+    /// Print every event from this log position on, and what the service does [default: print only
+    /// the last event].
     #[arg(long, value_name = "POSITION", num_args = 0..=1, default_missing_value = "0")]
     #[arg(conflicts_with = "compare")]
     events: Option<i64>,

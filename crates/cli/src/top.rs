@@ -35,7 +35,7 @@ pub(crate) struct Arguments {
     count: Option<u64>,
 }
 
-/// Where the status of a place comes from.
+/// Where the status for one PLACE argument comes from.
 enum Source {
     Local(Box<Observer>),
     Remote(RemoteMonitor),

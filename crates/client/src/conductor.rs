@@ -96,7 +96,8 @@ impl Conductor {
         let mut done = self.take_requests(now);
         done += self.send();
         done += self.receive()?;
-        // Removals caused by these messages are sent in the same pass.
+        // An answer may name a resource that came too late or cannot be used. The command that
+        // removes such a resource is sent in the same pass.
         done += self.registry.drain_removals(&mut self.stash);
         done += self.send();
         done += self.registry.time_out(now);

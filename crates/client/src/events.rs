@@ -16,7 +16,7 @@ pub enum ClientEvent {
     /// - [`ErrorCode::IMAGE_REJECTED`]: a subscriber rejected an IPC publication.
     /// - [`ErrorCode::STORAGE_SPACE`]: the publication has to wait for disk space.
     /// - [`ErrorCode::CHANNEL_ENDPOINT_ERROR`]: the host of the receiver refuses datagrams, because
-    ///   no socket is bound to their port. The receiver's process has probably ended.
+    ///   no socket is bound to the destination port. The receiver's process has probably ended.
     PublicationError {
         /// The log's registration id: [`Publication::original_registration_id`].
         ///

@@ -40,9 +40,9 @@ impl ExclusivePublication {
         appended.map_err(|error| self.setup.offer_error(error))
     }
 
-    /// Publishes many short messages in less time than single offers take. Returns how many were
-    /// published, from the first one on. An example, and the rules for where a batch ends, are at
-    /// [`Publication::offer_batch`](crate::Publication::offer_batch).
+    /// Publishes many short messages in less time than single offers take. Publishes them in order,
+    /// and returns how many were published. For an example, and for the rules on where a batch
+    /// ends, see [`Publication::offer_batch`](crate::Publication::offer_batch).
     ///
     /// # Errors
     /// No message was published: see [`OfferError`].

@@ -91,9 +91,9 @@ impl<'a> Fragment<'a> {
     }
 }
 
-/// How the controlled poll of an image continues after a fragment, and which position it stores.
-/// The driver sees from the stored position what the subscriber has consumed. If an action ends the
-/// poll of one image, the subscription still polls the others.
+/// How the controlled poll of an image continues after a fragment, and which position it stores in
+/// the subscriber position counter. This counter shows the driver what the subscriber has consumed.
+/// If an action ends the poll of one image, the subscription still polls the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Action {
     /// Continue. The position after this fragment is stored when the poll ends, or earlier.

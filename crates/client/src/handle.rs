@@ -148,9 +148,9 @@ impl ExpectedAnswer {
         }
     }
 
-    /// The kind of resource that the driver creates for the request. If the request has timed out,
-    /// the client has to remove this resource. `None` for static counters, which are never removed,
-    /// and for requests that create no resource.
+    /// The kind of resource that the driver creates for the request. If the driver creates it after
+    /// the request has timed out, the client has to remove it. `None` for static counters, which
+    /// are never removed, and for requests that create no resource.
     pub(crate) const fn resource(&self) -> Option<Resource> {
         match self {
             Self::Publication { .. } | Self::ExclusivePublication { .. } => {

@@ -25,7 +25,7 @@ impl Heartbeat {
     pub(crate) fn new(client_id: ClientId, name: &str) -> Self {
         let name: String = name.chars().filter(char::is_ascii).take(NAME_LENGTH_MAX).collect();
         let version = env!("CARGO_PKG_VERSION");
-        // Aeron's format, with the product in place of a commit hash.
+        // Aeron's format, with the word `coracle` in place of a commit hash.
         let suffix = format!(" name={name} version={version} commit=coracle");
         Self { client_id, label_suffix: suffix, counter: None }
     }

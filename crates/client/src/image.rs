@@ -55,13 +55,13 @@ pub(crate) struct ImageSetup {
 /// waits for a tethered subscription, and may overwrite data that an untethered one is reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reading {
-    /// The subscription is tethered: fragments and blocks are read in the log.
+    /// The subscription is tethered: fragments and blocks are read in place, without a copy.
     InPlace,
     /// The subscription is untethered: each fragment is copied, and block polls return nothing.
     Copied,
     /// The subscription is probably untethered, but its channel does not say so: see
-    /// [`Reading::choose`]. Fragments are copied. Blocks are still read in the log, because an
-    /// archive could not record the stream without them.
+    /// [`Reading::choose`]. Fragments are copied. Blocks are still read in place, because an
+    /// archive needs block polls to record the stream.
     CopiedExceptBlocks,
 }
 
@@ -75,9 +75,9 @@ impl Reading {
     ///   configured value. Aeron's drivers set it to the value of the endpoint's first
     ///   subscription, and this subscription may have another value.
     /// - In the log of a local publication, no driver sets `tether`, so the client cannot use that
-    ///   flag. Coracle's driver uses the flag `rejoin` there instead: it is set if subscriptions
-    ///   are untethered by default. Aeron's drivers do not set it there. Without `rejoin`, the
-    ///   client assumes Aeron's default, which is tethered.
+    ///   flag. Instead, Coracle's driver sets the log's flag `rejoin` if subscriptions are
+    ///   untethered by default. Aeron's drivers never set `rejoin` in such a log. Without `rejoin`,
+    ///   the client assumes Aeron's default, which is tethered.
     ///
     /// So an untethered subscription should always have `tether=false` in its channel.
     pub(crate) fn choose(tether: Option<bool>, log: &LogDescription) -> Self {

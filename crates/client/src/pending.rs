@@ -9,7 +9,8 @@ use crate::error::{AddError, ClientError};
 /// The answer to a request. Poll it after each call of [`Client::do_work`](crate::Client::do_work).
 ///
 /// Dropping this value discards the answer, but the request is still sent. If the driver then adds
-/// a publication, a subscription or a counter, the client removes it. Static counters stay.
+/// a publication, a subscription or a counter, the client removes that resource again. Static
+/// counters are never removed.
 #[derive(Debug)]
 #[must_use]
 pub struct Pending<T> {
@@ -28,7 +29,7 @@ impl<T> Pending<T> {
 
     pub(crate) fn failed(id: CorrelationId, error: AddError) -> Self {
         let (reply, pending) = Self::new(id);
-        // The receiver is `pending`, so it exists.
+        // The send cannot fail, because `pending` holds the receiver.
         let _ = reply.send(Err(error));
         pending
     }

@@ -111,9 +111,9 @@ macro_rules! describe_publication {
             (self.position_limit().0 - self.position().0).max(0)
         }
 
-        /// Longest message that may be split into several frames, in bytes. A longer message is
-        /// accepted only if it fits into a single frame. That is possible only with short term
-        /// buffers and a large MTU.
+        /// Length limit in bytes for messages that are split into several frames. The limit does
+        /// not apply to a message that fits into a single frame. With short term buffers and a
+        /// large MTU, such a message can be longer.
         #[must_use]
         pub fn message_length_max(&self) -> usize {
             usize::try_from(self.setup.log.message_length_max()).unwrap_or(0)
@@ -242,9 +242,9 @@ impl Publication {
         appended.map_err(|error| self.setup.offer_error(error))
     }
 
-    /// Publishes many short messages in less time than single offers take. Returns how many were
-    /// published, from the first one on: at least one, unless `messages` is empty. Offer the others
-    /// again.
+    /// Publishes many short messages in less time than single offers take. Publishes them in order,
+    /// and returns how many were published: at least one, unless `messages` is empty. The caller
+    /// must offer the rest again.
     ///
     /// ```
     /// use coracle_client::{OfferError, Publication};

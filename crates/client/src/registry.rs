@@ -43,7 +43,8 @@ pub(crate) struct Registry {
     /// removes it.
     abandoned: BTreeSet<CorrelationId>,
     resources: Resources,
-    /// Resources that were added too late or cannot be used. The driver has to remove them.
+    /// Resources that the driver added after their request had timed out, or that cannot be used.
+    /// The driver has to remove them.
     removals: Vec<(CorrelationId, Resource)>,
     events: Events,
 }
@@ -191,8 +192,8 @@ impl Registry {
     }
 
     /// Called before a command is sent. If the command adds a destination with `tether=false`,
-    /// marks the subscription, because a publisher may then overwrite a log while the subscriber
-    /// reads it.
+    /// notes that in the subscription's record. A publisher may then overwrite a log while the
+    /// subscriber reads it, so later images may have to copy their fragments.
     pub(crate) fn before_command(&mut self, message: &EncodedCommand) {
         let request = Command::decode(message.type_id, &message.body).map(|it| it.request);
         if let Ok(Request::AddReceiveDestination { registration_id, channel }) = request
@@ -361,8 +362,8 @@ impl Registry {
         }
     }
 
-    /// Tries again to add the images whose logs could not be opened before. Returns how many images
-    /// no longer wait.
+    /// Tries again to add the images whose logs could not be opened before. Returns the number of
+    /// images that need no further attempt.
     pub(crate) fn retry_images(&mut self) -> usize {
         let mut count = 0;
         for image in self.resources.take_delayed_images() {

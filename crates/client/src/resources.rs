@@ -73,7 +73,8 @@ impl Resources {
 
     pub(crate) fn add_counter(&mut self, id: CorrelationId, record: CounterRecord) {
         let records = self.counters.entry(id).or_default();
-        // Dropping a static counter requests no removal, so its record is removed here.
+        // The conductor is not notified when a static counter is dropped, so the records of closed
+        // static counters are removed here.
         records.retain(|known| !(known.is_static && known.closed.is_set()));
         records.push(record);
     }

@@ -1,4 +1,5 @@
-//! [`ClusterClient`]: a session with a cluster, which the caller steps.
+//! [`ClusterClient`]: a session with a cluster. The caller runs its duty cycle by calling
+//! `do_work`.
 
 use client::{Action, ClientError, Handle};
 use runtime::{Now, Work};
@@ -56,12 +57,13 @@ impl ClusterClient {
         Self { config, credentials, transport, phase }
     }
 
-    /// One pass: opens the session or keeps it open. Also steps the client of the driver, if it is
-    /// [`Transport::Owned`].
+    /// One pass: opens the session or keeps it open. Also runs a pass of the media driver's client,
+    /// if that client is [`Transport::Owned`].
     ///
     /// # Errors
     /// The session could not be opened, or has ended; every further pass returns the same error,
-    /// until [`ClusterClient::reconnect`]. Such a pass still steps an owned client of the driver.
+    /// until [`ClusterClient::reconnect`]. Such a pass still runs the media driver's client, if the
+    /// session owns it.
     pub fn do_work(&mut self, now: Now) -> Result<Work, SessionError> {
         let transport = self.transport.do_work(now);
         let session = match transport {
@@ -123,8 +125,8 @@ impl ClusterClient {
         Err(error)
     }
 
-    /// Replaces the session, whether it has ended or is open, by a new one. Messages that were sent
-    /// in the old session may have been executed or not.
+    /// Replaces the session by a new one, whether the old one has ended or is open. Messages that
+    /// were sent in the old session may or may not have been executed.
     ///
     /// If the old session is open, the cluster closes it only after its session timeout. To close
     /// it at once, call [`ClusterClient::close`] first.

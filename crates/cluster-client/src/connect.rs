@@ -314,7 +314,7 @@ impl Connect {
         Ok(())
     }
 
-    /// The session is open: closes the routes to other members.
+    /// Creates the session that the leader has opened, and closes the routes to other members.
     fn open(mut self, opened: SessionOpened, config: &Config, now: Now) -> Progress {
         // There always is a request here, because only its answer opens a session.
         let route = self.sent_request.as_ref().map_or(0, |request| request.route);
@@ -355,7 +355,7 @@ fn egress_channel(config: &Config) -> Result<String, SessionError> {
     Ok(uri.to_string())
 }
 
-/// Whether the client receives at a loopback address, although a member has another address.
+/// Whether the egress endpoint is a loopback address, while the address of some member is not.
 fn is_egress_unreachable(config: &Config) -> bool {
     let is_loopback = |endpoint: &str| {
         let address = endpoint.parse::<SocketAddr>();

@@ -23,8 +23,8 @@ impl Credentials for NoCredentials {
     }
 }
 
-/// Sends the same bytes with the request for a session and in response to a challenge, as clusters
-/// with a secret file expect.
+/// Credentials that are always the same bytes, both in the request for a session and in the
+/// response to a challenge. A cluster whose nodes run with `--secret-file` expects this.
 #[derive(Clone)]
 pub struct FixedCredentials(pub Vec<u8>);
 

@@ -39,9 +39,9 @@ pub enum EgressEvent<'a> {
 /// A message, decoded for an open session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SessionUpdate<'a> {
-    /// For the caller.
+    /// An event that is passed on to the application.
     Event(EgressEvent<'a>),
-    /// For the caller, and for the session, which has to connect to the new leader.
+    /// There is a new leader. The application is notified, and the session connects to that leader.
     NewLeader { leadership_term_id: i64, leader_member_id: i32, endpoints: &'a [u8] },
     /// The cluster has closed the session.
     Closed { detail: &'a [u8] },
@@ -122,7 +122,7 @@ pub(crate) enum Answer {
         session_id: i64,
         leadership_term_id: i64,
         leader_member_id: i32,
-        /// `None` if the leader is of an old version that does not report it.
+        /// `None` if the leader runs an old version that does not report this timeout.
         leader_heartbeat_timeout_ns: Option<i64>,
         /// The longest payload in bytes that the cluster accepts, if its leader reports it.
         longest_message: Option<usize>,

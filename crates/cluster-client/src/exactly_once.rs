@@ -1,5 +1,7 @@
 //! [`ExactlyOnce`]: sends messages that are executed once, even if the leader fails or the session
-//! is lost. docs/exactly-once.md explains the messages' numbers and the epochs of processes.
+//! is lost. Each message has a number. Each process of a client sends in a separate epoch, which
+//! lets the service distinguish its messages from those of earlier processes. docs/exactly-once.md
+//! explains both.
 
 use std::collections::VecDeque;
 
@@ -159,8 +161,8 @@ impl ExactlyOnce {
     ///
     /// A message that is too long is accepted but never sent: one call of [`ExactlyOnce::do_work`]
     /// returns an error for it, see [`ExactlyOnce::given_up`]. If the length limit is known
-    /// already, the number of such a message is negative. [`ExactlyOnce::try_submit`] would refuse
-    /// the message instead.
+    /// already, this method returns a negative number for such a message, whereas
+    /// [`ExactlyOnce::try_submit`] returns an error.
     ///
     /// # Errors
     /// The window is full.
@@ -258,8 +260,8 @@ impl ExactlyOnce {
     }
 
     /// Sends the messages that are due; returns how many. In a new session or a new leadership
-    /// term, all messages without answers are due. If one of them is too long for the log buffers
-    /// of the session, opens a new session with longer log buffers.
+    /// term, all messages without answers are due. If one of them is too long for the term buffers
+    /// of the ingress, opens a new session with longer term buffers.
     fn send(&mut self, now: Now) -> Result<usize, ExactlyOnceError> {
         if !self.cluster.is_connected() {
             return Ok(0);
@@ -283,9 +285,9 @@ impl ExactlyOnce {
         let Some((length, max)) = too_long else { return Ok(sent) };
         // The message was accepted when the limit was higher, for example because an earlier driver
         // had longer term buffers. It cannot be given up any more: it may have been executed, or
-        // the program may have stored the numbers of later messages.
+        // the application may have stored the numbers of later messages.
         if self.cluster.lengthen_terms(length, now) {
-            // The new session counts as work too, so that the next pass follows at once.
+            // Adds 1 to the work count for the new session, so that the next pass follows at once.
             return Ok(sent + 1);
         }
         self.end(ExactlyOnceError::MessageTooLong { length, max })
@@ -293,10 +295,10 @@ impl ExactlyOnce {
 
     /// Gives up messages that are too long and were submitted before the length limit was known.
     ///
-    /// Gives up none if [`ExactlyOnce::epoch`] may have returned a positive number. The program may
-    /// have stored that epoch and the numbers of messages. The next process compares these numbers
-    /// with those of the service, which does not count a message that was given up. So the numbers
-    /// of all later messages would differ.
+    /// Gives up nothing once [`ExactlyOnce::epoch`] is positive, because the application may have
+    /// stored that epoch and the numbers of its messages. After a restart, the application compares
+    /// these numbers with the service's count. The service does not count a message that was given
+    /// up, so the comparison would be wrong for all later messages.
     fn give_up_too_long(&mut self) {
         self.longest = longest_payload(&self.cluster);
         let Some(max) = self.longest else { return };

@@ -15,7 +15,8 @@ const FRAGMENT_LIMIT: usize = 10;
 /// Once this many received bytes wait for the owner, the session is not polled any more, so that
 /// the services of the cluster see back pressure.
 const INBOX_LENGTH_MAX: usize = 1 << 20;
-/// After this many keep-alive intervals without a pass, the session counts as lost.
+/// After this many keep-alive intervals without a pass (a call of `do_work`), the session counts as
+/// lost.
 ///
 /// The last keep-alive may have been sent one interval before the last pass, so the cluster may
 /// have received nothing for nine intervals. By default, the cluster closes a session after ten.
@@ -34,8 +35,8 @@ pub struct SnapshotAnswer {
 
 /// A session, and the messages of services that its owner has not taken yet.
 ///
-/// The owner offers and takes messages. Another thread calls [`KeptSession::keep_alive`] regularly,
-/// which does a pass only if the owner has not done one recently.
+/// The owner offers and takes messages. Another thread calls [`KeptSession::keep_alive`] regularly.
+/// That method does a pass (a call of `do_work`) only if the owner has not done one recently.
 pub struct KeptSession {
     cluster: ClusterClient,
     /// Messages that the owner has not taken yet.
@@ -109,7 +110,8 @@ impl KeptSession {
             return Err(error.clone());
         }
         // If no pass was done for a long time, for example because the process was suspended, the
-        // cluster may have closed the session. It would then drop messages without an error.
+        // cluster may have closed the session. The cluster would then silently drop messages, so
+        // the session is treated as lost.
         let silence = now.mono - self.last_pass;
         if silence.0 > SILENT_INTERVALS_MAX.saturating_mul(self.keep_alive_interval.0) {
             self.cluster.close();

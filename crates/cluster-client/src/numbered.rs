@@ -31,8 +31,8 @@ pub struct Numbered {
     submitted: i64,
     /// How many of them were given up.
     given_up: i64,
-    /// Which message of this process is the first in the window, counted from 1. Messages that were
-    /// given up are not counted, because the service never receives them.
+    /// Ordinal of the first message in the window, among all messages of this process, from 1.
+    /// Messages that were given up are not counted, because the service never receives them.
     oldest: i64,
     /// The window: the oldest message without an answer, and all later ones.
     waiting: VecDeque<WindowEntry>,
@@ -198,8 +198,9 @@ impl Numbered {
     /// number too late for this, so the program itself counts its messages, from 1. The next
     /// process compares the stored epoch and numbers with [`Numbered::earlier`].
     ///
-    /// The epoch is 0 after a message was given up. The numbers of later messages can then not be
-    /// compared: whether a stored message was executed is unknown.
+    /// Returns `Some(0)` once a message was given up, because the program and the service then
+    /// count later messages differently. The next process cannot find out whether a message that
+    /// was stored with epoch 0 was executed.
     #[must_use]
     pub const fn epoch(&self) -> Option<i64> {
         match &self.stage {
@@ -209,9 +210,9 @@ impl Numbered {
         }
     }
 
-    /// The last earlier epoch in which a message of this client was executed. `None` if there is
-    /// none, or while [`Numbered::epoch`] is `None`. No message was executed in the epochs between
-    /// that epoch and the current one.
+    /// The newest epoch before the current one in which a message of this client was executed.
+    /// `None` if there is none, or while [`Numbered::epoch`] is `None`. No message was executed in
+    /// the epochs between that epoch and the current one.
     #[must_use]
     pub const fn earlier(&self) -> Option<Earlier> {
         match &self.stage {
@@ -364,8 +365,9 @@ impl Numbered {
         Answer::Nothing
     }
 
-    /// Handles a message that lacks the mark, a checksum that identifies headers with an epoch (see
-    /// [`wire::numbered`]). It may be an answer in the first version of the message format.
+    /// Handles a message without a mark. The mark is a checksum that only headers with an epoch
+    /// have (see [`wire::numbered`]). The message may be an answer in the first version of the
+    /// message format.
     fn on_plain<'a>(&mut self, message: &'a [u8]) -> Answer<'a> {
         let Some((header, payload)) = AnswerHeader::decode(message) else {
             return Answer::Foreign;
@@ -415,10 +417,10 @@ impl Numbered {
                 }
                 Answer::Nothing
             }
-            // A service that has forgotten old epochs no longer answers SUPERSEDED, but the number
-            // in its earlier SUPERSEDED answer stays valid. A service that has forgotten the client
-            // answers with the number 1. Subtracting `number_offset` above may have made that
-            // number 0 or negative, so `max` raises it to 1 again.
+            // If the service has answered SUPERSEDED before, it has now forgotten this old epoch,
+            // and the number in that earlier answer stays valid. Otherwise the service has
+            // forgotten the client, and answers with the number 1. Subtracting `number_offset`
+            // above may have made that number 0 or negative, so `max` raises it to 1 again.
             AnswerStatus::Forgotten => Answer::Forgotten {
                 expected: self.superseded.unwrap_or_else(|| self.number_of(header.number.max(1))),
             },
@@ -439,9 +441,9 @@ impl Numbered {
         self.waiting.get(index).map_or(after_window, |entry| entry.number)
     }
 
-    /// `count` is the number in the answer minus `number_offset`. The service counts only the
-    /// messages that were sent. So if earlier messages were given up, `count` is lower than the
-    /// number that [`Numbered::submit`] returned.
+    /// Marks a message as answered. `count` is the number in the answer minus `number_offset`. The
+    /// service counts only the messages that were sent. So if earlier messages were given up,
+    /// `count` is lower than the number that [`Numbered::submit`] returned.
     fn on_executed<'a>(&mut self, count: i64, payload: &'a [u8]) -> Answer<'a> {
         let index = usize::try_from(count - self.oldest).ok();
         let Some(entry) = index.and_then(|index| self.waiting.get_mut(index)) else {
@@ -686,7 +688,8 @@ mod tests {
         }
     }
 
-    /// The next process compares the stored epoch with that of [`Earlier`], which is at least 1.
+    /// The next process compares the stored epoch with that of [`Earlier`], which is at least 1. So
+    /// a stored epoch of 0 never matches.
     #[test]
     fn the_epoch_is_zero_after_a_message_was_given_up() {
         let mut numbered = Numbered::new(7, 4, RESEND);

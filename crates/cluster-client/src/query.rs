@@ -2,7 +2,7 @@
 //!
 //! The client has a query session with each member, and sends queries to the followers in turn. A
 //! query changes nothing, so the client repeats it at another member if the answer is late. Every
-//! answer is linearizable, so the first one counts.
+//! answer is linearizable, so the client uses the first one that arrives.
 
 mod member;
 
@@ -26,9 +26,10 @@ use member::{ConnectContext, Member};
 
 /// Maximum number of fragments that one pass reads.
 const FRAGMENT_LIMIT: usize = 256;
-/// Interval at which late answers are looked for, and at which failed attempts are repeated.
+/// Interval at which the client checks for overdue answers, and repeats failed attempts.
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
-/// Added to the egress stream id, so that a session with the cluster can use the same endpoint.
+/// Answers to queries use the egress stream id plus this offset, so that they can share an endpoint
+/// with the egress of an ordinary cluster session.
 const RESPONSE_STREAM_OFFSET: i32 = 1_000;
 /// The attempt timeout of a query doubles with each attempt, at most this many times.
 const DOUBLINGS_MAX: u32 = 3;
@@ -64,7 +65,7 @@ impl QueryOptions {
 pub struct QueryAnswer<'a> {
     /// The bytes that the service wrote.
     pub payload: &'a [u8],
-    /// The log position up to which the service had executed.
+    /// The log position up to which the service had executed the log when it answered.
     pub position: Position,
     /// The member that answered, by its id in the ingress endpoints; -1 without endpoints.
     pub member_id: i32,
@@ -185,8 +186,9 @@ impl QueryClient {
         Ok(Self { options, transport, credentials, ingress, responses, assembler, router })
     }
 
-    /// Queues a query, and returns the id with which [`QueryClient::poll`] reports its result. The
-    /// answer reflects every message whose answer any client had received before this call.
+    /// Queues a query, and returns the id with which [`QueryClient::poll`] reports its result. If
+    /// any client has received the answer to a message before this call, the query sees the effects
+    /// of that message.
     ///
     /// # Errors
     /// The query is too long, or the window is full.
@@ -311,9 +313,9 @@ impl Router {
         }
     }
 
-    /// Stores the role that a member has reported. A new leader marks all other members as
-    /// followers: the old leader usually gets no queries, so it would not report its new role
-    /// itself.
+    /// Stores the role that a member has reported. If it is the leader, marks all other members as
+    /// followers. The old leader would not report its new role itself, because the client usually
+    /// sends it no queries.
     fn set_role(&mut self, index: usize, is_leader: bool) {
         if is_leader {
             self.members.iter_mut().for_each(|member| member.is_leader = false);

@@ -1,9 +1,11 @@
-//! [`ReportReceiver`]: receives the reports of a service's `Outbox` once and in order
+//! [`ReportReceiver`]: receives each report of a service once and in order. A report is a numbered
+//! message to a client, which the service keeps in its `Outbox` until the client acknowledges it
 //! (docs/reports.md).
 //!
-//! The service does not know which of its messages were lost. So the receiver asks for the reports
-//! after the last one that it has: in each new session and leadership term, after a gap in the
-//! numbers, and after a second without a report, in case the last ones were lost.
+//! The service does not know which of its messages were lost. So the receiver asks the service to
+//! resend all reports that follow the last one received. It asks in each new session and leadership
+//! term, and after a gap in the numbers. It also asks after one second without a report, in case
+//! the newest reports were lost.
 
 use runtime::{Nanos, Work};
 use wire::numbered::NOT_NUMBERED;
@@ -16,10 +18,12 @@ const SILENCE_MAX: Nanos = Nanos::from_secs(1);
 /// Minimum time between two messages to the service, each of which is appended to the log.
 const SEND_INTERVAL: Nanos = Nanos::from_millis(10);
 /// Once this many processed reports are unacknowledged, the receiver acknowledges them without
-/// waiting for `SEND_INTERVAL`, to keep the service's window open.
+/// waiting for `SEND_INTERVAL`, because the service stops sending when too many reports are
+/// unacknowledged.
 const ACKNOWLEDGEMENT_BATCH: i64 = 64;
 
-/// The client's part of an `Outbox`, for one recipient. It never blocks.
+/// The client's part of an `Outbox`, for one recipient. A recipient is a number that the
+/// application chooses, such as the id of an account. The receiver never blocks.
 ///
 /// Pass each message of the service to [`ReportReceiver::on_message`], call
 /// [`ReportReceiver::acknowledge`] for processed reports, and call [`ReportReceiver::do_work`] in a
@@ -186,7 +190,7 @@ impl ReportReceiver {
         Work::done(1).due(self.silence_deadline)
     }
 
-    /// The message to send before the session is closed; `None` if the service is up to date.
+    /// The message to send before the session is closed; `None` if no acknowledgement is due.
     #[must_use]
     pub fn last_acknowledgement(&self) -> Option<[u8; 40]> {
         let is_due = self.processed > self.acknowledged && self.failure.is_none();
@@ -198,7 +202,8 @@ impl ReportReceiver {
         Acknowledgement { recipient, processed, received, wants_resend }.encode()
     }
 
-    /// Whether a service has refused the pending request, or sent it back.
+    /// Whether `message` shows that the service has no `Outbox`. Such a service refuses the pending
+    /// request as a message without a number, or echoes the request.
     fn shows_missing_outbox(&self, message: &[u8]) -> bool {
         self.resend == Resend::Requested
             && (message == NOT_NUMBERED || Acknowledgement::decode(message).is_some())

@@ -41,7 +41,8 @@ const LEADER_HEARTBEAT_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// the cluster closes the session after its session timeout.
 const CLOSE_ATTEMPTS: usize = 3;
 
-/// Maximum number of messages that one batch publishes, so that each call checks few lengths.
+/// Maximum number of messages that one batch publishes. Each call first checks the lengths of the
+/// messages, and this limit bounds the time for that.
 const BATCH_MAX: usize = 1_024;
 
 /// Maximum number of parts in which a caller can pass a message to [`Session::offer`]. The limit
@@ -86,7 +87,8 @@ pub(crate) struct Session {
     /// opened the session did not report it. The limit stays the same when the leader changes,
     /// because it depends only on the length of the log's term buffers.
     longest_message: usize,
-    /// Id of the leader's last notice about a transfer, until it is acknowledged.
+    /// Id of the leader's last notice about a leadership transfer, until the client has
+    /// acknowledged the notice.
     unsent_ack: Option<i64>,
     /// Whether the last notice requested a pause. Such a notice may arrive before the ingress is
     /// connected.
@@ -129,7 +131,8 @@ impl Session {
         assembler: FragmentAssembler,
         now: Now,
     ) -> Self {
-        // With a timeout of 0, the session would not wait for a new leader at all.
+        // Ignores a reported timeout of 0, with which the session would not wait for a new leader
+        // at all.
         let reported = opened.leader_heartbeat_timeout.filter(|timeout| timeout.0 > 0);
         let heartbeat_timeout = reported.unwrap_or(LEADER_HEARTBEAT_TIMEOUT);
         let state = match publication {

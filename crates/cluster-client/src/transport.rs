@@ -22,7 +22,7 @@ impl Transport {
         }
     }
 
-    /// Steps an owned client. For a shared one, only checks that it is not closed.
+    /// Runs one pass of an owned client. For a shared one, only checks that it is not closed.
     pub(crate) fn do_work(&mut self, now: Now) -> Result<Work, ClientError> {
         match self {
             Self::Owned(client) => client.do_work(now),

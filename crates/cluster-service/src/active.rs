@@ -9,12 +9,12 @@
 //! ```
 //!
 //! On a follower, the module may also command a snapshot that no other member takes. The container
-//! then closes the log first, so that the log's flow control does not wait for it. After the
-//! snapshot the state is `None`.
+//! then closes its subscription to the log first, so that the log's flow control does not wait for
+//! this service during the snapshot. After the snapshot the state is `None`.
 //!
 //! "ack" is an acknowledgement to the module. After a snapshot it contains the recording id, or -1
-//! if the snapshot failed. A log that cannot be joined in time is acknowledged too: then the state
-//! is `None` again.
+//! if the snapshot failed. If a log cannot be joined in time, the container still acknowledges the
+//! `JoinLog` command, and returns to the state `None`.
 
 use client::Handle;
 use runtime::{Nanos, Now, Work};
@@ -81,7 +81,7 @@ pub(crate) struct Active {
     queries: Option<QueryLink>,
 }
 
-/// A snapshot that the module has commanded, until the service has reached its position.
+/// A snapshot that the module has commanded. It begins once the service has reached `position`.
 struct CommandedSnapshot {
     position: Position,
     /// Limit of the recording in bytes per second; 0 means no limit.
@@ -130,8 +130,9 @@ impl Active {
         let Some(queries) = self.queries.as_mut().filter(|it| it.is_open()) else {
             return Work::NONE;
         };
-        // The read position of a query may lie after the last event, within padding or an
-        // incomplete message.
+        // A query waits until the service has reached a certain log position. That position may lie
+        // after the last event, within padding or an incomplete message. So the reader's position
+        // is used if it is higher than that of the last event.
         let executed = match &self.log {
             LogState::Reading(reader) => reader.position().max(cycle.host.event.position),
             LogState::None | LogState::Joining(_) => cycle.host.event.position,
@@ -303,7 +304,7 @@ impl Active {
         cycle: &mut CycleContext<'_>,
         now: Now,
     ) -> Result<Work, StopReason> {
-        // The driver is still opening the channel to a client.
+        // Reads nothing while the driver is still opening the channel to a client.
         if cycle.host.sessions.is_waiting() {
             self.log = LogState::Reading(reader);
             return Ok(Work::NONE.due(now.mono + CHANNEL_WAIT_MAX));
@@ -400,7 +401,7 @@ impl Active {
 }
 
 /// Lets the service do its background work. Returns an error if the service has failed, in this
-/// work or earlier in the pass. After an earlier failure, the host does not call the service.
+/// work or earlier in the pass. After an earlier failure, the service is not called.
 fn do_background_work(cycle: &mut CycleContext<'_>, now: Now) -> Result<Work, StopReason> {
     let work = cycle.host.do_background_work(now);
     match cycle.host.take_failure() {

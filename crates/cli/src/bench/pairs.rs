@@ -64,7 +64,7 @@ pub(crate) struct Case {
     pub(crate) measure: fn(&mut Runner<'_>) -> Result<Run, Failure>,
 }
 
-/// The sides that are measured.
+/// Which of the two sides, Coracle and Aeron, are measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Sides {
     pub(crate) coracle: bool,

@@ -81,8 +81,8 @@ pub(crate) fn pair(number: usize, pair: &Pair, note: impl Fn(&Run) -> &'static s
     text
 }
 
-/// Medians and ratios of all pairs. If some pairs are noisy, the quiet ones also have medians and
-/// ratios of their own.
+/// Medians and ratios of all pairs. A pair is noisy if other load disturbed one of its runs, and
+/// quiet otherwise. If there are pairs of both kinds, a second section covers only the quiet ones.
 pub(crate) fn summary(pairs: &[Pair], columns: &[Column]) -> String {
     let quiet: Vec<Pair> = pairs.iter().filter(|pair| pair.is_quiet()).cloned().collect();
     let mut text = format!("median of all pairs ({})\n", pairs.len());
@@ -147,7 +147,7 @@ fn median(sorted: &[f64]) -> f64 {
 pub(crate) fn row(text: &mut String, name: &str, values: &[f64]) {
     let _ = write!(text, "{name:<18}");
     for value in values {
-        // A ratio has no value if a count is 0.
+        // A ratio is not finite if its divisor is 0.
         let _ = match value.is_finite() {
             true => write!(text, "{value:>12.2}"),
             false => write!(text, "{:>12}", "-"),

@@ -7,7 +7,7 @@
 //! A role reports to its parent process with some of these lines:
 //!
 //! - `READY`: the parent may start the next process.
-//! - `SERVING`: a member is in service.
+//! - `SERVING`: the member's election is complete, so it leads or follows.
 //! - `LEADER`: the id of the leader, which the parent has to kill or restart.
 //! - `MEASURING`: the warm-up is over, and the measurement begins.
 //! - `MEASURED`, or another word in some benchmarks: the result.

@@ -36,8 +36,8 @@ const JVM_OPTIONS: [&str; 12] = [
 /// Options of a role: names and values.
 pub(crate) type Options = [(&'static str, String)];
 
-/// Options of the drivers in all benchmarks except `cluster`, by property names that both sides
-/// accept.
+/// Options of the drivers in all benchmarks except `cluster`. Both sides accept these property
+/// names.
 pub(crate) fn driver_properties() -> Vec<(&'static str, String)> {
     [
         ("aeron.threading.mode", "SHARED"),

@@ -1,7 +1,7 @@
 //! Commands that read or change the files of a member.
 //!
-//! A command that could do nothing, or whose answer is no, returns the error [`No`]. The program
-//! then ends with exit code 1.
+//! A command returns the error [`No`] if it finds nothing to change, or if its check fails. The
+//! program then ends with exit code 1.
 
 use std::io;
 use std::path::Path;
@@ -158,7 +158,7 @@ fn open(locked: &LockedMember<'_>) -> Result<RecordingLog, Failure> {
 /// Sorts `recording.log`.
 ///
 /// # Errors
-/// [`No`] if it was sorted already, as in Aeron.
+/// [`No`] if the file was sorted already. Aeron's tool also reports that as a failure.
 pub(super) fn sort(locked: &LockedMember<'_>, report: &mut Report<'_>) -> Result<(), Failure> {
     let is_changed = open(locked)?.sort()?;
     let text = if is_changed { "sorted" } else { "already sorted: nothing was changed" };

@@ -1,5 +1,6 @@
-//! Directories of the demo: one on disk for archives, logs and output of the nodes, and one in
-//! shared memory for the files of all drivers. Without enough shared memory, both are on disk.
+//! Directories of the demo: one for the nodes' archives, logs and output, and one for the files of
+//! all drivers. The first is on disk. The second is in shared memory, or also on disk if too little
+//! shared memory is free.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -62,7 +62,7 @@ pub(crate) enum Action {
     Stream,
     /// Ask this leader for a snapshot.
     RequestSnapshot(usize),
-    /// Fill the client's window, also with orders that are not due yet.
+    /// Send as many orders as the client allows in flight, even orders that are not due yet.
     SendAhead,
     /// Kill this member.
     Kill(usize),

@@ -22,7 +22,7 @@ pub(crate) struct Status {
     /// How many snapshots the member has taken since its start.
     pub(crate) snapshots: i64,
     /// Log position of the snapshot from which the member recovers; 0 if there is no snapshot.
-    /// `None` before the recovery, and once the service has started.
+    /// `None` before the recovery begins, and again once the service has started.
     pub(crate) recovery: Option<i64>,
     /// State of the member's order book; `None` until the service has started.
     pub(crate) book: Option<Book>,
@@ -102,7 +102,7 @@ impl Status {
         status
     }
 
-    /// Whether the member leads and is in service.
+    /// Whether the member is an active leader whose election is over and whose service has started.
     pub(crate) fn is_leading(&self) -> bool {
         self.is_in_service() && self.role == Role::Leader as i64
     }

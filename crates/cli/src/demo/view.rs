@@ -1,4 +1,5 @@
-//! The live view: on a terminal a table that is redrawn in place, elsewhere one line per second.
+//! Shows the progress of the demo. On a terminal, it redraws a table in place. Otherwise it prints
+//! one line per second.
 
 use std::io::{IsTerminal as _, Write as _};
 

@@ -5,7 +5,8 @@ use coracle::wire::cluster::snapshot_join::{
 };
 use coracle::wire::counters::CounterTypeId;
 
-/// `None` if the member has not begun a join since its start. `value` reads a counter.
+/// Returns the line, or `None` if the member has not begun a join since its start. `value` reads a
+/// counter.
 pub(super) fn describe(value: impl Fn(CounterTypeId) -> Option<i64>) -> Option<String> {
     let phase = JoinPhase::from_value(value(PHASE_TYPE)?)?;
     let (copied, total) = (value(BYTES_COPIED_TYPE)?, value(BYTES_TOTAL_TYPE)?);

@@ -9,7 +9,7 @@ use coracle::node::Config;
 
 use super::{Verdict, read_kernel_file};
 
-/// The endpoints of this member, or with `is_own` false those of all other members.
+/// The endpoints of this member if `is_own` is true, otherwise those of all other members.
 fn endpoints(config: &Config, is_own: bool) -> Vec<String> {
     let member = &config.cluster.member;
     let members = members::parse(&member.members).unwrap_or_default();
@@ -39,7 +39,8 @@ pub(super) fn check_names(config: &Config) -> Verdict {
     coracle::own_name_warning(config).map_or_else(ok, |text| as_warning(&text))
 }
 
-/// `is_running` is whether the node runs, and so uses its ports itself.
+/// Checks that this member's ports are free. Skips that check if `is_running` is true, because the
+/// running node has bound the ports itself.
 #[allow(clippy::disallowed_types)] // The check needs a real socket.
 pub(super) fn check_ports(config: &Config, is_running: bool) -> Verdict {
     for endpoint in endpoints(config, true).iter().filter(|_| !is_running) {

@@ -33,8 +33,8 @@ fn type_in_mounts<'a>(mounts: &'a str, path: &Path) -> Option<&'a str> {
         let mut fields = line.split(' ').skip(1);
         Some((fields.next()?.replace(r"\040", " "), fields.next()?))
     });
-    // The longest matching mount point counts. If it was mounted several times, the last mount
-    // counts.
+    // Chooses the longest mount point that contains the path. Among several mounts at that point,
+    // chooses the last one.
     let mount = mounts.filter(|(point, _)| path.starts_with(point)).max_by_key(|it| it.0.len());
     mount.map(|(_, kind)| kind)
 }

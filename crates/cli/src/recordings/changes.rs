@@ -45,7 +45,7 @@ pub(super) fn enlarge(
     report.write(&json!({"catalog_capacity": capacity}), &format!("{capacity}"))
 }
 
-/// Puts a recording into service or takes it out of service.
+/// Marks a recording as valid or invalid in the catalog.
 pub(super) fn mark(
     archive: &LockedArchive,
     id: i64,
@@ -84,8 +84,8 @@ pub(super) fn mark(
     report.write(&json, &format!("recording {id} is {already}{target_name}"))
 }
 
-/// Whether the ids of the recordings in service would still ascend in the catalog if recording `id`
-/// were put into service. An archive cannot start unless they ascend.
+/// Whether the ids of the valid recordings would still ascend in the catalog if recording `id` were
+/// marked valid. An archive cannot start unless they ascend.
 fn is_in_order(directory: &Path, id: i64) -> Result<bool, Failure> {
     let mut last = -1;
     for entry in entries(directory, None)? {
@@ -180,8 +180,7 @@ fn unused(directory: &Path) -> Result<Vec<(CatalogEntry, Vec<Segment>)>, Failure
             }
         }
     }
-    // An entry that is out of service may have the id of a recording in service, whose files must
-    // stay.
+    // An invalid or deleted entry may have the same id as a valid recording, whose files must stay.
     segments.retain(|id, _| !used.contains(id));
     let with_segments = |entry: CatalogEntry| {
         let own = segments.remove(&entry.recording.id).unwrap_or_default();
@@ -221,8 +220,8 @@ fn list_entries(
     Ok(())
 }
 
-/// Deletes the recordings that are out of service, first their files, then their catalog entries.
-/// If this is interrupted, it can be repeated.
+/// Removes the recordings whose state is `Invalid` or `Deleted`: first their files, then their
+/// catalog entries. If this is interrupted, it can be repeated.
 pub(super) fn compact(archive: &LockedArchive, report: &mut Report<'_>) -> Result<(), Failure> {
     let unused = unused(&archive.directory)?;
     let catalog = open_catalog(archive, 0, None)?;
@@ -236,7 +235,7 @@ pub(super) fn compact(archive: &LockedArchive, report: &mut Report<'_>) -> Resul
 }
 
 /// Lists the segment files that lie before the start or after the end of their recording. Deletes
-/// them if `archive` is given.
+/// them if the caller has locked the archive and passes it as `archive`.
 ///
 /// # Errors
 /// [`No`] if there are such segments and they were not deleted.

@@ -151,7 +151,7 @@ pub(super) fn dump(
     if is_complete { Ok(()) } else { Err(No.into()) }
 }
 
-/// Returns the error of a recording that cannot be read up to its end.
+/// Prints up to `limit` frames of a recording. Returns `Some` with the read error if one occurs.
 fn dump_recording(
     store: &Store,
     entry: &CatalogEntry,

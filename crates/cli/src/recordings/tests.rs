@@ -20,7 +20,7 @@ struct CommandLine {
     arguments: Arguments,
 }
 
-/// The directory of an archive with two stopped recordings of three frames.
+/// The directory of an archive with two stopped recordings. Each has three frames.
 struct Fixture(PathBuf);
 
 impl Fixture {

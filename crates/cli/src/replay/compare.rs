@@ -2,8 +2,8 @@
 //!
 //! Outputs are compared after every event. States are compared only after certain numbers of
 //! events, called checkpoints, because a snapshot of a large state takes long. After a difference,
-//! further passes place their checkpoints between the last equal state and the difference, until
-//! only one event lies between them.
+//! the log is replayed again, with checkpoints between the last equal state and the difference.
+//! Such passes are repeated until only one event lies between those two points.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -127,7 +127,8 @@ fn outputs_text(pass: &mut Pass<'_>, builds: &[Build; 2], index: usize) -> Resul
     Ok(text)
 }
 
-/// The last event, and the records that only one of the builds has after it.
+/// Describes the last event, and the snapshot records in which the builds' states differ after that
+/// event.
 fn states_text(pass: &mut Pass<'_>, builds: &[Build; 2]) -> Result<String, Failure> {
     let mut text = match pass.explain(0)?.last() {
         Some(last) => {

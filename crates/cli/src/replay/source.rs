@@ -60,8 +60,8 @@ impl Origin {
 pub(super) struct Source {
     store: Store,
     log: Recording,
-    /// The part of the log to execute. It is fixed, so that a log that grows meanwhile is the same
-    /// in every pass.
+    /// The part of the log to execute. It is fixed at the start, so that every pass over the log
+    /// executes the same events, even if the log grows meanwhile.
     range: Range<i64>,
     snapshot: Option<Recording>,
     pub(super) start: ReplayStart,
@@ -98,7 +98,8 @@ impl Source {
         let starts: Vec<_> = starts.chain(snapshots.iter().map(|it| it.0.position.0)).collect();
         let to = arguments.to.unwrap_or(end);
         let from = arguments.from.choose(&starts, to)?;
-        // A log that was seeded from a snapshot has that snapshot at position 0.
+        // There may be a snapshot even if `from` is 0: `seed-recording-log-from-snapshot` begins a
+        // new log with a snapshot at position 0.
         let snapshot = snapshots.into_iter().rfind(|(entry, _)| entry.position.0 == from);
         let mut start = ReplayStart::default();
         (start.position.0, start.service_id) = (from, service_id);

@@ -13,7 +13,8 @@ use crate::table::{UNKNOWN, bytes, table};
 /// A follower that has sent the leader nothing for this many milliseconds is shown as silent.
 const SILENCE_MS: i64 = 3_000;
 
-/// The last two statuses of a place, from which rates are computed.
+/// The last two statuses of a place, from which rates are computed. A place is a directory, a
+/// configuration file or a monitor's address that the user has given.
 pub(super) struct Reading {
     place: String,
     /// The latest status. If the place cannot be reached, the status contains only the problem, and
@@ -76,7 +77,7 @@ fn cell<T>(value: Option<T>, format: impl FnOnce(T) -> String) -> String {
 }
 
 /// A row for each member that runs at one of the places. If such a member is a leader, also a row
-/// for each other follower that it reports.
+/// for each follower that it reports and that has no row yet.
 fn members_table(readings: &[Reading]) -> String {
     let members = || readings.iter().filter_map(|it| Some((it, it.present.member.as_ref()?)));
     // By cluster id and member id.

@@ -23,8 +23,8 @@ const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 /// After a refusal the client waits this long before it requests a session again. After a failed
 /// query, the client prefers other members for the same time.
 const FAILURE_PAUSE: Nanos = Nanos::from_secs(1);
-/// The publication is replaced if no session opens within this time, because a member does not
-/// join a publication again once it has lost the image.
+/// The client replaces its publication if no session opens within this time. The member may have
+/// lost the image of the old publication, and would never rejoin it.
 const PUBLICATION_TIMEOUT: Nanos = Nanos::from_secs(3);
 
 /// What a request for a session needs.
@@ -39,7 +39,7 @@ pub(super) struct Member {
     session_id: i64,
     route: Route,
     state: State,
-    /// As the member last reported it.
+    /// Whether the member leads, according to its last message.
     pub(super) is_leader: bool,
     /// The member's last response to a request for a session; `None` before the first one.
     last_status: Option<SessionStatus>,

@@ -147,8 +147,9 @@ impl Sessions {
         options.set_properties(|name, value| config.set(name, value))?;
         let (message, count) = (options.message()?, options.number::<usize>("sessions")?);
         if count > 1 && message.len() < size_of::<Nanos>() {
-            // Shorter messages cannot contain their send times. `sent` works only with one session,
-            // because echoes of different sessions may arrive in another order.
+            // Messages this short cannot contain their send times, so the queue `sent` keeps the
+            // times. That works only with one session, because echoes of different sessions may
+            // overtake each other.
             return Err("length: expected at least 8 bytes with several sessions".into());
         }
         let (now, handle) = (os::clock::now(), aeron_client.handle());
@@ -320,8 +321,8 @@ impl Load {
     }
 }
 
-/// Measures rate and latencies while a number of messages is in flight. Writes the latencies to a
-/// file.
+/// Measures rate and latencies while the client keeps `window` messages in flight. Writes the
+/// latencies to a file.
 pub(super) fn load(options: &Options) -> Result<(), Failure> {
     let mut sessions = Sessions::start(options, false)?;
     sessions.open()?;
@@ -359,7 +360,7 @@ pub(super) fn first_echo(options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Measures how long a cluster is out of service after its leader was killed.
+/// Measures how long a cluster does not answer after its leader was killed.
 ///
 /// Sends at a fixed rate, also while messages are lost. The parent kills the leader, and writes the
 /// time of the kill to a file. The option `killed` is the path of this file. The outage ends with

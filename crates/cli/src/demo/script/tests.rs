@@ -41,8 +41,9 @@ impl Fake {
         }
     }
 
-    /// A script in this stage. All members are in service, and member 1 is the leader. Member 1
-    /// also counts as killed, for the stages after the kill.
+    /// A script in this stage. The election is complete on all members, and member 1 is the leader.
+    /// The stages after the kill need a killed member, so the script's facts also record a kill of
+    /// member 1.
     fn at(stage: Stage) -> Self {
         let mut fake = Self::new();
         fake.members = [Role::Follower, Role::Leader, Role::Follower].map(member);

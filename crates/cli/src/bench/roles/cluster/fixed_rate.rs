@@ -99,7 +99,7 @@ impl FixedRate {
     }
 }
 
-/// Measures latencies at a fixed rate. Writes to a file how often each occurred.
+/// Measures latencies at a fixed rate. Writes a histogram of the latencies to a file.
 pub(in crate::bench::roles) fn load_at_rate(options: &Options) -> Result<(), Failure> {
     let has_driver_thread = false;
     let mut sessions = Sessions::start(options, has_driver_thread)?;

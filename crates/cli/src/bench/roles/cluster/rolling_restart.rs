@@ -14,12 +14,12 @@ use super::{START_TIMEOUT, Sessions, launch_member};
 use crate::Failure;
 use crate::bench::roles::Options;
 
-/// How often to check whether a member is in service, and whether the restarts are over.
+/// How often to check whether a member's election is complete, and whether the restarts are over.
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
 /// How long the client continues to send after the last restart, and then waits for echoes.
 const FINAL_SPAN: Nanos = Nanos::from_secs(1);
 
-/// A member that prints `SERVING` once it is in service, and shuts down cleanly on SIGTERM.
+/// A member that prints `SERVING` once its election is complete, and shuts down cleanly on SIGTERM.
 pub(in crate::bench::roles) fn restartable_member(options: &Options) -> Result<(), Failure> {
     let stop = os::signal::termination()?;
     let node = launch_member(options)?;
@@ -132,7 +132,7 @@ pub(in crate::bench::roles) fn count_echoes(options: &Options) -> Result<(), Fai
         client.run(CHECK_INTERVAL)?;
     }
     client.run(FINAL_SPAN)?;
-    // A gap that has not ended counts too.
+    // The time since the last echo may be the longest gap, although no echo has ended it yet.
     let gap = client.echoes.longest_gap.max(os::clock::now_mono() - client.echoes.last_at);
     client.next_send = Nanos::MAX;
     client.run(FINAL_SPAN)?;
