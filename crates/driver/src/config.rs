@@ -149,11 +149,10 @@ impl Config {
         let interval = "aeron.timer.interval";
         let above_liveness = "expected more than aeron.client.liveness.timeout";
         let above_interval = "expected more than aeron.timer.interval";
-        // Aeron has the same rules. A client that pauses for less than the client liveness timeout
-        // may continue its unfinished message. So the driver must not turn the message into padding
-        // within that time. The other two rules exist because the driver checks timeouts only once
-        // in each timer interval, and so could not enforce a timeout that is shorter than this
-        // interval.
+        // Aeron has the same rules. First rule: a client that pauses for less than the liveness
+        // timeout may continue its unfinished message, so the driver must not turn the message into
+        // padding within that time. Other rules: the driver checks timeouts only once in each timer
+        // interval, so it could not enforce a timeout that is shorter than this interval.
         let rules: [Rule; 3] = [
             (
                 timeouts.publication_unblock > timeouts.client_liveness,
@@ -588,8 +587,8 @@ impl Setting for GroupChoice {
     }
 }
 
-/// The window of a publication in bytes: the given one or else the default, and at most half a
-/// term. A default of 0 stands for half a term.
+/// Returns the window of a publication in bytes: `given` if it is set, otherwise `default`. The
+/// result is limited to half a term. A default of 0 stands for half a term.
 #[must_use]
 pub(crate) fn publication_window(term_length: i32, given: Option<i32>, default: i32) -> i32 {
     match (given, default) {

@@ -13,8 +13,8 @@ use wire::frame::{BASE_HEADER_LENGTH, Invalid};
 use wire::resolution::{Entry, FrameWriter, SELF_FLAG, entries};
 
 /// Largest number of names, and of neighbours, so that invalid frames cannot use up the memory.
-/// Also the largest number of datagrams that pass on names at one time, so that the conductor is
-/// not held up.
+/// It also limits the number of datagrams that the conductor sends each time it passes on names, so
+/// that sending does not take too long.
 const DRIVERS_MAX: usize = 4096;
 
 /// Another driver.
@@ -108,12 +108,13 @@ impl DriverNames {
     fn on_entry(&mut self, entry: &Entry<'_>, source: SocketAddr, now: Nanos) {
         let mut address = entry.address;
         if entry.is_self() && address.ip().is_unspecified() {
-            // The driver listens on all its addresses, and does not know which one others can use.
+            // The driver listens on all its addresses, and does not know which of them is
+            // reachable. So the source address of the frame is used.
             address.set_ip(source.ip());
         }
         let announced = now - Nanos::from_millis(i64::from(entry.age_ms.max(0)));
-        // As in Aeron, name and port identify the own entry, because the own address may be a
-        // wildcard.
+        // As in Aeron, this driver recognises its own entry by name and port only, because its IP
+        // address may be a wildcard.
         let is_own =
             entry.name == self.own_name.as_bytes() && address.port() == self.own_address.port();
         let ip = address.ip();

@@ -172,9 +172,10 @@ fn create_reserved(
     Ok(mapping)
 }
 
-/// Removes the `cnc.dat` of a failed start. If a node finds its `cnc.dat` in shared memory, it uses
-/// that directory again, even if there is too little space. Once the file is removed, the node can
-/// choose a directory on disk at its next start.
+/// Removes the `cnc.dat` of a failed start. If a node (the process that embeds this driver) finds a
+/// `cnc.dat` in its directory in shared memory, it uses that directory again, even if there is too
+/// little space. Once the file is removed, the node can choose a directory on disk at its next
+/// start.
 fn remove_cnc_file(ports: &Ports, path: &Path) {
     let _removed = ports.files.remove(path);
 }

@@ -61,12 +61,12 @@ pub(crate) enum ReceiverCommand {
     RemoveTransport { endpoint: EndpointId, registration_id: i64 },
     /// Take over the image that was created for a setup.
     AddImage(EndpointId, Box<ReceiverImage>),
-    /// No image will be created for the last setup of this session.
+    /// No image will be created for the most recent setup frame of this session.
     RefuseSetup { endpoint: EndpointId, stream: StreamId, session: SessionId },
     /// Change one image.
     Image { endpoint: EndpointId, correlation_id: i64, change: ImageChange },
-    /// End the cool-down of this session (`SessionState::CoolDown`): its data may elicit a setup
-    /// again.
+    /// End the cool-down, in which the receiver ignores a session whose image has timed out. Data
+    /// of this session may then elicit a setup again.
     EndCoolDown { endpoint: EndpointId, stream: StreamId, session: SessionId },
     /// Request a setup of this session from the configured control address.
     ElicitSetup { endpoint: EndpointId, stream: StreamId, session: SessionId },

@@ -94,8 +94,9 @@ impl<T> Outbox<T> {
         self.flush();
     }
 
-    /// Sends a message. If the stash is full, drops the message and returns false. For events that
-    /// recur, such as the arrival of a setup, and for error reports, which may get lost.
+    /// Sends a message. If the stash is full, drops the message and returns false. Use this for
+    /// messages whose loss is acceptable: error reports, and events that recur, such as the arrival
+    /// of a setup frame.
     pub(crate) fn offer(&mut self, message: T) -> bool {
         if self.is_full() {
             return false;

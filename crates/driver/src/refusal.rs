@@ -38,7 +38,7 @@ impl Refusal {
 
 /// The text in the error log for a refused command, or for a host name that was not resolved. The
 /// text begins with the negative code and the code's name, as in the error log of Aeron's C driver,
-/// because programs search for these words.
+/// because external tools search the log for these words.
 pub(crate) fn log_text(code: ErrorCode, text: &str) -> String {
     let hint = if code == ErrorCode::GENERIC { ", see message" } else { "" };
     format!("(-{}) {code}{hint}: {text}", code.0)

@@ -41,7 +41,8 @@ pub(crate) struct Sender {
     stalls: StallTracker,
     /// Number of passes with data after which the sender polls for status messages.
     poll_ratio: u32,
-    /// Longest time between two polls: half the interval at which receivers send status messages.
+    /// Longest time between two polls for status messages: half the interval at which receivers
+    /// send status messages.
     poll_interval: Nanos,
     /// How often endpoints check for silent receivers, to look up their host names again; 0 for
     /// never.
@@ -172,7 +173,7 @@ impl Sender {
     }
 
     /// Runs the timers of all endpoints at the deadline, and also every `timer_interval`. Only the
-    /// runs at this interval check for host names whose receivers are silent.
+    /// runs at this interval look for silent receivers, whose host names are then resolved again.
     fn on_timer(&mut self, now: Nanos) {
         let checks_names =
             self.timer_interval > Nanos(0) && now - self.last_timer >= self.timer_interval;

@@ -48,13 +48,13 @@ fn frame_offset(offset: TimestampOffset) -> usize {
 
 /// The time stamps of one endpoint. Offsets are from the beginning of a frame, in bytes.
 pub(crate) struct TimeStamps {
-    /// Where the time of the current pass is written.
+    /// Where the time of the agent's current duty cycle (pass) is written.
     offset: Option<usize>,
     time: EpochNanos,
     /// Where the receiver writes the time at which the host received a datagram.
     arrival_offset: Option<usize>,
-    /// When the host received the current datagrams. `None` if the host has not recorded this time,
-    /// which is then not written.
+    /// When the host received the current datagrams. `None` if the host has not recorded this time.
+    /// No arrival time stamp is written then.
     arrival: Option<EpochNanos>,
     /// Copies of the datagrams. Only kept between calls to reuse the memory.
     copies: Vec<u8>,

@@ -5,11 +5,11 @@ use std::ops::{Deref, DerefMut};
 /// Length of a cache line in bytes.
 const ALIGNMENT: usize = 64;
 
-/// Bytes that begin at a cache line.
+/// A byte buffer that begins at a cache line boundary.
 ///
-/// A large `Vec<u8>` usually begins 16 bytes after a cache line, while frames begin at multiples of
-/// 32 bytes. With this difference, the instruction for long copies that the kernel and the C
-/// library use (`rep movsb`) is several times slower on processors of AMD.
+/// A large `Vec<u8>` usually begins 16 bytes after a cache line boundary, while frames begin at
+/// multiples of 32 bytes. With this difference, the instruction for long copies that the kernel and
+/// the C library use (`rep movsb`) is several times slower on AMD processors.
 #[derive(Debug, Default)]
 pub struct AlignedBytes {
     storage: Vec<u8>,

@@ -13,8 +13,8 @@ compile_error!(
      little-endian target"
 );
 
-/// A long copy is cut into pieces of this many bytes. The exception is a copy into a buffer where
-/// the distance between source and target is a multiple of [`FAST_DISTANCE`].
+/// A long copy is cut into pieces of this many bytes. A copy into a buffer is not cut if the
+/// distance between its source and target addresses is a multiple of [`FAST_DISTANCE`].
 ///
 /// From about 2 KiB up the C library may copy with a single x86 string instruction (`rep movsb`).
 /// For some distances between source and target, this instruction copies at a twentieth of the
@@ -50,10 +50,10 @@ const HEADER_LENGTH: usize = 32;
 ///    are discarded or decoded by functions that accept all byte values.
 ///
 /// Rust defines neither races between atomics of different sizes nor racing plain copies. Both
-/// occur here. Atomics of different sizes follow from Aeron's format. The first 8 bytes of a frame
-/// are written as one word. The first 4 of them are the frame length, which readers load alone. In
-/// both cases soundness depends on the behaviour of processors, and on compilers that do not change
-/// such accesses.
+/// occur here. Aeron's format leads to atomics of different sizes: the first 8 bytes of a frame are
+/// written as one word, but readers load only the first 4, the frame length. For both kinds of
+/// race, soundness depends on the behaviour of processors, and on compilers that do not change such
+/// accesses.
 #[derive(Clone)]
 pub struct AtomicBuffer {
     base: NonNull<u8>,
@@ -271,8 +271,8 @@ impl AtomicBuffer {
         cells[3].store(words[3], Ordering::Relaxed);
     }
 
-    /// Stores the four words of a frame header, the first one last and by release. For a frame
-    /// whose other bytes are in place.
+    /// Stores the four words of a frame header, for a frame whose other bytes are in place. The
+    /// first word is stored last, with release ordering.
     #[inline]
     pub fn store_header_last(&self, offset: usize, words: [i64; 4]) {
         let address = self.range(offset, 32);
@@ -409,8 +409,8 @@ impl AtomicBuffer {
     ///
     /// # Safety
     /// Condition 4: the range is part of frames for which an acquire load has returned a positive
-    /// length. While the bytes are borrowed, the caller keeps a position in the log that stops the
-    /// driver from reusing them.
+    /// length. While the bytes are borrowed, the caller must not advance its position in the log
+    /// past them, so that the driver does not reuse them.
     #[inline]
     pub(crate) unsafe fn published(&self, offset: usize, length: usize) -> Bytes<'_> {
         let address = self.range(offset, length);
@@ -423,7 +423,8 @@ impl AtomicBuffer {
     /// # Safety
     /// Condition 4: the caller is the only publisher of a log, and the range lies in the active
     /// term, after a frame that is not published yet. So tethered readers do not reach it. An
-    /// untethered reader that the publisher has overtaken may copy from it: condition 5.
+    /// untethered reader that the publisher has overtaken may still copy from the range. Condition
+    /// 5 covers that race.
     pub(crate) unsafe fn with_unreachable<R>(
         &self,
         offset: usize,

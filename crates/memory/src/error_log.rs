@@ -52,8 +52,8 @@ impl ErrorLog {
         true
     }
 
-    /// The range of bytes in the log with the record of this error; `None` if the error was never
-    /// recorded.
+    /// The byte range that the record of this error occupies in the log; `None` if the error was
+    /// never recorded.
     #[must_use]
     pub fn find(&self, text: &str) -> Option<Range<usize>> {
         self.offsets.get(text).map(|&offset| offset..offset + TEXT_OFFSET + text.len())

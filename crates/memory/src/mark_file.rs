@@ -1,5 +1,4 @@
-//! Mark files: each shows which process uses a directory, and whether this process, the owner, is
-//! alive.
+//! A mark file shows which process owns a directory, and whether this owner is alive.
 //!
 //! This module reads and writes two fields of the header. The version shows that the file is ready.
 //! The timestamp is the time of the owner's last heartbeat. Their offsets differ by kind of mark

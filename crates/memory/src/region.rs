@@ -37,9 +37,9 @@ impl Region {
     #[must_use]
     pub fn heap(length: usize) -> Arc<Self> {
         assert!(length > 0, "a region needs at least one byte");
-        // For larger alignments the allocator writes the zeros itself, and every page takes up
-        // memory at once. So this function requests one page more than needed, and aligns the base
-        // here.
+        // For alignments above `ALLOCATOR_ALIGNMENT`, the allocator writes the zeros itself, and
+        // every page takes up memory at once. So this function requests one page more than needed,
+        // and aligns the base here.
         let layout = length
             .checked_add(PAGE_LENGTH)
             .and_then(|length| Layout::from_size_align(length, ALLOCATOR_ALIGNMENT).ok())

@@ -243,8 +243,8 @@ impl RingProducer {
     /// Reads the head, and stores it in the copy that producers read first.
     fn refresh_head(&self) -> i64 {
         let head = self.ring.head();
-        // Producers read this copy, because the consumer writes to the cache line of the head
-        // itself all the time.
+        // Producers read this copy instead of the head, because the consumer constantly writes to
+        // the cache line that holds the head.
         self.ring.buffer.store_i64_release(self.ring.capacity + HEAD_CACHE_OFFSET, head);
         head
     }

@@ -1,5 +1,5 @@
-//! Coarse steps: each combines several events, and ends once all members are at rest. The module
-//! `world` explains rows, the ghost and late messages.
+//! A coarse step combines several events, and ends once all members are at rest. A *row* is a
+//! cluster state, the *ghost* is the cluster's history, and a *late* message is a delayed one.
 //!
 //! A leader is at rest once it has recorded all its entries. A follower is at rest once it and its
 //! leader have received each other's messages. A member in a canvass is at rest once its timeouts
@@ -7,8 +7,8 @@
 //!
 //! A ballot is one step, and so is the exchange of messages between a leader and a member that has
 //! no leader. Besides faults, the other steps are: data arrives, a leader appends an entry, a
-//! member leaves its leader, a message of another leader arrives. Each disk write within a step
-//! also adds the state after a crash there. docs/model-check.md says why no state is missed.
+//! member leaves its leader, a message of another leader arrives. A crash at each disk write of a
+//! step is explored too. docs/model-check.md explains why no state is missed.
 
 use consensus::{CommitPosition, ElectionState, MemberId, PeerMessage};
 use wire::position::Position;
@@ -383,7 +383,7 @@ impl World {
         found.rewind(mark);
     }
 
-    /// Does the work of `meet_leader`. Ends early after a violation or without an answer (`None`).
+    /// Does the work of `meet_leader`. Returns `None` after a violation or a missing answer.
     fn try_to_meet_leader(
         &mut self,
         found: &mut Successors,
@@ -417,7 +417,7 @@ impl World {
         let own = &self.member(&row, member).node;
         let is_over = match own.core.election_state() {
             ElectionState::Canvass => !self.is_comparing(&row, member),
-            // Now a candidate itself (V2 in docs/election.md). `become_candidate` adds the ballot.
+            // It became candidate (V2 in docs/election.md). `become_candidate` adds the ballot.
             ElectionState::CandidateBallot | ElectionState::Nominate => false,
             _ => true,
         };
@@ -467,8 +467,8 @@ impl World {
     }
 
     /// Adds the states after a ballot of `candidate`. A member can become candidate in any canvass,
-    /// because the reports that the others sent at their first start, with empty logs, may arrive
-    /// late. `with_introductions`: the reports include introductions (`Setup::has_introductions`).
+    /// because the others' first position reports, for empty logs, may arrive late. If
+    /// `with_introductions` is set, a report also names its sender's disk and known memberships.
     fn become_candidate(
         &mut self,
         found: &mut Successors,
@@ -532,8 +532,8 @@ impl World {
             .find(|&id| matches!(&self.message(id).body, Body::Peer(PeerMessage::RequestVote(_))))
     }
 
-    /// A voter receives the vote request, then the ballot continues. At the first request
-    /// (`is_first`) a follower or leader only leaves its log. It may vote at a second request.
+    /// Delivers a vote request, then continues the ballot. At the first request (`is_first`), a
+    /// follower or leader only stops following or leading. It may vote at a second request.
     fn deliver_vote_request(
         &mut self,
         found: &mut Successors,

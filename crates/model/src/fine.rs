@@ -1,17 +1,17 @@
 //! Fine steps: each begins with a single event of one member, and all orders are tried.
-//! docs/model-check.md compares them with coarse steps. The module `world` explains rows, the ghost
-//! and late messages.
+//! docs/model-check.md compares them with coarse steps. A *row* is a cluster state, and the *ghost*
+//! is the history of the cluster. A *late* message may arrive after its sender has changed state.
 //!
 //! A member repeats most of its messages as long as its state requires them (`deliverable`). Such a
 //! message becomes a late message if it is still in flight when its sender stops repeating it.
 //!
 //! A member sends its other messages only a single time, at an event (`sent_once`). Such a message
-//! is lost, or stays in flight as a late message, or arrives at once. In the last case, its arrival
-//! is a part of the same step.
+//! is lost, or stays in flight as a late message, or arrives immediately. In the last case, its
+//! arrival is a part of the same step.
 
 use crate::world::{EventKey, Label, Row, Successors, UNUSED, World};
 
-/// Maximum number of messages that arrive at once in one step.
+/// Maximum number of messages in one step that arrive immediately after being sent.
 const DEPTH_MAX: usize = 8;
 
 impl World {
@@ -71,7 +71,8 @@ impl World {
 
     /// Adds the states that follow from an event of a member. The messages in `rest` were sent
     /// before the event, and may arrive after it. `depth` is the number of messages that have
-    /// arrived at once in this step. It is 0 for the event that begins the step.
+    /// arrived immediately after being sent, within this step. It is 0 for the event that begins
+    /// the step.
     fn expand_fine_event(
         &mut self,
         found: &mut Successors,
@@ -81,8 +82,8 @@ impl World {
         rest: &[u32],
         depth: usize,
     ) {
-        // Only the event that begins a step gets a number. The messages that arrive at once after
-        // it belong to the same step.
+        // Only the event that begins a step gets a number. The messages that arrive immediately
+        // after it belong to the same step.
         if depth == 0 {
             found.event_number += 1;
         }
@@ -142,8 +143,8 @@ impl World {
         }
     }
 
-    /// Adds the states in which each of the messages `pending` is lost, arrives at once, or stays
-    /// in flight.
+    /// Adds the states in which each of the messages `pending` is lost, arrives immediately, or
+    /// stays in flight.
     fn resolve_pending(
         &mut self,
         found: &mut Successors,

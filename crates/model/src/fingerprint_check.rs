@@ -22,7 +22,8 @@ pub(crate) struct FingerprintCheck {
     uncompared: Vec<(u32, Node)>,
     /// Members whose reactions to all events in `keys` were compared.
     nodes: FxHashMap<u32, Vec<Node>>,
-    /// The events of each member state, in the order in which they were first handled.
+    /// The events that were handled in each member state, in the order in which they were first
+    /// handled.
     keys: FxHashMap<u32, Vec<EventKey>>,
     /// Number of comparisons.
     pub(crate) comparisons: u64,

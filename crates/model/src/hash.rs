@@ -1,5 +1,5 @@
-//! Fingerprints of 128 bits, and renamings of cluster members. States that differ only by such a
-//! renaming count as one.
+//! Fingerprints of 128 bits, and renamings of cluster members. A renaming is a permutation of the
+//! member ids. The search treats states that differ only by a renaming as the same state.
 
 use consensus::MemberId;
 

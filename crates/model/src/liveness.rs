@@ -2,9 +2,9 @@
 //!
 //! The clocks of all members run at almost the same rate. Each message arrives in the next step,
 //! and members record the log entries that are available to them. One member may be dead, if the
-//! others that may vote are a quorum. The cluster serves again once it has a leader in service, and
-//! a new entry that all living members have committed. A state is stuck if the cluster does not
-//! serve again from there.
+//! others that may vote are a quorum. The cluster serves again once it has a leader whose election
+//! is complete, and all living members have committed a new entry. A state is stuck if the cluster
+//! does not serve again from there.
 
 use consensus::ElectionState;
 
@@ -50,12 +50,13 @@ pub fn serves(world: &World, row: &world::Row, dead: Option<usize>) -> Option<u6
 
 /// Whether the cluster can serve without the member `dead`: the living members that may vote are a
 /// quorum. A member that lost a part of its log may not vote until it has recovered (rule H1 of
-/// docs/election.md). In setups with introductions, the answer is `false` for any dead member.
+/// docs/election.md). In setups with replaced disks or new members, the answer is `false` whenever
+/// a member is dead.
 #[must_use]
 pub fn has_voters(world: &World, row: &world::Row, dead: Option<usize>) -> bool {
     if world.setup.has_introductions() && dead.is_some() {
-        // Only setups with replaced disks or new members have introductions. There, the dead member
-        // may be the only one with a part of the log.
+        // `has_introductions` is true for setups with replaced disks or new members. There, the
+        // dead member may be the only one with a part of the log.
         return false;
     }
     let members = (0..world.setup.members).filter(|&member| Some(member) != dead);
@@ -109,8 +110,9 @@ impl Cluster {
         None
     }
 
-    /// Whether there is a leader, all living members are in service without a loss, and each has
-    /// committed more entries than any member had committed or appended at the start.
+    /// Whether there is a leader, all living members have completed the election and have no lost
+    /// log data to recover, and each has committed more entries than any member had committed or
+    /// appended at the start.
     fn is_serving(&self, committed_before: usize, appended_before: usize) -> bool {
         let is_in_service = |member: usize| {
             let core = &self.nodes[member].core;

@@ -47,8 +47,8 @@ struct Arguments {
     /// Members take snapshots.
     #[arg(long)]
     snapshots: bool,
-    /// Maximum number of lost disks. The member gets an empty disk and takes it for the old one, as
-    /// with Aeron.
+    /// Maximum number of lost disks. The member gets an empty disk and does not notice the change,
+    /// as with Aeron.
     #[arg(long, default_value_t = 0)]
     lost_disks: u32,
     /// Maximum number of replaced disks. The member gets an empty disk, which the cluster

@@ -18,22 +18,23 @@ pub struct MemberState {
     pub node: Node,
     /// Numbers of the messages from this member that may arrive while the member is in this state.
     pub deliverable: Vec<u32>,
-    /// The fingerprint under each renaming of the members. Empty in clusters of more than three
-    /// members, which have too many renamings.
+    /// The fingerprint under each renaming (permutation) of the member ids. Empty in clusters of
+    /// more than three members, which have too many renamings.
     pub hashes: Vec<u128>,
     /// Hash of the properties that do not depend on the ids of members. Members are sorted by their
     /// rank. Different members may have the same rank.
     pub rank: u64,
     /// Number of committed entries.
     pub commit_position: usize,
-    /// Whether the member won its term.
+    /// Whether the member won the election of its term.
     pub leads: bool,
     /// The log as the member reads it: see [`Node::readable_log`].
     pub log: Vec<Entry>,
 }
 
 impl MemberState {
-    /// The state of `node`. Its messages `deliverable` may arrive while it is in this state.
+    /// Creates the state of `node`. `deliverable` and `hashes` are stored in the fields of the same
+    /// names.
     #[must_use]
     pub fn new(node: Node, deliverable: Vec<u32>, hashes: Vec<u128>) -> Self {
         let rank = hash_words(|word| {
@@ -41,8 +42,8 @@ impl MemberState {
             word(node.core.candidate_term().0);
             word(node.core.commit_position().0);
             word(node.disk.candidate_term);
-            // Term and base in one word. Two different records may give the same word. That is
-            // harmless, because different members may have the same rank.
+            // Packs term and base position into one word. Two different records may give the same
+            // word. That is harmless, because different members may have the same rank.
             node.disk.terms.iter().for_each(|record| word(record.term.0 * 1_000 + record.base.0));
             node.disk.log.iter().for_each(|entry| word(i64::from(entry.term)));
         });
@@ -51,9 +52,9 @@ impl MemberState {
         Self { node, deliverable, hashes, rank: rank as u64, commit_position, leads, log }
     }
 
-    /// The fingerprint of a member under a renaming. Without `with_waits` the fingerprint does not
-    /// show which timeouts of a canvass have expired, except for the wait between forced elections
-    /// (V2).
+    /// The fingerprint of a member under a renaming (a permutation of the member ids). If
+    /// `with_waits` is false, the fingerprint does not show which timeouts of a canvass have
+    /// expired, except for the wait between forced elections (V2).
     ///
     /// Negative constants separate the parts, so that a value cannot count as part of another list.
     #[must_use]
@@ -96,7 +97,8 @@ impl MemberState {
                 stream.entries.iter().for_each(|known| word(entry(known)));
             }
             word(-5 - i64::from(agent.is_publication_recorded));
-            // As a set of bits, because a renaming changes the order of the members.
+            // Hashes the members as a set of bits, because a renaming changes the order of the
+            // members.
             word(agent.replays.iter().map(|&member| 1 << new_id(member)).sum());
             if let Some(image) = &agent.image {
                 word(new_id(image.leader));
@@ -330,7 +332,7 @@ impl Ghost {
             }
         }
         let common = own.commit_position.min(self.committed.len());
-        // A member with a loss may lack entries that it has committed.
+        // A member that lost a part of its log may lack entries that it has committed.
         let compared = if own.node.core.loss().is_some() { own.log.len() } else { common };
         let compared = compared.min(common);
         if own.log.get(..compared) != self.committed.get(..compared) {
@@ -372,7 +374,7 @@ impl Ghost {
 
     /// Checks these invariants in a state of the cluster:
     /// - Committed entries are on the disks of a quorum (I-5), and so is the term record of a
-    ///   leader in service (S-118).
+    ///   leader whose election is complete (S-118).
     /// - Two logs with an entry of the same term at the same position are equal up to this entry
     ///   (I-2).
     /// - A term has only one leader (I-1).

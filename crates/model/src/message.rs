@@ -9,8 +9,9 @@ pub struct Message {
     pub to: usize,
     /// Content of the message.
     pub body: Body,
-    /// Identifies the sender's directory, and contains the memberships that the sender knows.
-    /// `None` if members send no introductions in this model check
+    /// The sender's *introduction*. It identifies the sender's cluster directory, so that a
+    /// replaced disk is noticed, and lists the cluster memberships that the sender knows. `None` if
+    /// members send no introductions in this model check
     /// ([`Setup::has_introductions`](crate::setup::Setup::has_introductions)), or if this kind of
     /// message carries none ([`Message::introducer`]).
     pub introduction: Option<Introduction>,

@@ -18,8 +18,8 @@ use crate::setup::Setup;
 enum ExpectedFailure {
     /// The search finds a state that violates an invariant.
     Violation,
-    /// The liveness check finds a state from which the cluster does not serve again. A violation
-    /// that the search finds before this check counts too.
+    /// The liveness check finds a state from which the cluster does not serve again. If the search
+    /// finds a violation before this check, that also counts as the expected failure.
     StuckState,
 }
 
@@ -60,13 +60,13 @@ struct CheckResult {
 /// from the start of the test of a rule, so both searches of this test share it.
 const LIMITS: Limits =
     Limits { states: 20_000_000, bytes: 6 << 30, time: Duration::from_secs(3_600) };
-/// Minimum of the state limit for the control search, which has all rules on. With a rule switched
-/// off, the search may find the violation after a few states. A control search of equally few
-/// states would prove little.
+/// The control search, which has all rules on, may always explore at least this many states. With a
+/// rule switched off, the search may find the violation after a few states. A control search of
+/// equally few states would prove little.
 const CONTROL_MIN: usize = 100_000;
-/// Number of states from which liveness is checked: without the rule, and with all rules on. The
-/// second number is lower, because the check with all rules on finds no stuck state, and so does
-/// not end early.
+/// Numbers of states from which liveness is checked: the first with the rule switched off, the
+/// second with all rules on. The second number is lower, because the check with all rules on finds
+/// no stuck state, and so does not end early.
 const SAMPLES: (usize, usize) = (2_000, 150);
 
 fn mutants() -> Vec<Mutant> {

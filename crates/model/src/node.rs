@@ -51,8 +51,8 @@ pub struct Disk {
     pub loss: Option<Loss>,
     /// How often the disk was replaced.
     pub replacements: u32,
-    /// The stored memberships that may be in force: see docs/membership.md. `None` stands for one
-    /// membership of all configured members, each with its first disk.
+    /// The stored memberships that may be in force: see docs/membership.md. `None` stands for the
+    /// initial membership: all configured members, each with its original disk.
     pub memberships: Option<KnownMemberships>,
 }
 
@@ -138,7 +138,7 @@ pub enum Event {
     Expire,
     /// The member crashes and restarts.
     Restart,
-    /// The member crashes, and restarts with an empty disk that it takes for the old one.
+    /// The member crashes, and restarts with an empty disk. It does not notice the change.
     LoseDisk,
     /// The member crashes, and restarts with an empty disk that has a new [`Incarnation`]. So the
     /// other members learn that the disk was replaced.
@@ -261,7 +261,8 @@ impl Node {
     /// A member with an empty disk, at its first start.
     #[must_use]
     pub fn with_empty_disk(setup: &Setup, id: usize) -> Self {
-        // A growing cluster begins with member 0 alone, and without a settled membership.
+        // A growing cluster begins with member 0 alone, and without a settled (committed)
+        // membership.
         let memberships = setup.has_growth.then(KnownMemberships::default);
         let is_alone = setup.has_growth && id == 0;
         Self::start_and_tick(
@@ -302,7 +303,8 @@ impl Node {
         index_of(self.core.commit_position())
     }
 
-    /// Whether this member won the election of its term. It may not be in service yet.
+    /// Whether this member won the election of its term. It may still be waiting for its followers,
+    /// and not accept messages from clients yet.
     #[must_use]
     pub fn leads(&self) -> bool {
         self.core.role() == consensus::Role::Leader

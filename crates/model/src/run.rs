@@ -57,8 +57,8 @@ impl<'a> Run<'a> {
     pub(crate) fn handle(&mut self, event: &Event) -> bool {
         match event {
             Event::Deliver(Message { body: Body::Peer(message), introduction, .. }) => {
-                // An introduction names the sender's directory and the memberships that the sender
-                // knows (docs/membership.md).
+                // An introduction identifies the sender's disk and lists the memberships that the
+                // sender knows (docs/membership.md).
                 let from = Message::introducer(message);
                 if let (Some(from), Some(introduction)) = (from, introduction) {
                     self.node.core.introduce(from, introduction);
@@ -83,7 +83,7 @@ impl<'a> Run<'a> {
                 self.node = Node::start_and_tick(self.setup, self.node.id, false, disk);
             }
             Event::ReplaceDisk => {
-                // The new directory knows no membership. `None` would stand for the membership of
+                // The empty disk stores no membership. `None` would stand for the membership of
                 // all configured members with their first disks.
                 let memberships = Some(KnownMemberships::default());
                 let replacements = self.node.disk.replacements + 1;
@@ -152,8 +152,8 @@ impl<'a> Run<'a> {
         true
     }
 
-    /// Appends a client's message. Returns false if this member is not a leader in service, or the
-    /// log has the maximum number of entries.
+    /// Appends a client's message. Returns false if this member is not a leader whose election is
+    /// complete, or if the log has the maximum number of entries.
     fn append_message(&mut self) -> bool {
         let (leader, term) = (self.node.id as u8, self.node.core.leadership_term_id().0 as i8);
         let entries = self.setup.entries;
@@ -302,7 +302,8 @@ impl<'a> Run<'a> {
             Persist::CandidateTerm { term, .. } => self.node.disk.candidate_term = term.0,
             Persist::Term { term, base, gap_from } => {
                 terms.push(TermRecord { term, base });
-                // The new term is written first, the empty terms with lower ids after it (P2).
+                // The record of the new term is written first. The records of skipped terms, which
+                // have lower ids and no entries, are written after it (P2).
                 for gap in gap_from.0..term.0 {
                     self.add_crash_point();
                     let term = LeadershipTermId(gap);
@@ -418,7 +419,7 @@ impl<'a> Run<'a> {
         None
     }
 
-    /// Appends the event of a new term as soon as the core requests it, if the log has room.
+    /// Appends the `NewLeadershipTerm` event as soon as the core requests it, if the log has room.
     /// Returns false if nothing was appended.
     fn drain_log(&mut self) -> bool {
         let node = &mut self.node;
@@ -437,7 +438,7 @@ impl<'a> Run<'a> {
     }
 
     /// Passes the next entry of the log to the core. Returns false if there is none, or if the core
-    /// may not read it yet. The first entry of a term is the event of the new term.
+    /// may not read it yet. The first entry of a term is its `NewLeadershipTerm` event.
     fn read_next_entry(&mut self) -> bool {
         let from = self.node.core.log_position();
         let next = index_of(from);

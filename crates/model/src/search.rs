@@ -66,12 +66,14 @@ pub struct Search {
     parents: Vec<u32>,
     /// Fingerprints of all cluster states.
     hashes: HashSet128,
-    /// Number of used places in a [`Row`]: members, history and late messages.
+    /// Number of used elements of a [`Row`]: one for each member, one for the history of the
+    /// cluster, and one for each delayed message.
     stride: usize,
 }
 
-/// The directory of a member and the memberships that it knows, as text. docs/membership.md
-/// explains both.
+/// Describes the cluster directory of a member, and the memberships that the member knows
+/// (docs/membership.md). The *incarnation* of a directory changes when the disk is replaced. A
+/// membership is first *proposed*, and is *settled* once it is committed.
 ///
 /// `.1 <0.1,1.1@2; 0.1,1.2@3> | ` is a member whose directory has the incarnation 1. It knows a
 /// settled membership of term 2 (`@2`) and, after the semicolon, a proposed one of term 3. `1.2` is

@@ -30,8 +30,8 @@ pub struct Setup {
     pub has_snapshots: bool,
     /// Maximum number of lost disks: the member gets an empty disk, and does not notice the change.
     pub lost_disks: u32,
-    /// Maximum number of replaced disks: the member gets an empty disk, which the members recognise
-    /// as a new directory (docs/membership.md).
+    /// Maximum number of replaced disks: the member gets an empty disk, and all members notice that
+    /// it is not the old one (docs/membership.md).
     pub replaced_disks: u32,
     /// The configuration of member 0 names only itself at first. Later the member restarts with the
     /// list of all members.
@@ -122,9 +122,9 @@ impl Setup {
         !self.is_coarse || self.late_messages > 0
     }
 
-    /// Whether members send introductions (docs/membership.md). An introduction names the directory
-    /// of the sender, and the memberships that the sender knows. Without replaced disks and new
-    /// members, introductions never change, so the search leaves them out.
+    /// Whether members send introductions (docs/membership.md). An introduction identifies the disk
+    /// of the sender, and lists the memberships that the sender knows. Without replaced disks and
+    /// new members, introductions never change, so the search leaves them out.
     #[must_use]
     pub fn has_introductions(&self) -> bool {
         self.replaced_disks > 0 || self.has_growth

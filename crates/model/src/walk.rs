@@ -88,8 +88,8 @@ const MEMBER_STATES_MAX: usize = 400_000;
 /// Chooses the next state at random: first an event, then one of its results. Returns `row` if the
 /// event has changed nothing, and `None` if no event is possible.
 ///
-/// A choice among all next states would mostly take failed ballots, because there are so many of
-/// them. They would soon use up the terms that the bounds allow.
+/// A uniform choice among all next states would mostly pick states after failed ballots, because
+/// there are so many of them. These ballots would soon use up the terms that the bounds allow.
 fn choose(found: &Successors, row: &Row, random_state: &mut u64) -> Option<Row> {
     let mut event_numbers: Vec<usize> = found.states.iter().map(|next| next.event_number).collect();
     event_numbers.sort_unstable();

@@ -52,9 +52,9 @@ pub enum EventKey {
     Expire,
     /// The member crashes and restarts.
     Restart,
-    /// The member restarts with an empty disk that it takes for the old one.
+    /// The member restarts with an empty disk, and does not notice the change.
     LoseDisk,
-    /// The member restarts with an empty disk that counts as a new directory.
+    /// The member restarts with an empty disk, and all members notice that it is not the old one.
     ReplaceDisk,
     /// The member restarts with the member list of a larger cluster.
     Grow,
@@ -86,8 +86,8 @@ pub struct Label {
 struct Effect {
     /// Number of the member state after the event.
     to: u32,
-    /// Begin and end of the range in `World::sent_once` with the messages that the member sends
-    /// only once, at this event.
+    /// Start and end of a range in `World::sent_once`. The range holds the messages that the member
+    /// sends only once, at this event.
     sent_once: (u32, u32),
     /// As in [`Label`].
     crash_point: u8,
@@ -99,8 +99,8 @@ struct Effect {
 pub struct Successor {
     /// The cluster state.
     pub row: Row,
-    /// The fingerprint of the state. Renaming the members does not change it, unless the search
-    /// treats them as different ([`Setup::is_symmetric`]).
+    /// The fingerprint of the state. If [`Setup::is_symmetric`] is set, renaming the members does
+    /// not change it.
     pub hash: u128,
     /// Identifies the event that began the step, among those that are possible in the previous
     /// state.
@@ -199,7 +199,8 @@ impl World {
     /// Numbers of the messages that the other members sent to `member` at their first start.
     ///
     /// If members send introductions ([`Setup::has_introductions`]), each message gets the
-    /// introduction that its sender would send in `row`. If `with_introductions` is false, the
+    /// introduction that its sender would send in `row`. An introduction identifies the sender's
+    /// disk, and lists the memberships that the sender knows. If `with_introductions` is false, the
     /// messages have no introductions, and `member` keeps what it knew about the senders.
     pub(crate) fn startup_messages(
         &mut self,
@@ -338,8 +339,9 @@ impl World {
     }
 
     fn intern_ghost(&mut self, ghost: Ghost) -> u32 {
-        // All parts of a history determine its number. In coarse steps, the fingerprints for the
-        // search leave out the parts that make no difference: see `Ghost::hash`.
+        // The number of a history is looked up by a hash of all its parts. In coarse steps, the
+        // separate fingerprints for the search leave out the parts that make no difference: see
+        // `Ghost::hash`.
         let own = ghost.hash(&self.renamings[0], true);
         if let Some(&id) = self.ghost_ids.get(&own) {
             return id;
@@ -441,8 +443,8 @@ impl World {
     /// Whether the disk of a member may be replaced now. The first replacement may come at any time
     /// if the cluster does not grow. Any other replacement has to wait until the other members have
     /// recovered: each one that has stored a membership must have all committed entries, and its
-    /// settled membership must contain the incarnation of its current directory. Without this wait,
-    /// too few members might still have the committed entries.
+    /// settled (committed) membership must list it with its current disk. Without this wait, too
+    /// few members might still have the committed entries.
     pub(crate) fn may_replace_disk(&self, row: &Row, member: usize) -> bool {
         let ghost = self.ghost(row);
         let is_recovered = |other: usize| {

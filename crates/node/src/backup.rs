@@ -1,7 +1,8 @@
 //! Launches a backup of a cluster: the agent that copies log and snapshots
 //! ([`cluster::cluster_backup`]), with a driver and an archive of its own.
 //!
-//! A backup has the directories of a node, so that a node can start from them.
+//! A backup uses the same directory layout as a node, so that a node can start from the backup's
+//! directories.
 
 use cluster::cluster_backup::{self, ClusterBackup, Report};
 use cluster::config::ConfigError;
@@ -50,8 +51,8 @@ pub fn launch(
     launch_with(config, backup, report, ports, now)
 }
 
-/// The options of the agent that makes the copies, as far as they follow from `config`. The
-/// endpoints of the members are still missing.
+/// Derives the options of the backup agent from `config`. The caller still has to set
+/// `consensus_endpoints`, the endpoints of the members.
 ///
 /// # Errors
 /// See [`ConfigError`].

@@ -150,7 +150,7 @@ impl Config {
         self.archive_client.response_stream_id = first.saturating_add(option);
     }
 
-    /// The current values, by property name, of all option groups in which
+    /// Returns current option values by property name. Includes each group of options in which
     /// [`Settings`](crate::Settings) derives at least one value.
     #[must_use]
     pub fn derived_values(&self) -> BTreeMap<&'static str, String> {
@@ -226,7 +226,8 @@ impl Config {
     pub fn read_secrets(&mut self, read: ReadFile<'_>) -> io::Result<()> {
         self.archive.access.secret.read(read)?;
         self.cluster_access.secret.read(read)?;
-        // Copies nothing else, because the program may have changed other options of the parts.
+        // Copies only the secret. `copy_shared_options` would overwrite other options that the
+        // program may have changed.
         self.copy_secret();
         Ok(())
     }
@@ -244,7 +245,7 @@ impl Config {
     ///
     /// - The archive needs a secret if its access is restricted in any way. The parts of the node
     ///   are clients of the archive too, and have to record and truncate the log.
-    /// - The cluster needs a secret only if it admits no client that lacks the secret.
+    /// - The cluster needs a secret only if it requires the secret from every client.
     pub(crate) fn check_access(&self) -> Result<(), SettingError> {
         let check = |property, access: Option<Access>, secret: &Secret, file: &str| match access {
             Some(access) if !secret.is_set() => {
@@ -262,8 +263,9 @@ impl Config {
         check("coracle.cluster.access", restricted, &cluster.secret, file)
     }
 
-    /// Checks that the archive syncs if old snapshots are removed. Otherwise a power cut could lose
-    /// the newest snapshots after the older ones and the log were deleted for good.
+    /// If old snapshots are to be removed, checks that the archive syncs its files to disk.
+    /// Otherwise a power cut could lose the newest snapshots after the older ones and the log were
+    /// deleted for good.
     pub(crate) fn check_retention(&self) -> Result<(), SettingError> {
         let (keep, storage) = (self.cluster.snapshots.keep, &self.archive.storage);
         let levels = [storage.file_sync_level, storage.catalog_file_sync_level];

@@ -1,9 +1,9 @@
 //! Ports that stay reserved for this driver while none of its channels uses them.
 //!
 //! The kernel may give any free port of its ephemeral range to a socket that asks for port 0. But a
-//! cluster member that closes its ingress for an election needs the same port afterwards. Until
-//! then a placeholder holds the port. It is a socket that is connected to itself, so the kernel
-//! refuses datagrams of other senders as if the port were closed.
+//! cluster member that closes its ingress for an election needs the same port afterwards. In the
+//! meantime a placeholder holds the port. A placeholder is a socket that is connected to itself, so
+//! the kernel refuses datagrams of other senders as if the port were closed.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

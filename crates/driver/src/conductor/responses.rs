@@ -15,8 +15,8 @@ use crate::refusal::Refusal;
 /// keeps the endpoint of the responses open. It sends no messages, so it has the shortest terms
 /// that the MTU allows, even if the channel gives a term length.
 ///
-/// `None` if the usual term length applies: for other publications, and for a prototype whose
-/// channel gives a start position.
+/// Returns `None` if the usual term length applies. That is the case for other publications, and
+/// for a prototype whose channel gives a start position.
 pub(super) fn prototype_term_length(parameters: &PublicationParameters, mtu: i32) -> Option<i32> {
     let is_prototype =
         parameters.is_response && parameters.response_correlation_id == Some(PROTOTYPE);
@@ -42,7 +42,7 @@ impl Conductor {
             return Ok(());
         };
         // Over IPC, the image of the requests has the same id as the publication of the requests.
-        // As in Aeron, responses need no `control-mode=response` then.
+        // In this case, as in Aeron, the response channel does not need `control-mode=response`.
         if is_ipc && self.publications.get(&id).is_some_and(PublicationRecord::is_ipc) {
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! The session ids that the driver assigns.
 
-/// Assigns ascending session ids from a random start, without those of a reserved range.
+/// Assigns ascending session ids from a random start, and skips a reserved range.
 #[derive(Clone, Debug)]
 pub(crate) struct SessionIds {
     next: i32,

@@ -80,8 +80,9 @@ fn buffer_warnings(
     })
 }
 
-/// Checks that a channel can share the sockets of `existing`: it requests the buffer lengths of the
-/// sockets, or none. If `existing` requests none, its sockets have the driver's default lengths.
+/// Checks that the channel `udp` can share the sockets of `existing`. Each buffer length that `udp`
+/// requests must equal that of the sockets. If `existing` requests no lengths, its sockets have the
+/// driver's default lengths.
 pub(super) fn check_buffer_lengths(
     udp: &UdpChannel,
     existing: &UdpChannel,
@@ -110,7 +111,7 @@ pub(super) fn check_buffer_lengths(
 
 impl Conductor {
     /// Buffer lengths of the sockets of a channel, for the metadata of its logs. The driver does
-    /// not know the largest lengths that the system grants, so they are 0.
+    /// not know the largest lengths that the system grants, so the fields for these maximums are 0.
     pub(super) fn socket_lengths(&self, udp: &UdpChannel) -> SocketLengths {
         let (given, config) = (&udp.parameters, &self.config.sockets);
         let system = self.network.default_buffer_lengths().ok();
@@ -163,10 +164,11 @@ impl Conductor {
     }
 
     /// Closes endpoints that prevent a socket with these options from being bound, if no client
-    /// uses them and their data is no longer needed. Returns what still prevents it.
+    /// uses them and their data is no longer needed. Returns the conflict that remains.
     fn close_conflicting_endpoints(&mut self, options: &SocketOptions, now: Now) -> PortConflict {
         let mut conflict = PortConflict::None;
-        // The endpoints with conflicting sockets. `true`: all these sockets are closing already.
+        // Lists the endpoints with conflicting sockets. The flag is true if all conflicting sockets
+        // of the endpoint are closing already.
         let receiving = self.receive_endpoints.iter();
         let receiving: Vec<(EndpointId, bool)> = receiving
             .filter_map(|(id, record)| Some((*id, record.is_conflict_closing(options)?)))

@@ -16,19 +16,20 @@ use runtime::background::Job;
 use runtime::files::Mapping;
 use wire::frame::DATA_HEADER_LENGTH;
 
-/// Number of bytes that are reserved ahead of the stream. The job also touches the pages, because
-/// the first access to a page takes microseconds, and publishers would have to wait for it.
+/// Number of bytes that are reserved ahead of the stream. The background job that reserves them
+/// also touches their pages, because the first access to a page takes microseconds, and publishers
+/// would have to wait for it.
 pub(crate) const RESERVED_AHEAD: i64 = 1 << 20;
 /// Number of bytes that are reserved when a log is created. Subscribers and the sender read the
 /// length of the first frame before it is written, and a load needs disk space too. If space is
 /// scarce, the log of a new image gets [`RESERVED_AHEAD`] bytes instead.
 pub(crate) const RESERVED_AT_START: i64 = 2 * PAGE;
-/// Smallest range that is reserved by a job of its own, in bytes. With smaller ranges, each stream
+/// Smallest range for which a job is started, in bytes. With smaller ranges, each stream
 /// would cause more jobs.
 const STEP: i64 = 256 << 10;
 /// Space is scarce if fewer bytes than this are free. Free space is checked only once a second and
-/// for each new log. The limit is high enough that other processes are unlikely to fill the file
-/// system between two checks.
+/// for each new log. This threshold is high enough that other processes are unlikely to fill the
+/// file system between two checks.
 pub(crate) const SCARCE_BELOW: u64 = 2 << 30;
 
 /// The part of a log that has disk space, as positions of its stream.
@@ -87,7 +88,7 @@ impl ReservedSpace {
 
     /// Returns the next range of the file to reserve for a stream that is at `position`. The caller
     /// must start a job for this range, and report the outcome. Returns `None` if nothing is due,
-    /// while a job is running, and after a failure until the retry.
+    /// while a job is running, and after a failure until `retry` is called.
     pub(crate) fn begin_reservation(
         &mut self,
         position: i64,
@@ -96,8 +97,8 @@ impl ReservedSpace {
         if self.reserved >= self.end || self.pending.is_some() || self.has_failed {
             return None;
         }
-        // A short log is reserved only if its stream waits for space. Otherwise the job would cost
-        // more than it saves.
+        // A log with terms of at most `RESERVED_AHEAD` bytes is reserved only if its stream waits
+        // for space. Otherwise the job would cost more than it saves.
         let is_due = waits_for_space || position > self.start && self.term_length > RESERVED_AHEAD;
         if !is_due {
             return None;

@@ -7,7 +7,7 @@ use super::untethered::{UntetheredAction, UntetheredPhase, UntetheredTimeouts};
 use crate::shared::valid_position;
 
 /// One subscriber of a publication or an image. The stream waits for attached subscribers. An
-/// untethered subscriber is detached while it rests (see `untethered.rs`).
+/// untethered subscriber is detached during its resting phase (see `untethered.rs`).
 pub(crate) struct Subscriber {
     /// Registration id of its subscription.
     pub(crate) subscription: i64,

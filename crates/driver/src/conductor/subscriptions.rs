@@ -250,9 +250,9 @@ impl Conductor {
         }
     }
 
-    /// Allocates the position counter of a subscriber that joins at the position `start`. The
-    /// subscriber joins an image from the network or a publication of this driver, whose id is
-    /// `image`.
+    /// Allocates the position counter of a subscriber that joins at the position `start`. `image`
+    /// is the id of what the subscriber joins: an image from the network, or a publication of this
+    /// driver.
     pub(super) fn allocate_subscriber(
         &mut self,
         subscription: i64,
@@ -277,7 +277,7 @@ impl Conductor {
             reference: image,
         };
         // A subscriber of a publication of this driver has the timeouts of the publication, as in
-        // Aeron, unless the channel of the subscription gives any.
+        // Aeron, unless the channel of the subscription sets an untethered timeout.
         let publication = self.publications.get(&image);
         let has_own_timeouts = record.untethered != UntetheredParameters::default();
         let timeouts = publication.filter(|_| !has_own_timeouts).map_or_else(
@@ -394,8 +394,8 @@ impl Conductor {
                         continue;
                     };
                     if let Ok(mut counter) = self.proxy.counters.writer(id) {
-                        // First moves the subscriber forward. Otherwise its old position could be
-                        // the slowest, and so the join position.
+                        // First moves the subscriber forward. Otherwise it could be the slowest
+                        // subscriber, and its old position would become the join position.
                         counter.set_release(record.consumer_position());
                         counter.set_release(record.join_position());
                     }

@@ -1,5 +1,5 @@
-//! Options for artificial loss: which received data the driver drops, to test programs. Aeron's C
-//! driver has the same options.
+//! Options for artificial loss: they select the received data that the driver drops, so that
+//! applications can be tested under loss. Aeron's C driver has the same options.
 
 use std::num::NonZeroU32;
 use std::str::FromStr;
@@ -62,14 +62,14 @@ impl InterceptorConfig {
     }
 }
 
-/// What drops received data.
+/// A filter that drops some of the received data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interceptor {
     /// Drops datagrams at random.
     Loss,
-    /// Drops one range of a term. If the sender then repeats the data, the data passes.
+    /// Drops one range of a term. Retransmitted data is not dropped.
     FixedLoss,
-    /// Drops several ranges of a term, at regular distances. Here too, repeated data passes.
+    /// Drops several ranges of a term, at regular distances. Retransmitted data is not dropped.
     MultiGapLoss,
 }
 

@@ -44,7 +44,7 @@ impl AgentConfig {
     }
 }
 
-/// The number of the CPU to which a thread is pinned; `None` if the thread may run on any.
+/// The number of the CPU to which a thread is pinned; `None` if the thread may run on any CPU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CpuAffinity(pub Option<usize>);
 

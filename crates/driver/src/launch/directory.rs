@@ -114,7 +114,8 @@ fn is_active(config: &Config, files: &dyn Files, lock_path: &Path, now: Now) -> 
     previous.heartbeat_ms != HEARTBEAT_CLOSED && age <= config.timeouts.driver.as_millis()
 }
 
-/// Whether `cnc.dat` has no version yet, and is so new that its driver may still write it.
+/// Whether `cnc.dat` has no version yet, and is so new that its driver may still be initialising
+/// it.
 fn is_starting(config: &Config, files: &dyn Files, now: Now) -> bool {
     let path = config.directory.path.join(cnc::FILE_NAME);
     let Ok(Some(_)) = files.entry(&path) else { return false };

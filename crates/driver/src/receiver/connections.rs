@@ -36,8 +36,8 @@ struct Connection {
 /// The connections of one image.
 pub(crate) struct Connections {
     list: Vec<Connection>,
-    /// Number of transports of the endpoint. `list` has only those through which the stream has
-    /// arrived so far.
+    /// Number of transports of the endpoint. `list` has only the transports through which the
+    /// stream has arrived so far.
     transport_count: usize,
 }
 

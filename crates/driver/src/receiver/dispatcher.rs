@@ -142,7 +142,7 @@ impl Dispatcher {
     /// Handles a setup of a session.
     ///
     /// # Errors
-    /// The number of sessions, if the stream has reached its session limit.
+    /// The stream has reached its session limit. The error holds the number of sessions.
     pub(crate) fn on_setup(&mut self, stream: i32, session: i32) -> Result<DispatchAction, usize> {
         match self.sessions.get(&(stream, session)) {
             Some(SessionState::Active) => return Ok(DispatchAction::PassToImage),

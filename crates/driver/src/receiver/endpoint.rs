@@ -58,7 +58,8 @@ pub(crate) struct EndpointSettings {
     pub(crate) group_tag: Option<i64>,
     /// Largest number of images per stream.
     pub(crate) session_limit: i32,
-    /// Largest number of datagrams taken from a socket in one pass, if there are few images.
+    /// Largest number of datagrams taken from a socket in one pass. The limit is raised for an
+    /// endpoint with many images (see `datagrams_per_poll`).
     pub(crate) batch: usize,
 }
 
@@ -123,8 +124,9 @@ impl ReceiveEndpoint {
         }
     }
 
-    /// Writes times of reception into each message: the receiver's time at `offset`, and the host's
-    /// time at `media_offset`. For the host's time, the sockets must record when datagrams arrive.
+    /// Makes the endpoint write receive timestamps into each message: at `offset` the time when the
+    /// receiver agent read it, and at `media_offset` the time when it arrived at the host. For the
+    /// second timestamp, the sockets must record when datagrams arrive.
     pub(crate) fn with_time_stamps(
         mut self,
         offset: Option<TimestampOffset>,
@@ -272,7 +274,8 @@ impl ReceiveEndpoint {
                 handler.on_datagram(&datagram);
             };
             let socket = &mut transport.socket;
-            // Without artificial loss, there is no check for each datagram.
+            // Matching here, once per poll, saves a check per datagram if no artificial loss is
+            // configured.
             let received = match &mut loss {
                 None => socket.receive(limit, &mut on_datagram),
                 Some(loss) => socket.receive(limit, &mut |datagram| {

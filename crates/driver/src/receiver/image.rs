@@ -73,8 +73,8 @@ pub(crate) struct ReceiverImage {
     reporter: LossReporter,
     status: StatusPlan,
     state: ImageState,
-    /// The largest receiver window, in bytes. Data that is more than this behind the position of
-    /// the last status message does not show that the stream is alive.
+    /// The largest receiver window, in bytes. A datagram that lies more than this many bytes behind
+    /// the position of the last status message does not keep the image from timing out.
     window_max: i32,
     /// Below this position the log holds frames or zeros; above it, data from three terms ago.
     clean_position: i64,
@@ -173,8 +173,8 @@ impl ReceiverImage {
             ImageChange::SetResponseSession { session } => {
                 self.response_session = session;
                 if session.is_some() {
-                    // The session id is sent with the next periodic status message, which is now
-                    // due at once.
+                    // The session id is sent together with periodic status messages. This makes the
+                    // next one due at once.
                     self.status.sent_at = None;
                 }
             }
@@ -347,8 +347,9 @@ impl ReceiverImage {
                 return done + 1;
             }
         }
-        // `next_deadline` waits for the whole timeout. A pass that runs earlier for another reason
-        // sends a status message that is due soon, so that an idle thread wakes up less often.
+        // `next_deadline` waits for the whole timeout. But if a pass runs for another reason in the
+        // last quarter of the timeout, it sends the status message early. So an idle thread wakes
+        // up less often.
         let interval_min = Nanos(self.settings.status_timeout.0 / 4 * 3);
         let is_periodic = self.status.sent_at.is_none_or(|sent| sent + interval_min <= now);
         if is_periodic || self.status.is_due {

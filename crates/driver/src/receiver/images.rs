@@ -25,7 +25,8 @@ impl ReceiverImage {
 }
 
 impl Images {
-    /// The index of an image; as an error, the index where it has to be inserted.
+    /// Returns the index of the image with this key. If there is none, `Err` holds the index at
+    /// which to insert it.
     fn index_of(&self, key: Key) -> Result<usize, usize> {
         match self.list.get(self.recent) {
             Some(image) if image.key() == key => Ok(self.recent),

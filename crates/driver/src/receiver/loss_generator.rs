@@ -1,5 +1,5 @@
-//! Artificial loss, to test programs: decides which received datagrams the receiver and the sender
-//! drop.
+//! Artificial loss, for testing applications. Decides which incoming datagrams are dropped by the
+//! receiver agent and by the sender agent.
 //!
 //! The decisions depend only on the options and on the datagrams that the caller passes in.
 

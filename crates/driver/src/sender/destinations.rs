@@ -108,7 +108,8 @@ impl Destinations {
     /// A dynamic destination is recognised by its receiver id and port. Both are compared, because
     /// a subscription with several destinations receives on several ports with one receiver id. If
     /// the destination has a new IP address, data goes there from now on. A destination added by
-    /// command gets its receiver id from the status messages from its address.
+    /// command takes its receiver id from status messages whose source is the destination's
+    /// address.
     pub(crate) fn on_status_message(
         &mut self,
         receiver_id: i64,

@@ -26,8 +26,8 @@ use crate::time_stamps::TimeStamps;
 /// Term length, in bytes, for checking a frame whose publication is unknown. It is the longest that
 /// Aeron allows, so that no valid frame fails the check.
 const TERM_LENGTH_UNKNOWN: i32 = 1 << 30;
-/// Number of datagrams after which a poll stops reading, so that received datagrams do not delay
-/// data. Endpoints with many publications read more.
+/// Number of datagrams after which a poll stops reading, so that reading does not delay the sending
+/// of data. Endpoints with many publications read more.
 const RECEIVE_BATCH: usize = 64;
 
 /// Maximum number of destinations in one call of [`Socket::send`]. It sets the length of arrays on
@@ -101,7 +101,8 @@ impl SendTransport {
     }
 
     /// Counts the bytes of `sent` datagrams. Each destination gets all of `datagrams` before the
-    /// next destination gets any, so `sent` may exceed their number.
+    /// next destination gets its first one. `sent` is the total for all destinations, so it may
+    /// exceed `datagrams.len()`.
     fn count_bytes_to_all(&self, sent: usize, datagrams: &[&[u8]]) {
         if sent == 0 {
             return;
@@ -126,10 +127,10 @@ impl DatagramSender for SendTransport {
 }
 
 impl SendTransport {
-    /// For a multi-destination channel, returns the number of datagrams that every destination got.
-    /// Destinations with an error do not count, so that they do not hold up the others. For other
-    /// channels, an error means that no datagram was accepted. Without any destination, the
-    /// datagrams are dropped and count as accepted.
+    /// Sends the datagrams without adding time stamps. For a multi-destination channel, returns the
+    /// number of datagrams that every destination got. Destinations with an error do not count, so
+    /// that they do not hold up the others. For other channels, an error means that no datagram was
+    /// accepted. Without any destination, the datagrams are dropped and count as accepted.
     fn send_unchanged(&mut self, datagrams: &[&[u8]]) -> usize {
         match &self.destinations {
             Destinations::Connected { .. } => self.send_to(None, datagrams).unwrap_or(0),
@@ -185,22 +186,23 @@ pub(crate) struct SendEndpoint {
     /// When the last valid status message arrived, or `name` was last resolved. If neither has
     /// happened at the first check for silent receivers, that check stores its own time here.
     last_status: Option<Nanos>,
-    /// How often this host had refused segmented messages by the last call of `on_timer`: see
-    /// [`Socket::refused_segments`]. The system counter `ShortSends` includes these refusals.
+    /// The value of [`Socket::refused_segments`] at the last call of `on_timer`: how often the
+    /// local kernel has refused a send with UDP segmentation offload. The system counter
+    /// `ShortSends` includes these refusals.
     refused_segments: u64,
     /// Datagrams that the receiver's host has refused.
     refusals: Refusals,
     /// Index of the publication that sends first in the next pass. It may exceed the number of
     /// publications, and is then used modulo that number.
     next_publication: usize,
-    /// Datagrams of the current poll; empty between polls. The field only keeps the allocated
-    /// memory.
+    /// Datagrams of the current poll; empty between polls. The vector is a field only so that its
+    /// allocation is reused.
     inbox: Vec<CopiedDatagram>,
     system: SystemCounters,
 }
 
 impl SendEndpoint {
-    /// `sockets`: the socket that sends, and [`SendEndpoint::control`].
+    /// `sockets` holds the socket that sends, and the socket for [`SendEndpoint::control`].
     pub(crate) fn new(
         id: EndpointId,
         sockets: (Box<dyn Socket>, Option<Box<dyn Socket>>),

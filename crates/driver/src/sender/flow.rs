@@ -189,8 +189,7 @@ impl FlowControl {
         }
     }
 
-    /// Number of receivers from which the lowest limit is taken; 0 if the fastest receiver sets the
-    /// limit.
+    /// Number of receivers that min or tagged flow control tracks. Always 0 for max flow control.
     pub(crate) fn receiver_count(&self) -> usize {
         match &self.strategy {
             Strategy::Max => 0,

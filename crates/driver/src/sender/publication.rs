@@ -20,10 +20,11 @@ use super::setups::Setups;
 use crate::shared::PublicationShared;
 use crate::system::SystemCounters;
 
-/// Longest time between a datagram and the next heartbeat.
+/// Longest time from the last data or heartbeat that was sent to the next heartbeat.
 const HEARTBEAT_INTERVAL: Nanos = Nanos::from_millis(100);
-/// Shortest time between a datagram and the next heartbeat. A pass that runs anyway sends all
-/// heartbeats that are due soon, so that an idle thread wakes up once for many streams.
+/// Shortest time from the last data or heartbeat to the next heartbeat. After this time, a pass
+/// that runs for another reason sends the heartbeat early. So an idle thread wakes up once for many
+/// streams.
 const HEARTBEAT_INTERVAL_MIN: Nanos = Nanos::from_millis(75);
 /// Interval at which limits and receivers are checked while nothing is sent.
 const IDLE_CHECK_INTERVAL: Nanos = Nanos::from_millis(1);
@@ -105,7 +106,7 @@ impl Default for Batch {
 }
 
 impl Batch {
-    /// Adds datagrams up to the first padding or the end of the term, at most `count_max`.
+    /// Adds at most `count_max` datagrams, and stops at the first padding or the end of the term.
     /// `first` is the scan of the first datagram, which the caller has made already.
     fn fill(
         &mut self,
@@ -504,7 +505,7 @@ impl SenderPublication {
         self.receivers.len() != before
     }
 
-    /// Sends a range of the log again, as far as the sender has already sent it. Does nothing if
+    /// Retransmits a range of the log, but nothing beyond the sender position. Does nothing if
     /// the range is too old.
     fn resend(&self, range: TermRange, output: &mut dyn DatagramSender) {
         let shape = &self.shared.shape;

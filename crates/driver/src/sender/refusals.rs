@@ -1,8 +1,9 @@
 //! Detects that the host of a receiver refuses datagrams, because no socket is bound to their port
 //! (ICMP port unreachable). The process of the receiver has then probably ended.
 //!
-//! A firewall can refuse datagrams too, so clients only get an event. The publication stays
-//! connected until no status message has arrived for the length of the connection timeout.
+//! A firewall can refuse datagrams too, so the driver only notifies its clients and does not
+//! disconnect the publication. The publication stays connected until no status message has arrived
+//! for the length of the connection timeout.
 
 use std::net::SocketAddr;
 
@@ -22,7 +23,7 @@ pub(crate) struct Refusals {
 
 impl Refusals {
     /// `count` is the number of datagrams that were refused so far. Returns true if a refusal has
-    /// to be reported: the first one at all, and the first one after each status message.
+    /// to be reported: the very first one, and the first one after each status message.
     pub(crate) fn on_count(&mut self, count: u64) -> bool {
         let is_new = std::mem::replace(&mut self.count, count) != count;
         is_new && !std::mem::replace(&mut self.is_refused, true)

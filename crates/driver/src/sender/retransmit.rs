@@ -44,7 +44,8 @@ impl Slot {
 /// What to do about a NAK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NakAction {
-    /// Nothing: the range is empty, begins outside of the term, or begins in a range with a slot.
+    /// Nothing: the range is empty, begins outside of the term, or begins in another range that
+    /// already has a slot.
     Ignore,
     /// Retransmit this range now.
     Resend(TermRange),
@@ -64,8 +65,8 @@ pub(crate) struct Retransmits {
 }
 
 impl Retransmits {
-    /// `is_group`: whether the publication may have several receivers. Only then `slot_count`
-    /// applies.
+    /// `is_group`: whether the publication may have several receivers. If not, there is one slot,
+    /// and `slot_count` is ignored.
     pub(crate) fn new(slot_count: usize, is_group: bool, delay: Nanos, linger: Nanos) -> Self {
         let slot_count = if is_group { slot_count.max(1) } else { 1 };
         Self { slots: vec![Slot::Free; slot_count], delay, linger, is_group }

@@ -1,11 +1,12 @@
-//! When a publication sends its setups. A receiver can join only after a setup.
+//! Decides when a publication sends its setup frames. A receiver can join the stream only after it
+//! has received a setup.
 
 use runtime::Nanos;
 
 /// Interval between the first setups. Receivers are often created at the same time as the
 /// publication, and would miss a single setup.
 const FIRST_INTERVAL: Nanos = Nanos::from_millis(2);
-/// Number of setups at the first interval.
+/// Number of setups that are sent `FIRST_INTERVAL` apart.
 const FIRST_SETUPS: u32 = 10;
 /// Interval between the setups after the first ones. After [`EAGER_SETUPS`] setups, this interval
 /// applies only while a receiver asks for a setup.

@@ -133,8 +133,8 @@ impl CountersManager {
         true
     }
 
-    /// A writer of a record that is in use. For counters of the driver whose writer was not kept,
-    /// and for values that the driver sets on behalf of a client.
+    /// Creates a writer for an allocated counter. The driver uses this if it has not kept the
+    /// writer of one of its own counters, or to set a value on behalf of a client.
     ///
     /// # Errors
     /// [`CounterError::NotAllocated`].

@@ -122,8 +122,8 @@ impl CountersReader {
     /// The writer of a counter that is in use for this registration.
     ///
     /// The caller must own the counter and call this only once. Two writers would overwrite each
-    /// other's changes, and this function does not detect a second writer. Only toggles may have
-    /// two: see [`Counter::replace`].
+    /// other's changes, and this function does not detect a second writer. Only toggles (counters
+    /// through which a tool requests an action) may have two writers: see [`Counter::replace`].
     ///
     /// # Errors
     /// Not in use, or in use for another registration.
@@ -132,8 +132,9 @@ impl CountersReader {
         Ok(Counter { record: self.value_record(index), id })
     }
 
-    /// A writer of any counter in use, without a check of its registration id. Used by the driver,
-    /// and by clients for toggles and for counters that the driver has just named in a response.
+    /// A writer of any counter in use, without a check of its registration id. The driver uses this
+    /// function. Clients use it only for toggles, and for counters whose id they have just received
+    /// from the driver.
     ///
     /// A client must own the counter and call this only once, except for toggles: see
     /// [`Counter::replace`].
@@ -199,7 +200,7 @@ impl CountersReader {
 
     /// The label of the metadata record at this offset.
     fn label_at(&self, at: usize) -> String {
-        // Acquire: pairs with the release store of the length where a label is changed in place.
+        // Acquire: pairs with the release store of the length in `append_label` and `set_label`.
         let length = self.metadata.load_i32_acquire(at + LABEL_LENGTH_OFFSET);
         let mut text = [0; LABEL_LENGTH_MAX];
         let text = &mut text[..usize::try_from(length).unwrap_or(0).min(LABEL_LENGTH_MAX)];

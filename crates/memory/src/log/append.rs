@@ -136,9 +136,9 @@ impl LogBuffer {
         Claim { term, offset, length, position, is_open: true }
     }
 
-    /// Adds `framed` bytes, the length of the message with headers and alignment, to the tail.
-    /// Returns the buffer and the id of the term, and the offset of the claimed space in this term.
-    /// `length` is the length of the message alone.
+    /// Claims space by adding `framed` to the tail counter. `framed` is the length of the message
+    /// with headers and alignment. Returns the buffer and the id of the term, and the offset of the
+    /// claimed space in this term. `length` is the length of the message alone.
     #[inline(always)]
     pub(super) fn claim_range(
         &self,

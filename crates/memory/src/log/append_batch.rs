@@ -72,8 +72,8 @@ impl LogBuffer {
         let first_length = self.single_length(&[prefix, first])?;
         let in_term = self.term_length() - position.term_offset(self.term_length());
         // If another publisher claims space first, the batch begins after `position`, and may end
-        // beyond `limit`. The driver leaves room for one message of maximum length there, so a
-        // batch must not be longer than that.
+        // beyond `limit`. The driver leaves room beyond `limit` for only one message of maximum
+        // length, so a batch must not be longer than that.
         let room = i64::from(in_term.min(self.message_length_max()));
         let room = i32::try_from(room.min(limit.0.saturating_sub(position.0))).unwrap_or(0);
         let mut framed_length = align_frame(first_length + HEADER_LENGTH);

@@ -57,8 +57,8 @@ impl LogBuffer {
 
     /// Like [`LogBuffer::read`], with a handler that controls how the read continues.
     ///
-    /// `commit` may store the position that it gets, although the read continues: `handler` has
-    /// returned, and no longer borrows the bytes before that position.
+    /// `commit` may store the position that it gets while the read is still in progress. This is
+    /// safe because `handler` has returned, and no longer borrows the bytes before that position.
     #[inline]
     pub fn read_controlled(
         &self,

@@ -42,8 +42,8 @@ pub struct ScannedFrames<'a> {
 }
 
 impl ScannedFrames<'_> {
-    /// Scans for frames that fit into `limit` bytes and follow those found so far. Finds nothing
-    /// after padding, or at the end of the term.
+    /// Continues the scan after the frames found so far, and takes as many frames as fit into
+    /// `limit` bytes. Finds nothing after padding, or at the end of the term.
     pub fn scan_next(&mut self, limit: usize) -> Scan {
         if self.has_padding {
             return Scan::default();
@@ -83,8 +83,8 @@ impl LogBuffer {
     /// Passes the bytes of a [`Scan`] at `position` to `send`, without copying them.
     ///
     /// Publishers do not overwrite these bytes meanwhile, because the publisher limit is less than
-    /// a term ahead of the sender's position. Other bytes may change at any time: if the range does
-    /// not consist of published frames, `send` gets a copy.
+    /// a term ahead of the sender's position. Bytes outside of published frames may change at any
+    /// time. So if the range does not consist of published frames, `send` gets a copy.
     ///
     /// # Panics
     /// When the range does not lie in one term.

@@ -20,7 +20,7 @@ pub enum Unblocked {
 }
 
 impl LogBuffer {
-    /// Unblocks the log at `blocked`, a position that consumers have not passed for too long.
+    /// Unblocks the log at `blocked`, a position at which consumers have been stuck for too long.
     /// Called by the driver's conductor only.
     pub fn unblock(&self, blocked: Position) -> Unblocked {
         let term_id = self.term_id_at(blocked);
@@ -50,8 +50,9 @@ impl LogBuffer {
         if length > 0 || begin >= end {
             return Unblocked::No;
         }
-        // A publisher died between its claim and the first byte. The hole ends at the next frame,
-        // or at the end of the claimed space. Frames begin at multiples of 32 bytes.
+        // A publisher died after it had claimed space, but before it wrote anything. The hole ends
+        // at the next frame, or at the end of the claimed space. Frames begin at multiples of 32
+        // bytes.
         let hole = (begin..end).step_by(32).take_while(|&at| length_at(term, at) == 0).count() * 32;
         let hole_end = (begin + hole).min(end);
         // Checks the hole again, backwards as Aeron does, because a slow publisher may have begun

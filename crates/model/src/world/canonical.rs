@@ -1,5 +1,7 @@
 //! Fingerprints of cluster states. States that differ only in the ids of the members have the same
-//! fingerprint. The parent module explains rows, renamings, ghosts and late messages.
+//! fingerprint. A *row* is a cluster state, and a *renaming* is a permutation of the member ids.
+//! The *ghost* is the history of the cluster. A *late* message may arrive after its sender has
+//! changed state.
 
 use super::{MEMBERS_MAX, ROW_LENGTH, Row, UNUSED, World};
 use crate::hash::{Renaming, mix};
@@ -7,15 +9,15 @@ use crate::member::MemberState;
 
 impl World {
     /// The fingerprint of a state: the lowest under all renamings of its members. With more than
-    /// three members, only renamings that sort them by rank are tried.
+    /// three members, only renamings that sort them by rank are tried. The rank of a member is a
+    /// hash of its properties that do not depend on member ids.
     pub fn canonical(&mut self, row: &Row) -> u128 {
         // True for up to three members.
         if self.keeps_all_hashes() {
             let all = 0..self.renamings.len();
             return all.map(|renaming| self.renamed_hash(row, renaming)).min().unwrap_or(0);
         }
-        // The rank is a hash of properties that do not depend on member ids. `order` has rank and
-        // id of each member.
+        // `order` holds the rank and the id of each member.
         let members = self.setup.members;
         let mut order = [(u64::MAX, 0); MEMBERS_MAX];
         for (member, place) in order.iter_mut().enumerate().take(members) {

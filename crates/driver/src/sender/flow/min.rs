@@ -4,7 +4,8 @@ use runtime::Nanos;
 
 use super::ReceiverStatus;
 
-/// A receiver whose limit counts.
+/// A tracked receiver. Only tracked receivers *count*: the lowest of their limits is the limit of
+/// the sender.
 #[derive(Debug)]
 struct Receiver {
     id: i64,
@@ -14,9 +15,9 @@ struct Receiver {
     is_end_of_stream: bool,
 }
 
-/// Keeps the sender at a limit while a new receiver joins. The hold begins when the setup that the
-/// receiver requested is sent. It ends with the receiver's first status message, or after the
-/// receiver timeout.
+/// Keeps the sender's limit from rising while a new receiver joins. The hold begins when the setup
+/// that the receiver requested is sent. It ends with the receiver's first status message, or after
+/// the receiver timeout.
 #[derive(Clone, Copy, Debug)]
 struct Hold {
     /// When the setup was sent.
@@ -157,7 +158,7 @@ impl MinFlow {
 
     pub(super) fn next_deadline(&self) -> Nanos {
         let receivers = self.receivers.iter().map(|receiver| {
-            // 0, because a receiver that has ended is removed in the next pass.
+            // A receiver that has ended gets the time 0, so that the next pass removes it.
             if receiver.is_end_of_stream { Nanos(0) } else { receiver.last_status }
         });
         let holds = self.hold.map(|hold| hold.since);

@@ -78,9 +78,9 @@ fn a_batch_takes_up_at_most_an_eighth_of_a_term() {
     assert_eq!(appended, Ok(TERM as usize / 8 / 64));
 }
 
-/// A message that calls a function before it is read a second time. `append_batch` reads the first
-/// message of a batch once, and each further message twice: its length before the batch claims
-/// space, and its bytes afterwards.
+/// A test message that runs a callback just before it is read for the second time. `append_batch`
+/// reads the first message of a batch once, and each further message twice: its length before the
+/// batch claims space, and its bytes afterwards.
 struct Message<'a> {
     was_read: Cell<bool>,
     /// Called before the second read.
