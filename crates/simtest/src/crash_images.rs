@@ -6,8 +6,8 @@
 //! each image.
 //!
 //! For each image the test checks three things. The directory must open, at the latest when the
-//! heartbeat of the old process has expired. It must have all data that was acknowledged, and only
-//! data that was written.
+//! heartbeat of the old process has expired. The directory must have all data that was
+//! acknowledged, and only data that was written.
 
 mod cluster_records;
 mod fixture;
@@ -36,7 +36,8 @@ const FAILURES_MAX: usize = 3;
 pub enum Outcome {
     /// The content is correct.
     Recovered,
-    /// The directory was refused for this reason, and opened once the old heartbeat had expired.
+    /// The first attempt to open the directory was refused for this reason. A second attempt
+    /// succeeded after the heartbeat of the old process had expired.
     Refused(String),
 }
 
@@ -66,8 +67,9 @@ impl CheckFailure {
 }
 
 /// Recovers an image and checks the result. Arguments: the ports of a process on the host of the
-/// image, the time, and the last mark in the journal before the process ended. A mark is a number.
-/// For most protocols it is the number of known facts, such as acknowledged requests.
+/// image, the time, and the last mark in the journal before the process ended. A mark is a number
+/// that the protocol adds to the journal to show its progress. For most protocols it counts the
+/// facts that are known so far, such as acknowledged requests.
 type ImageCheck = Box<dyn FnMut(&Ports, Now, usize) -> Result<Outcome, String>>;
 
 /// One run of a protocol, and the check of its images.
@@ -161,7 +163,7 @@ pub fn run(selection: &ImageSelection) -> Totals {
     let chosen: Vec<Protocol> =
         PROTOCOLS.iter().copied().filter(|it| it.name.contains(&selection.protocol)).collect();
     for (index, protocol) in chosen.iter().enumerate() {
-        // If a protocol has too few images, the next ones get more.
+        // If a protocol yields fewer images than its share, the later protocols get larger shares.
         let images_left = selection.count.saturating_sub(totals.images());
         let share = images_left.div_ceil((chosen.len() - index) as u64);
         let mut seed = selection.first;
@@ -221,7 +223,8 @@ impl RunCheck<'_> {
                 continue;
             }
             *totals.events_checked.entry(self.protocol.name).or_default() += 1;
-            // At least one image of a power cut after each event, even if `images_left` is 0.
+            // The `+ 1` ensures that at least one image of a power cut is checked after each event,
+            // even if `images_left` is 0.
             let share = images_left.div_ceil((count - number) as u64) + 1;
             for (image, end, cut) in self.cuts(&disk, number, share as usize) {
                 if totals.failures.len() >= self.failures_max {

@@ -78,7 +78,8 @@ impl Fixture {
         let before = self.work().unwrap();
         self.driver.step(self.host.now);
         let after = self.work().unwrap();
-        // If the next deadline had already passed, an agent thread would run without a pause.
+        // The client's next deadline must lie in the future. Otherwise a thread that runs the
+        // client would never sleep.
         assert!(before.and(after).next_deadline > self.host.now.mono);
     }
 

@@ -70,9 +70,9 @@ open_enum! {
         ClientAction = 0,
         /// A service closed it.
         ServiceAction = 1,
-        /// The client sent nothing for the session timeout, or its ingress disconnected. A leader
-        /// that won the first election after its start also closes all open sessions with this
-        /// reason.
+        /// The client sent nothing for the session timeout, or its ingress disconnected. This
+        /// reason is also used when a member becomes leader in its first election since it started,
+        /// because it then closes all open sessions.
         Timeout = 2,
     }
 }

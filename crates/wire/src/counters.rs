@@ -128,7 +128,7 @@ impl CounterTypeId {
     pub const LOCAL_ADDRESS: Self = Self(14);
     /// Number of drivers with which a driver exchanges names.
     pub const RESOLVER_NEIGHBORS: Self = Self(15);
-    /// Number of names that a driver has received from others.
+    /// Number of names that a driver has received from other drivers.
     pub const RESOLVER_CACHE_ENTRIES: Self = Self(16);
     /// Number of receivers that count for flow control.
     pub const FLOW_CONTROL_RECEIVERS: Self = Self(17);
@@ -140,8 +140,8 @@ impl CounterTypeId {
     pub const NAKS_SENT: Self = Self(20);
     /// Whether a driver given by `aeron.driver.resolver.bootstrap.neighbor` has announced its name.
     pub const BOOTSTRAP_NEIGHBOR: Self = Self(21);
-    /// Selects the host that a redirected host name stands for: 0 or 1, or -1 for none. Clients
-    /// write it.
+    /// A redirected host name is one that the driver can resolve to either of two hosts. This
+    /// counter selects the host: 0 or 1, or -1 for neither. Clients write it.
     pub const REDIRECTED_NAME: Self = Self(2001);
 
     /// The name with which the labels of counters of this type begin.

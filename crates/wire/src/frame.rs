@@ -246,8 +246,8 @@ pub fn decode(datagram: &[u8]) -> Result<Frame<'_>, Invalid> {
     })
 }
 
-/// A fast version of [`decode`] for data, the most frequent datagrams. Returns `None` for other and
-/// for invalid datagrams: pass these to [`decode`].
+/// A fast version of [`decode`] for data, the most frequent datagrams. Returns `None` if the
+/// datagram has another type or is invalid: pass such a datagram to [`decode`].
 #[inline]
 #[must_use]
 pub fn decode_data(datagram: &[u8]) -> Option<DataDatagram<'_>> {

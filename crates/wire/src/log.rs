@@ -198,8 +198,8 @@ impl LogKind {
     pub const IMAGE: Self = Self(2);
 }
 
-/// Buffer lengths of the socket of a log, in bytes. Only people read them, to tune the sockets.
-/// Drivers of Coracle write 0 in `os_max_sndbuf` and `os_max_rcvbuf`.
+/// Buffer lengths of the socket of a log, in bytes. They are only informational, to help an
+/// operator tune the sockets. Drivers of Coracle write 0 in `os_max_sndbuf` and `os_max_rcvbuf`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SocketLengths {
     /// Send buffer as configured.

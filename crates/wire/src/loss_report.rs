@@ -155,7 +155,8 @@ mod tests {
             at += entry.encoded_length();
         }
         assert_eq!(entries(&report).collect::<Vec<_>>(), written);
-        // The first entry: 9 bytes of channel, 3 of padding and 10 of source, with two lengths.
+        // Cuts the first entry short. After `CHANNEL_OFFSET` it has a length (4 bytes), the channel
+        // (9), padding (3), another length (4) and the source (10).
         for length in 0..CHANNEL_OFFSET + 4 + 9 + 3 + 4 + 10 {
             assert_eq!(entries(&report[..length]).count(), 0, "{length}");
         }

@@ -245,7 +245,7 @@ impl<'a, T: Body<'a>> Group<'a, T> {
         let decoded = core::iter::from_fn(move || {
             let (count, block_length, version, reader) = wire.as_mut()?;
             *count = count.checked_sub(1)?;
-            // `read` has decoded each entry without an error, so `ok` drops none.
+            // `read` has decoded each entry without an error, so `ok` hides no error here.
             T::read_body(*block_length, *version, reader).ok()
         });
         slice.iter().copied().chain(decoded)

@@ -48,8 +48,8 @@ pub const MARKED_HEADER_LENGTH: usize = 40;
 const UNMARKED_NUMBER_MAX: i64 = 1 << 48;
 /// The largest valid difference between the number and the acknowledged number in a header without
 /// a mark. Most messages without a header exceed this limit, so they are not decoded as if they had
-/// a header. For example, two characters of text, padded with zeros to 8 bytes, are a number above
-/// the limit.
+/// a header. For example, even two characters of text, padded with zeros to 8 bytes, decode to a
+/// number above the limit.
 const UNMARKED_WINDOW_MAX: i64 = 1 << 13;
 
 /// The header of a client's message.
@@ -452,7 +452,8 @@ mod tests {
         let decoded: Vec<_> =
             texts.filter(|range| RequestHeader::decode(&text[range.clone()]).is_some()).collect();
         assert_eq!(decoded, []);
-        // Padded text: the number is `er`, which is too far above the acknowledged number 0.
+        // This text is padded with zeros. Its last two letters, `er`, are decoded as the message
+        // number, which is then too far above the acknowledged number 0.
         let mut field = [0; 32];
         field[..10].copy_from_slice(b"ten letter");
         assert_eq!(RequestHeader::decode(&field), None);

@@ -59,8 +59,8 @@ pub mod to_driver {
 pub mod to_clients {
     /// Length of the trailer after the records.
     pub const TRAILER_LENGTH: usize = 128;
-    /// The tail position after the record that the driver is writing (`i64`). An older record that
-    /// begins more than the capacity before this position may already be overwritten.
+    /// The tail position after the record that the driver is writing (`i64`). An older record may
+    /// already be overwritten if its distance from this position exceeds the capacity.
     pub const TAIL_INTENT_OFFSET: usize = 0;
     /// Tail position: the end of the last complete record (`i64`).
     pub const TAIL_OFFSET: usize = 8;

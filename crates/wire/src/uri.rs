@@ -50,8 +50,8 @@ pub mod key {
     pub const TERM_ID: &str = "term-id";
     /// Offset in bytes at which a publication begins in the term [`TERM_ID`].
     pub const TERM_OFFSET: &str = "term-offset";
-    /// A session id, or `tag:N`, which stands for the session id of the publication whose entity
-    /// tag is N.
+    /// A session id, or `tag:N`, which stands for the session id of the publication that has the
+    /// tag N (the second number in its `tags`).
     pub const SESSION_ID: &str = "session-id";
     /// How long the driver keeps a closed publication after all its data was consumed.
     pub const LINGER: &str = "linger";

@@ -86,8 +86,8 @@ impl ClientProcess {
         };
         Self {
             ports: ports.clone(),
-            // The label seeds the random numbers, so another text would change the runs of all
-            // seeds.
+            // The label "party" seeds the random numbers. Renaming it would change the run of every
+            // seed.
             rng: ports.rng("party"),
             config,
             rate: plan.rate,
@@ -160,7 +160,8 @@ impl ClientProcess {
         let is_too_long_due = oracle.now < oracle.contents.too_long_until && self.rng.chance(0.02);
         // The limit is known once the first session is open.
         if is_too_long_due && connected.messages.longest_message().is_some() {
-            // Too long even for a log with term buffers of 128 KiB, which `change_options` can set.
+            // Too long even for a log with term buffers of 128 KiB, which a member may get when the
+            // test changes its options.
             let message = vec![7; 2 * LONGEST_MESSAGE + 100 + self.rng.below(20_000) as usize];
             let outcome = connected.messages.try_submit(&message);
             let is_refused = matches!(outcome, Err(SubmitError::MessageTooLong { .. }));

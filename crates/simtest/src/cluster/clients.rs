@@ -39,7 +39,7 @@ pub(super) struct Clients {
     clients: BTreeMap<i64, Client>,
     /// By client name: the identifiers of the processes that have used it, the oldest first.
     processes: BTreeMap<i64, Vec<i64>>,
-    /// Length of every fourth message in bytes; `None` for the usual lengths.
+    /// Length of every fourth message in bytes. With `None`, `fill_message` draws the lengths.
     pub(super) fixed_length: Option<usize>,
     /// Memory for the content of one message, kept for the next.
     scratch: Vec<u8>,
@@ -57,8 +57,8 @@ impl Clients {
     }
 
     /// The content of the next message of a client. With `any_length`, the length of the content is
-    /// drawn from 0 to [`LONGEST_PAYLOAD`]. Otherwise the content has one of the usual lengths, or
-    /// `fixed_length`.
+    /// drawn from 0 to [`LONGEST_PAYLOAD`]. Otherwise the length is `fixed_length` if that applies
+    /// to this message, or else `fill_message` draws it.
     pub(super) fn next_content(&mut self, (id, number): MessageId, any_length: bool) -> Vec<u8> {
         let client = self.clients.entry(id).or_default();
         // An earlier call may have drawn a length for a message that was then not submitted.

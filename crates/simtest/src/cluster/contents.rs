@@ -56,8 +56,9 @@ pub(super) struct Contents {
     /// Snapshots have filler records until this virtual time or until `any_length_until`, whichever
     /// is later.
     pub(super) long_snapshots_until: Nanos,
-    /// The length of each message so far; `None` for the usual length. A message must have the same
-    /// length on all members and after each restart, whatever the time is.
+    /// The drawn length of each message so far; `None` if the message has the length `usual` that
+    /// the caller of `content` passes. A message must have the same length on all members and after
+    /// each restart, whatever the time is.
     lengths: BTreeMap<(Purpose, u64), Option<usize>>,
     /// Number of filler records in each snapshot, by the number of events before the snapshot.
     record_counts: BTreeMap<u64, u64>,

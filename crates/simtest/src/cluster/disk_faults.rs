@@ -30,8 +30,8 @@ impl SimulationRun {
             return;
         }
         let host = state.host;
-        // A member whose options have changed can have data without checksums, and would not detect
-        // the corruption.
+        // Skips a member that was restarted with other options. It can have data without checksums,
+        // and would not detect the corruption.
         if kind == FaultKind::CorruptRead && self.members[member].options.is_some() {
             return;
         }
@@ -124,9 +124,9 @@ impl SimulationRun {
     }
 
     /// Whether the disk of a member may be corrupted. Only one disk at a time may be corrupt, no
-    /// disk may ignore syncs, and all other members must be in service with every committed entry.
-    /// No member may have changed its options, because data without checksums does not show
-    /// corruption.
+    /// disk may ignore syncs, and all other members must lead or follow and have every committed
+    /// entry. No member may have changed its options, because the change may have switched off the
+    /// checksums that detect corruption.
     fn may_corrupt(&mut self, member: usize) -> bool {
         let is_one_corrupt = !self.checker.update_corrupt_members(self.world.elapsed()).is_empty();
         let has_changed_options = self.members.iter().any(|member| member.options.is_some());

@@ -248,8 +248,8 @@ impl SimulationRun {
                 self.world.pause_agent(id, agent, span);
             }
         }
-        // A frozen host sees no time pass, so no timeout expires and its member must not end.
-        // `on_paused` would allow it to end.
+        // A frozen host sees no time pass, so no timeout expires and its member must not end. A
+        // freeze therefore skips `on_paused`, which allows a member to end after a long pause.
         if kind == FaultKind::Freeze {
             let state = &mut self.members[member];
             state.paused_until = state.paused_until.max(now + span);
@@ -263,7 +263,8 @@ impl SimulationRun {
     /// refused. This is invariant I-26: see docs/simulation.md, "Invariants".
     fn start_second_process(&mut self, member: usize, rng: &mut Rng) -> Result<(), Failure> {
         let state = &self.members[member];
-        // If a fault may have ended the first process, the second one may start.
+        // Skips the check if a fault may have ended the first process, because the second one could
+        // then rightly start.
         if state.id.is_none() || state.fault_since_start.is_some() {
             return Ok(());
         }

@@ -70,7 +70,7 @@ impl Fixture {
         (scenario.plan.clients, scenario.plan.client_hosts) = (1, 1);
         change(&mut scenario);
         let simulation = SimulationRun::new(&scenario, InjectedBug::None)?;
-        // The label seeds the random numbers, so another text would change the runs of all seeds.
+        // The label "lab" seeds the random numbers. Renaming it would change the run of every seed.
         Ok(Self { simulation, rng: Rng::new(seed, "lab") })
     }
 

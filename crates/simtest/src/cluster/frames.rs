@@ -133,8 +133,8 @@ impl Disk {
         self.recording.is_some()
     }
 
-    /// Like [`Disk::log`], but without the part before the start of the log. Also returns the
-    /// position at which the returned bytes begin.
+    /// Like [`Disk::log`], but if the member's log begins after `from`, as after a purge, returns
+    /// only the part that the member has. Also returns the position at which this part begins.
     pub(super) fn kept_log(&mut self, from: i64, to: i64) -> (i64, Option<Vec<u8>>) {
         let mut kept = self.read_kept(from, to);
         if kept.1.is_none() {

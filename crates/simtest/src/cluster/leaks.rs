@@ -13,9 +13,9 @@ use crate::counters;
 /// counts as a leak. A change of role can add some: a follower that caught up receives the log from
 /// another source.
 const GROWTH_MAX: usize = 2;
-/// Growth that is allowed in addition if members take or remove snapshots automatically: a second
-/// session with the archive has two subscriber positions, and a follower that took a snapshot alone
-/// has one more.
+/// Growth that is allowed in addition if members take or remove snapshots automatically. Such a
+/// member opens a second session with its archive, which adds two subscriber position counters. A
+/// follower adds a third one when it takes a snapshot without the other members.
 pub(super) const RETENTION_GROWTH: usize = 3;
 
 /// Counters and log buffers that a driver has at one time.
@@ -71,7 +71,8 @@ impl DriverResources {
     /// log buffers nor the number of counters of any type may grow by more than [`GROWTH_MAX`]
     /// plus `allowance`. Returns `None` if there is no leak.
     ///
-    /// `self` has the maxima of all members' drivers at the time when the members began to serve.
+    /// `self` has the maxima of all members' drivers at the time when all members had completed an
+    /// election for the first time.
     pub(super) fn growth_in(&self, later: &Self, allowance: usize) -> Option<String> {
         for (kind, labels) in &later.labels_by_type {
             let first = self.labels_by_type.get(kind).map_or(&[][..], Vec::as_slice);

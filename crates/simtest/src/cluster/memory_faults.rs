@@ -60,9 +60,9 @@ impl SimulationRun {
     }
 
     /// Checks that the member does not continue without its files in shared memory: see invariant
-    /// I-28 in docs/simulation.md, "Invariants". Skips this check in hostile runs (see
-    /// `Plan::is_hostile`). Also skips it while the disk has a fault, because a stalled disk delays
-    /// the end of the member.
+    /// I-28 in docs/simulation.md, "Invariants". Skips this check in runs that corrupt datagrams
+    /// (`Plan::is_hostile`). Also skips it while the disk has a fault, because a stalled disk
+    /// delays the end of the member.
     ///
     /// Ends the fault of a full shared memory when its time is over.
     pub(super) fn check_memory(&mut self, member: usize) -> Result<(), Failure> {

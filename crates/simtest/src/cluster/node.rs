@@ -70,7 +70,7 @@ impl Default for CoreView {
 }
 
 impl CoreView {
-    /// Whether no election is under way: the member leads or follows in service, or has halted.
+    /// Whether no election is under way: the member leads, follows, or has halted.
     pub(super) fn is_settled(&self) -> bool {
         self.election == ElectionState::Closed
     }

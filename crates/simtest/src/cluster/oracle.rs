@@ -7,7 +7,8 @@
 //! Each member has a main service, and in some scenarios a second one. Only the main service talks
 //! to clients.
 //!
-//! Hostile runs, and ids such as I-6, are explained in docs/simulation.md.
+//! A hostile run is one in which datagrams arrive with undetected bit flips. Ids such as I-6 name
+//! the invariants in docs/simulation.md.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -52,8 +52,8 @@ named! {
         Truncate: "truncate",
         /// A link drops long datagrams.
         Mtu: "mtu",
-        /// On all links, some datagrams arrive with flipped bits that no checksum finds. Only in
-        /// hostile runs, which check little.
+        /// On all links, some datagrams arrive with flipped bits that no checksum finds. This fault
+        /// occurs only in hostile runs, which skip most checks: see `Plan::is_hostile`.
         Corrupt: "corrupt",
         /// A link is cut in one direction.
         Cut: "cut",
@@ -124,8 +124,8 @@ named! {
         /// A member gets an empty disk, even if another member is down or lacks committed entries.
         /// Often the leader is killed too.
         ReplaceDisk: "replace-disk",
-        /// For a while, the following have any length up to the limit: messages of clients and
-        /// services, answers to clients, and snapshot records.
+        /// For a while, messages have random lengths up to the maximum message length. This applies
+        /// to messages of clients and services, answers to clients, and snapshot records.
         MessageLengths: "message-lengths",
         /// For a while, clients and services also send messages above the limit.
         TooLong: "too-long-message",
@@ -156,8 +156,8 @@ named! {
 }
 
 impl FaultKind {
-    /// Ordinary events of operation. Each kind has its own schedule, so that a kind which is added
-    /// to this list does not change the other events of a seed.
+    /// User events: ordinary events in the operation of a cluster. Each kind has its own schedule,
+    /// so that a kind which is added to this list does not change the other events of a seed.
     pub const USER_EVENTS: &[Self] = &[
         Self::ReplaceDisk,
         Self::MessageLengths,
@@ -288,7 +288,8 @@ impl Plan {
         let candidates =
             FaultKind::ALL.iter().copied().filter(|it| !FaultKind::USER_EVENTS.contains(it));
         let drawn = candidates.filter(|_| rng.chance(0.5));
-        // Removed only after the draws: with fewer draws, a seed would give another run.
+        // Kinds are removed only after the draws, because fewer draws would change the run of a
+        // seed.
         let mut kinds: Vec<_> = drawn.filter(|it| *it != FaultKind::HealLinks).collect();
         kinds.retain(|kind| match kind {
             // Without syncs an archive loses data that it has acknowledged.
@@ -328,8 +329,8 @@ impl Plan {
         (0..self.listed_member_count()).map(member).collect::<Vec<_>>().join("|")
     }
 
-    /// The members in the configuration of clients: all of them, also those that are not in the
-    /// list of members.
+    /// The ingress endpoints in the configuration of clients. They name all members, even those
+    /// that `members_text` omits.
     pub(super) fn ingress_text(&self) -> String {
         let member = |member: usize| format!("{member}={}", self.endpoint(member, 0));
         (0..self.members).map(member).collect::<Vec<_>>().join(",")

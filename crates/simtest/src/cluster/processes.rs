@@ -173,7 +173,7 @@ impl SimulationRun {
             Arc::clone(&self.oracle),
         );
         let start_number = self.members[member].start_count;
-        // The label seeds this choice, so another text would change the runs of all seeds.
+        // The label seeds this choice. Rewording it would change the run of every seed.
         let label = format!("life {start_number} of member {member}");
         let is_one_thread = self.world.rng(&label).chance(0.5);
         let (plan, rules) =
@@ -292,8 +292,9 @@ impl SimulationRun {
         lock(&self.votes).forget(member);
     }
 
-    /// Whether this member may lose all its files. For this all other members must be in service,
-    /// one of them as the leader. They must have every committed entry, and reliable disks.
+    /// Whether this member may lose all its files. This requires that all other members have
+    /// completed their election and that one of them leads. They must also have every committed
+    /// entry, and reliable disks.
     pub(super) fn can_lose_disk(&self, member: usize) -> bool {
         let committed = lock(&self.oracle).committed;
         let views = self.checker.views();
@@ -317,7 +318,7 @@ impl SimulationRun {
     /// A process ended by itself without a fault that explains it, or a member continues although
     /// syncs have failed or its shared memory was removed.
     pub(super) fn remove_dead(&mut self) -> Result<(), Failure> {
-        // The label seeds these choices, so another text would change the runs of all seeds.
+        // The label seeds these choices. Rewording it would change the run of every seed.
         let mut rng = self.world.rng(&format!("burial at {}", self.world.elapsed().0));
         for member in 0..self.members.len() {
             let Member { id: Some(id), fault_since_start, .. } = self.members[member] else {

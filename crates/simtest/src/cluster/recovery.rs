@@ -4,9 +4,8 @@
 //! its log and its snapshot, has started its services, and has every committed entry. Members with
 //! new disks and new members must copy these entries first.
 //!
-//! A member can also terminate because of a fault that is already over. Too few members may then
-//! be left. In this case, the time without a leader is counted from 0 again once enough have
-//! recovered.
+//! Even after faults have ended, a member can terminate as a late effect of one. If that leaves no
+//! majority, the time without a leader is counted from 0 again once a majority has recovered.
 
 use consensus::ElectionState;
 use runtime::Nanos;
@@ -63,8 +62,9 @@ impl RecoveryTimes {
         self.longest_leaderless = self.longest_leaderless.max(now - since);
     }
 
-    /// Whether a leader is in service and more than half of the members, itself included, are in
-    /// its term. An old leader that has not noticed the loss of its followers does not count.
+    /// Whether a leader has completed its election and more than half of the members, itself
+    /// included, are in its term. An old leader that has not noticed the loss of its followers does
+    /// not count.
     fn is_led(&self, views: impl Iterator<Item = CoreView> + Clone) -> bool {
         // In the states from `LeaderLogReplication` on, a member has a leader or is the leader.
         let is_in_term = |view: &CoreView, term| {

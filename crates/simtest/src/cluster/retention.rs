@@ -40,15 +40,16 @@ pub(super) struct PurgeRecord {
     /// The position of the newest snapshot that the member has ever had.
     snapshot_max: i64,
     /// The member's start count and election count at the last check, and where its log began.
-    /// `None` if the member was not in service.
+    /// `None` if the member was down or in an election, or if its disk was corrupt.
     last: Option<((u64, u64), i64)>,
 }
 
 impl SimulationRun {
-    /// Checks the purges since the last call (I-30). A member may purge only the log before a
-    /// snapshot of its own, and only if a quorum of members has had snapshots at or after the new
-    /// start. The start of a log also moves when its member joins from a snapshot. That happens
-    /// only in an election, so the check ignores moves across an election or a restart.
+    /// Checks the purges since the last call (invariant I-30 in docs/simulation.md). A member may
+    /// purge only the log before a snapshot of its own, and only if a quorum of members has had
+    /// snapshots at or after the new start of the log. The start of a log also moves when its
+    /// member joins from a snapshot. That happens only in an election, so the check ignores moves
+    /// across an election or a restart.
     pub(super) fn check_purges(&mut self) {
         if self.plan.snapshots.keep == 0 {
             return;
@@ -111,7 +112,7 @@ pub(super) fn add_counts(ports: &Ports, totals: &mut Totals) {
     totals.copied_snapshots += read_counter(ports, SnapshotCounter::Copied);
 }
 
-/// 0 if the driver does not have the counter.
+/// Reads a counter of a member's driver. Returns 0 if the driver does not have the counter.
 fn read_counter(ports: &Ports, counter: SnapshotCounter) -> u64 {
     let Ok(counters) = counters::open(ports, DRIVER_DIRECTORY) else { return 0 };
     let record = counters.records().find(|record| record.type_id == counter.type_id());

@@ -122,7 +122,7 @@ impl Scenario {
 
     /// The random numbers for the choices of a fault.
     pub(super) fn rng(&self, event: FaultEvent) -> Rng {
-        // The label seeds these choices, so another text would change the runs of all seeds.
+        // The label seeds these choices. Rewording it would change the run of every seed.
         Rng::new(self.seed, &format!("strike {}", event.number))
     }
 
@@ -252,9 +252,9 @@ impl FromStr for Scenario {
     }
 }
 
-/// Draws one to three user events of one kind. If the kind is not requested, does so only in one
-/// run of three, and returns no events in the other runs. Events of some kinds have several steps,
-/// one after the other: see [`FaultKind::steps`].
+/// Draws one to three user events of one kind. A kind that is not requested gets events in only one
+/// run of three. Events of some kinds have several steps, one after the other: see
+/// [`FaultKind::steps`].
 fn draw_events(seed: u64, kind: FaultKind, is_requested: bool) -> Vec<FaultEvent> {
     let mut rng = Rng::new(seed, kind.name());
     let is_drawn = rng.chance(0.33) || is_requested;
@@ -263,7 +263,8 @@ fn draw_events(seed: u64, kind: FaultKind, is_requested: bool) -> Vec<FaultEvent
     for index in 0..count {
         let mut at = FIRST_FAULT_MS + rng.below(FAULTS_END_MS - FIRST_FAULT_MS);
         for step in 0..kind.steps() {
-            // Unique within a run: the other faults are numbered from 0 and stay far below.
+            // This number is unique within a run: faults that are not user events are numbered from
+            // 0, and their numbers stay far lower.
             let number = 1_000 * kind as u64 + 10 * index + step;
             events.push(FaultEvent { at, kind, number });
             at += 200 + rng.below(2_500);

@@ -393,8 +393,8 @@ impl ClusteredService for HashChain {
                 Some(SnapshotFault::ServiceFails) => {
                     cluster.fail("this service cannot write its state")
                 }
-                // Not `panic!`, because its messages would fill the output of a run over many
-                // seeds.
+                // Uses `resume_unwind`, because the messages of `panic!` would fill the output of a
+                // run over many seeds.
                 Some(SnapshotFault::ServicePanics) => {
                     std::panic::resume_unwind(Box::new("a panic in take_snapshot"));
                 }
@@ -441,7 +441,7 @@ mod tests {
             for number in 1..=40 {
                 let message = request(&oracle, number);
                 member.message(1, &message);
-                // The service must not execute the copy.
+                // Sends the message again. The service must not execute this duplicate.
                 member.message(1, &message);
             }
             member.time += 10_000;

@@ -1,6 +1,7 @@
 //! One run: builds the simulated world, injects faults, ends them, and checks the final state.
 //!
-//! Hostile runs, and ids such as I-20, are explained in docs/simulation.md.
+//! A hostile run is one in which datagrams arrive with undetected bit flips. It skips most checks.
+//! Ids such as I-20 name the invariants in docs/simulation.md.
 
 use std::sync::{Arc, Mutex};
 
@@ -59,8 +60,8 @@ pub(super) struct SimulationRun {
     client_observers: Vec<ProcessId>,
     /// Per host of clients: the resources of its driver before there were clients.
     client_baselines: Vec<DriverResources>,
-    /// The maximum of each resource that the driver of any member held when all members had just
-    /// begun to serve; `None` before that.
+    /// The maximum of each resource that the driver of any member held when all members had
+    /// completed an election for the first time; `None` before that.
     member_baseline: Option<DriverResources>,
     /// When the next snapshot is due.
     next_snapshot: Nanos,
@@ -207,12 +208,13 @@ impl SimulationRun {
         }
         self.clients.iter_mut().for_each(|client| client.start_at = Nanos(0));
         lock(&self.oracle).phase = Phase::Recovery;
-        // An empty list of members ends the failure of services.
+        // With an empty list of members, no service fails at a message any more.
         lock(&self.oracle).service_faults.poison(&[], 0);
         lock(&self.oracle).service_faults.end_snapshot_faults();
         lock(&self.oracle).contents.too_long_until = Nanos(0);
         let began = self.world.elapsed();
-        // A member that is still paused continues by itself.
+        // Pauses cannot be ended early, so the recovery time is measured from the end of the last
+        // one.
         let pause_ends = self.members.iter().map(|member| member.paused_until);
         self.checker.measure_recovery(pause_ends.fold(began, Nanos::max));
         loop {
@@ -308,7 +310,7 @@ impl SimulationRun {
         })
     }
 
-    /// When all members are in service for the first time, notes what their drivers hold.
+    /// Sets `member_baseline` when all members have completed an election for the first time.
     fn note_member_baseline(&mut self) {
         let is_in_service = |view: &CoreView| view.is_settled();
         if self.member_baseline.is_some() || !self.checker.views().iter().all(is_in_service) {
@@ -325,8 +327,8 @@ impl SimulationRun {
         DriverResources::read(&self.world.ports(self.members[member].observer))
     }
 
-    /// Describes the first member whose driver has gained too many resources since the members
-    /// began to serve. Returns `None` if there is no such member.
+    /// Describes the first member whose driver has gained too many resources compared with
+    /// `member_baseline`. Returns `None` if there is no such member.
     fn find_member_leak(&self) -> Option<String> {
         let baseline = self.member_baseline.as_ref()?;
         let has_retention = self.plan.snapshots != SnapshotConfig::default();
@@ -355,7 +357,7 @@ impl SimulationRun {
     /// all members. Returns how many datagrams the drivers of clients counted as invalid.
     ///
     /// A driver of clients must hold no more than before there were clients. A driver of a member
-    /// must hold about as much as when the members began to serve.
+    /// must hold about as much as `member_baseline`.
     fn close(&mut self) -> Result<u64, Failure> {
         for id in self.clients.iter_mut().filter_map(|client| client.id.take()).collect::<Vec<_>>()
         {
@@ -365,7 +367,7 @@ impl SimulationRun {
         // image of a stream that has ended. This image must time out too.
         let end = self.world.elapsed() + LinkFaults::default().late_span + RELEASE_SPAN;
         // A driver keeps a closed publication while a connected receiver has not consumed all data.
-        // After a hostile run this can last forever.
+        // After a hostile run this can last forever, so such a run skips the check.
         while !self.plan.is_hostile {
             self.world.run_for(RELEASE_STEP);
             let Some(what) = self.find_member_leak().or_else(|| self.find_client_leak()) else {

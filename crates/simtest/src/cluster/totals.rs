@@ -21,7 +21,7 @@ totals! {
     service_messages: "service messages",
     /// Committed bytes of the log. Each counts once, not once per member.
     committed: "bytes committed",
-    /// Leadership terms that had a leader in service.
+    /// Leadership terms whose leader completed its election.
     leaders: "leaders",
     /// Transfers of leadership that an operator requested.
     requested_transfers: "transfers of leadership on request",
@@ -37,15 +37,15 @@ totals! {
     replications: "replications",
     /// How often a follower began to catch up by a replay from its leader.
     catchups: "catch-ups",
-    /// Logs that lost a part.
+    /// How often a member lost a part of its log.
     losses: "losses of a part of a log",
-    /// Logs that recovered all that was lost.
+    /// How often a member recovered the whole lost part of its log.
     regains: "logs recovered after a loss",
     /// Snapshots that members recorded.
     snapshots: "snapshots",
-    /// Snapshots that one follower took alone.
+    /// Snapshots that one follower took while the other members took none.
     follower_snapshots: "snapshots by a follower",
-    /// Snapshots that members copied from another member while they were in service.
+    /// Snapshots that members copied from another member outside of an election.
     copied_snapshots: "snapshots copied",
     /// Old snapshots that members removed.
     removed_snapshots: "snapshots removed",

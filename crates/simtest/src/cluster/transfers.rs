@@ -30,7 +30,8 @@ struct MemberTransfers {
     /// Whether the member was asked to prepare its shutdown.
     is_closing: bool,
     count: u64,
-    /// The commit position at the last hand-over, until the member has closed its log.
+    /// The commit position at the last hand-over, kept until the member has stopped recording the
+    /// log of that term.
     handed_over_at: Option<i64>,
 }
 
@@ -50,7 +51,8 @@ impl Oracle {
             self.totals.requested_transfers += u64::from(!known.is_closing);
             self.totals.closing_transfers += u64::from(known.is_closing);
         }
-        // The final end of the recording is known only when the member has closed its log.
+        // The final end of the recording is known only when the member has stopped recording the
+        // log, which it does in the election state `Init`.
         let has_left_log = core.election_state() != ElectionState::Init;
         let end = core.append_position().0;
         if let Some(commit) = known.handed_over_at.take_if(|_| has_left_log)

@@ -70,13 +70,13 @@ impl SimulationRun {
         }
     }
 
-    /// If all members have every committed entry again, forgets which disks were lost, so that any
-    /// member may lose its disk.
+    /// Forgets which disks were lost, so that any member may lose its disk again. This requires
+    /// that all members have every committed entry, and that the leader is neither member 0 nor
+    /// member 1.
     pub(super) fn update_lost_disks(&mut self) {
         let is_one_lost = self.members.iter().any(|member| member.has_lost_disk);
         // `can_lose_disk` checks all members except the given one, so two calls check every member.
-        // Each call also requires that another member leads. So while member 0 or 1 leads, the lost
-        // disks are not forgotten yet.
+        // Each call also requires that the given member is not the leader.
         let is_whole = |simulation: &Self| (0..2).all(|member| simulation.can_lose_disk(member));
         if is_one_lost && is_whole(self) {
             self.members.iter_mut().for_each(|member| member.has_lost_disk = false);

@@ -188,7 +188,7 @@ fn check_next_record(
     before: &RecoveredState,
     after: &RecoveredState,
 ) -> Result<(), String> {
-    // Above all terms and positions of the run, so that this is the newest snapshot.
+    // These values exceed every term and position of the run, so that this is the newest snapshot.
     let (term, position) = (LeadershipTermId(900), Position(1 << 40));
     // One entry for each service, and one for the consensus module (-1).
     let entries = [0, 1, -1].map(|service_id| consensus::SnapshotEntry {

@@ -131,7 +131,7 @@ impl<Fact> Fixture<Fact> {
         })
     }
 
-    /// Adds a fact, and a mark in the journal at the time at which it became known.
+    /// Adds a fact, and sets a mark in the journal to record when the fact became known.
     pub(super) fn note(&mut self, fact: Fact) {
         self.facts.push(fact);
         self.journal.mark(self.facts.len());
@@ -237,7 +237,7 @@ impl<Fact> Fixture<Fact> {
             self.next_number += 1;
             // A hash of the number gives a length from 4 to 3,003 bytes.
             let length = 4 + (number.wrapping_mul(2_654_435_761) >> 20) as usize % 3_000;
-            // `| 1`: a byte that is not 0, because lost data is read as zeros.
+            // `| 1` keeps the fill byte from being 0, because lost data is read as zeros.
             let mut message = vec![number as u8 | 1; length];
             message[..4].copy_from_slice(&number.to_le_bytes());
             self.wait_for("space in the publication", |_| match publication.offer(&message) {

@@ -71,8 +71,8 @@ pub(super) struct KnownContent {
     pub(super) id: i64,
     pub(super) start: i64,
     pub(super) bytes: Rc<Vec<u8>>,
-    /// Number of facts at that time. If a later fact is a truncation, the removed data must not
-    /// appear again.
+    /// Number of facts that were known at that time. If a later fact is an acknowledged truncation,
+    /// the truncated part of this content must not appear in the recovered recording.
     pub(super) fact_count: usize,
 }
 

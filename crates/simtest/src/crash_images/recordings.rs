@@ -38,7 +38,8 @@ impl Run {
         channel: &str,
         start: i64,
     ) -> Result<(ExclusivePublication, i64), CheckFailure> {
-        // Two recordings at once need two streams.
+        // A channel with `alias=other` gets a second stream id, so that two recordings can be
+        // active at once.
         let stream = StreamId(STREAM.0 + i32::from(channel.contains("alias=other")));
         let (publication, id) = self.fixture.record(channel, stream)?;
         self.started.push((id, start, channel.to_string()));
@@ -221,8 +222,8 @@ pub(super) fn extend(seed: u64) -> Result<RecordedRun, CheckFailure> {
     Ok(run.into_recorded_run())
 }
 
-/// A recording that is truncated at a frame, extended, truncated at a segment's base, extended, and
-/// truncated to nothing.
+/// A recording that is truncated three times: at a frame boundary, at the beginning of a segment,
+/// and to length 0. It is extended between the truncations.
 pub(super) fn truncate(seed: u64) -> Result<RecordedRun, CheckFailure> {
     let mut run = Run::new(seed)?;
     let (mut publication, id) = run.record(IPC, 0)?;
@@ -323,7 +324,8 @@ pub(super) fn growth(seed: u64) -> Result<RecordedRun, CheckFailure> {
         run.end(publication, id)?;
         run.fixture.request(|it| it.stop_recording(&channel, STREAM))?;
         if number % 4 == 3 {
-            // An earlier recording, so that its entry is followed by others.
+            // Changes the channel of an earlier recording, so that the growing entry is not the
+            // last one in the catalog.
             let id = id - 2;
             let text = format!("{IPC}|alias={}", "y".repeat(400 + number));
             let change = Change::Channel { id, text: text.clone() };

@@ -142,8 +142,8 @@ impl Run {
         self.wait_for("echoes", |run| {
             let now = run.world.now(run.host);
             let _ = client.do_work(now).map_err(CheckFailure::in_run)?;
-            // At most 20 messages without answers: the service drops an answer if the client's
-            // stream is full.
+            // Keeps at most 20 messages unanswered, because the service drops an answer if the
+            // client's stream is full.
             let limit = count.min(answered + 20);
             while client.is_connected() && sent < limit && client.offer(&message).is_ok() {
                 sent += 1;
@@ -179,7 +179,7 @@ impl Run {
     /// the run, counted from 1.
     fn take_snapshot(&mut self, number: i64) -> Result<(), CheckFailure> {
         let toggle = Gauge::ControlToggle;
-        // The toggle is neutral (1) once the member is leader and in service.
+        // The toggle is neutral (1) once the member has completed its election as the leader.
         self.wait_for("a leader", |run| Ok(run.gauge(toggle) == Some(1)))?;
         let counters = self.observer.counters();
         let record = counters.records().find(|record| record.type_id == toggle.type_id());

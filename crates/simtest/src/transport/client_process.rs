@@ -42,8 +42,8 @@ impl ClientProcess {
     pub(super) fn new(plan: ClientPlan, ports: &Ports, ledger: Arc<Mutex<Ledger>>) -> Self {
         Self {
             ports: ports.clone(),
-            // The label seeds the random numbers, so another text would change the runs of all
-            // seeds.
+            // The label "party" seeds the random numbers. Renaming it would change the run of every
+            // seed.
             rng: ports.rng("party"),
             ledger,
             state: ClientState::Disconnected { until: Nanos(0) },

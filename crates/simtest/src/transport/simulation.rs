@@ -75,8 +75,8 @@ impl SimulationRun {
             observers: hosts.iter().map(|_| None).collect(),
             clients: plan.clients.iter().map(|_| not_started()).collect(),
             observer_processes,
-            // The label seeds the random numbers, so another text would change the runs of all
-            // seeds.
+            // The label "storm" seeds the random numbers. Renaming it would change the run of every
+            // seed.
             rng: world.rng("storm"),
             ledger: Arc::new(Mutex::new(Ledger::new(seed, !corrupts_datagrams))),
             world,
@@ -168,7 +168,8 @@ impl SimulationRun {
         Failure { seed: self.seed, check, what }
     }
 
-    /// Returns the first violation of the ledger, or the first agent that has ended by itself.
+    /// Fails if the ledger, which compares received with published messages, has found a violation,
+    /// or if an agent has ended by itself.
     fn check(&self) -> Result<(), Failure> {
         if let Some(what) = lock(&self.ledger).violations.first() {
             return Err(self.failure(Check::Exact, what.clone()));
@@ -277,8 +278,8 @@ impl SimulationRun {
         Ok(())
     }
 
-    /// Adds the counters of a driver to the totals. Needed before a driver is killed, because the
-    /// next one counts from zero.
+    /// Adds the counters of a driver to the totals. Call this before a driver is killed, because
+    /// the next driver counts from zero.
     fn add_driver_totals(&mut self, host: usize) {
         let Some(observer) = &self.observers[host] else { return };
         self.totals.naks += observer.system_counter(SystemCounter::NaksSent);

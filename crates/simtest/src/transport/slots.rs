@@ -18,7 +18,8 @@ enum AnyPublication {
     Exclusive(Box<ExclusivePublication>),
 }
 
-/// `Idle` adds a publication at `until`. `Open` publishes messages at `next`.
+/// State of a publisher. In `Idle`, it adds a publication at the time `until`. In `Open`, it
+/// publishes its next messages at the time `next`.
 enum PublisherState {
     Idle { until: Nanos },
     AddingShared(Pending<Publication>),
@@ -33,7 +34,7 @@ pub(super) struct PublisherSlot {
     content: Vec<u8>,
 }
 
-/// `Idle` adds a subscription at `until`.
+/// State of a subscriber. In `Idle`, it adds a subscription at the time `until`.
 enum SubscriberState {
     Idle { until: Nanos },
     Adding(Pending<Subscription>),
@@ -47,7 +48,8 @@ struct OpenSubscription {
     /// For each image: its correlation id, the assembler of its messages, and the position of the
     /// subscriber.
     streams: Vec<(i64, ImageAssembler, Reader)>,
-    /// Until this time the subscriber does not poll, so that publishers meet flow control.
+    /// Until this time the subscriber does not poll, so that flow control holds the publishers
+    /// back.
     paused_until: Nanos,
 }
 

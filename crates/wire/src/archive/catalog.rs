@@ -59,8 +59,8 @@ const fn in_frame(field: &str) -> usize {
 open_enum! {
     /// The state of a descriptor.
     pub enum RecordingState {
-        /// The recording is out of service, usually because an archive could not recover it at a
-        /// start.
+        /// The recording cannot be used, usually because the archive could not recover it at
+        /// startup.
         Invalid = 0,
         /// The recording can be used.
         Valid = 1,

@@ -81,8 +81,8 @@ messages! {
             /// only up to this position.
             commit_position_counter_id: i32,
             leader_member_id: i32,
-            /// The answering member. `None` from old releases of Aeron: the backup then tries
-            /// another member.
+            /// The answering member. Old releases of Aeron do not send this field. It is then
+            /// `None`, and the backup tries another member.
             member_id: Option<i32> = None,
         } (snapshots: Snapshot) [cluster_members]
         /// Answer to a heartbeat request.

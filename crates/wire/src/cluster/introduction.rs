@@ -1,8 +1,9 @@
-//! Introductions, in which members of Coracle send each other the incarnation of their directory
-//! and the memberships that they know.
+//! Introductions, in which members of Coracle send each other the incarnation of their cluster
+//! directory and the memberships that they know.
 //!
-//! The incarnation is a random number that a directory gets when it is new. A membership is a list
-//! of members with their incarnations (docs/membership.md).
+//! The incarnation is a random number that a member draws when it starts with an empty cluster
+//! directory, as at its first start or after the loss of a disk. A membership is a list of members
+//! with their incarnations (docs/membership.md).
 //!
 //! Members append an introduction to messages of four types: canvass position, vote request, vote
 //! and new leadership term. The introduction begins after the fixed block of the message, so
@@ -34,8 +35,8 @@ pub const PROPOSED: u8 = 1;
 pub const OWN: u8 = 2;
 
 message! {
-    /// A member and its directory, as a part of one of the memberships that the sender knows. The
-    /// seats of one membership follow each other.
+    /// A seat is one entry of a membership that the sender knows: a member id and an incarnation.
+    /// The seats of one membership follow each other.
     Seat {
         /// [`SETTLED`], [`PROPOSED`] or [`OWN`].
         list: u8,

@@ -61,8 +61,8 @@ messages! {
             log_position: i64,
             timestamp: i64,
             action: ClusterAction,
-            /// 0, [`CLUSTER_ACTION_FLAGS_STANDBY_SNAPSHOT`], or the flags that name the follower
-            /// that takes a snapshot alone.
+            /// 0, [`CLUSTER_ACTION_FLAGS_STANDBY_SNAPSHOT`], or a value of
+            /// `retention::follower_snapshot_flags`, which asks a single follower for a snapshot.
             flags: i32 = 0,
         }
         /// The first message of every leadership term.

@@ -31,7 +31,8 @@ pub const VERSION_OFFSET: usize = HEADER_LENGTH + offset(MarkFileHeader::FIELDS,
 /// Offset of the heartbeat time in the file.
 pub const ACTIVITY_TIMESTAMP_OFFSET: usize =
     HEADER_LENGTH + offset(MarkFileHeader::FIELDS, "activity_timestamp");
-/// Offset of the member id in the file. A service writes the id after the module has sent it.
+/// Offset of the member id in the file. A service writes the id once it has received the id from
+/// the consensus module.
 pub const MEMBER_ID_OFFSET: usize = HEADER_LENGTH + offset(MarkFileHeader::FIELDS, "member_id");
 /// Offset of a snapshot's log position (`i64`) in the file. Only services of Coracle use this
 /// field. While a service writes a snapshot, the field has the position of that snapshot. At other

@@ -1,7 +1,9 @@
-//! Proofs, with which members of Coracle show each other that they know the cluster's secret.
+//! Authentication of the messages between members of Coracle. Members can be configured with a
+//! shared secret. A proof is a message authentication code that is computed from this secret.
 //!
 //! A member with a secret appends a proof to each message for another member, after the
-//! introduction if there is one. Members of Aeron ignore these extra bytes.
+//! `Introduction` (the sender's membership data) if the message has one. Members of Aeron ignore
+//! these extra bytes.
 //!
 //! ```text
 //! 0            8       9                25

@@ -9,8 +9,9 @@ use crate::position::StreamId;
 
 /// Term buffer length in bytes of all streams that carry queries or answers.
 pub const TERM_LENGTH: i32 = 1 << 20;
-/// Maximum length of a query or an answer in bytes. A message may have an eighth of the term buffer
-/// length, 128 KiB. The remaining 8 KiB are for the header and the client's principal.
+/// Maximum length of a query or an answer in bytes. Aeron limits a message to an eighth of the term
+/// buffer length, here 128 KiB. Of these, 8 KiB are reserved for the header and the client's
+/// principal.
 pub const PAYLOAD_LENGTH_MAX: usize = 120 << 10;
 
 /// The IPC stream on which a consensus module sends queries to one service. Its id depends on
@@ -58,10 +59,11 @@ open_enum! {
 
 messages! {
     /// Messages between members, on the consensus stream. `member_id` is the sender, and
-    /// `incarnation` identifies the sender's directory.
+    /// `incarnation` is a random number that identifies the sender's cluster directory. It changes
+    /// if the sender loses its disk.
     pub enum MemberRead: schema 111 version 17 {
-        /// A follower in this leadership term asks the leader for a read position. `run_id` is a
-        /// random number that changes with each start of the follower.
+        /// A follower in this leadership term asks the leader for a read position (Raft's read
+        /// index). `run_id` is a random number that changes with each start of the follower.
         ReadPositionRequest = 1300 {
             run_id: i64,
             request_id: i64,
@@ -69,8 +71,8 @@ messages! {
             incarnation: i64,
             member_id: i32,
         }
-        /// The leader's answer. Everything that was committed before the request was sent lies
-        /// before `log_position`.
+        /// This is the leader's answer. Everything that was committed before the request was sent
+        /// lies before `log_position`.
         ReadPositionResponse = 1301 {
             run_id: i64,
             request_id: i64,

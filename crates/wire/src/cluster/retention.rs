@@ -10,8 +10,9 @@ pub const RECORD_RATE_KEY: &str = "record-rate";
 /// Parameter of a recorded channel: the recording is a snapshot of the cluster with this id.
 pub const SNAPSHOT_OF_KEY: &str = "snapshot-of";
 
-/// [`relevant_id`](super::service::ServiceAck::relevant_id) with which a service acknowledges that
-/// it has joined the log, if the service handles a [`SnapshotCommand`].
+/// Shows that a service supports [`SnapshotCommand`]. The service sends this value as the
+/// [`relevant_id`](super::service::ServiceAck::relevant_id) when it acknowledges that it has joined
+/// the log.
 pub const ACCEPTS_SNAPSHOT_COMMANDS: i64 = -2;
 
 /// The lowest byte of [`follower_snapshot_flags`]. It includes the flag for standbys, because
@@ -47,8 +48,8 @@ messages! {
             snapshot_timestamp: i64,
             cluster_id: i32,
             member_id: i32,
-            /// Whether the sender asks for the receiver's status. The receiver sends it regularly
-            /// while such a request is recent.
+            /// Whether the sender asks for the receiver's status. The receiver then sends its own
+            /// `SnapshotStatus` regularly for a limited time.
             wants_status: bool,
             /// Whether the sender is a follower that could take a snapshot alone.
             can_take: bool,
@@ -64,8 +65,8 @@ messages! {
     /// Messages of a follower's consensus module to its services (stream 104), about a snapshot
     /// that only this member takes.
     pub enum SnapshotCommand: schema 111 version 17 {
-        /// Execute the log up to this position, close the log, take a snapshot and acknowledge it.
-        /// A [`JoinLog`](super::service::JoinLog) follows.
+        /// Execute the log up to this position, stop reading the log, take a snapshot and
+        /// acknowledge it. A [`JoinLog`](super::service::JoinLog) follows.
         TakeSnapshot = 1021 {
             log_position: i64,
             /// Value of [`RECORD_RATE_KEY`] for the recording; 0 means no limit.

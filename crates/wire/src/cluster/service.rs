@@ -48,9 +48,10 @@ messages! {
             timestamp: i64,
             /// Number of earlier acknowledgements of the service since it started.
             ack_id: i64,
-            /// After the start, the id of the service's client at the media driver. After a
-            /// snapshot, the id of its recording. -1 if start or snapshot failed, and in all other
-            /// cases.
+            /// After the start, this is the id of the service's client at the media driver. After a
+            /// snapshot, it is the id of the snapshot's recording. It is -1 if the start or the
+            /// snapshot failed. Other acknowledgements have -1 too, except that a service of
+            /// Coracle can report `ACCEPTS_SNAPSHOT_COMMANDS` when it has joined the log.
             relevant_id: i64,
             service_id: i32,
         }

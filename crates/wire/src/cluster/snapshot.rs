@@ -1,9 +1,9 @@
 //! Messages in the snapshots of the consensus module (stream 107) and of a service (stream 106).
 //!
-//! A snapshot is a recording. It begins with the messages declared here. The first is a
-//! [`SnapshotMarker`] with the mark [`Begin`](SnapshotMark::Begin), and the last one with the mark
-//! [`End`](SnapshotMark::End). In the snapshot of a service, the state of the application follows
-//! the `End` marker. docs/cluster-protocol.md lists the order of the messages.
+//! A snapshot is a recording. It begins with the messages declared here. The first of them is a
+//! [`SnapshotMarker`] with the mark [`Begin`](SnapshotMark::Begin), and the last is a marker with
+//! the mark [`End`](SnapshotMark::End). In the snapshot of a service, the state of the application
+//! follows the `End` marker. docs/cluster-protocol.md lists the order of the messages.
 
 use crate::bytes::SemanticVersion;
 use crate::cluster::ingress::SessionMessageHeader;
@@ -57,7 +57,7 @@ messages! {
             opened_log_position: i64,
             /// Not in use: always written as -1.
             time_of_last_activity: i64,
-            /// [`CloseReason::NONE`] of an open session.
+            /// [`CloseReason::NONE`] if the session is open.
             close_reason: CloseReason,
             response_stream_id: i32,
         } [response_channel]

@@ -10,7 +10,8 @@ open_enum! {
         /// The member takes part in an election, or has not applied the log up to the position in
         /// the query.
         Behind = 0,
-        /// The member is in service, and has applied the log up to the position in the query.
+        /// The member has completed its election, and has applied the log up to the position in the
+        /// query.
         Ready = 1,
         /// The member is about to shut down.
         Closing = 2,
@@ -32,8 +33,8 @@ open_enum! {
 messages! {
     /// Messages between members, on the consensus stream.
     pub enum MemberTransfer: schema 111 version 17 {
-        /// Asks whether the receiver is in service in this leadership term or a later one, and has
-        /// applied the log up to this position.
+        /// Asks whether the receiver leads or follows in this leadership term or a later one, and
+        /// has applied the log up to this position.
         ReadinessQuery = 1100 { leadership_term_id: i64, log_position: i64, member_id: i32 }
         /// Answer to [`ReadinessQuery`], with the term and the position of the query.
         ReadinessReport = 1101 {

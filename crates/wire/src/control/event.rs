@@ -75,8 +75,9 @@ pub enum Event<'a> {
         /// The counter.
         counter_id: CounterId,
     },
-    /// One of three problems of a publication: a receiver or an IPC subscriber has rejected it; the
-    /// receiver's host refuses datagrams; or it waits for space for its log buffer.
+    /// A publication has one of three problems: a receiver or an IPC subscriber has rejected it,
+    /// the receiver's host refuses datagrams, or there is no space yet for the publication's log
+    /// buffer.
     PublicationError(PublicationError<'a>),
     /// A session id that is not in use.
     NextAvailableSessionId {
@@ -172,8 +173,8 @@ impl From<SocketAddr> for Source {
     }
 }
 
-/// One of three problems of a publication: a receiver or an IPC subscriber has rejected it; the
-/// receiver's host refuses datagrams; or it waits for space for its log buffer.
+/// A publication has one of three problems: a receiver or an IPC subscriber has rejected it, the
+/// receiver's host refuses datagrams, or there is no space yet for the publication's log buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublicationError<'a> {
     /// The publication: [`PublicationReady::registration_id`].

@@ -3,8 +3,8 @@
 /// A counter of the whole driver. Its counter id, key and registration id are the number of the
 /// variant. Its type id is 0 and its owner -1.
 ///
-/// The labels are those of Aeron 1.51, except for id 45, which has its label of Aeron 1.53. Aeron
-/// 1.51 calls it `Failed offers to AsyncExecutorProxy`.
+/// The labels are those of Aeron 1.51, except that counter 45 has the label from Aeron 1.53. Aeron
+/// 1.51 calls this counter `Failed offers to AsyncExecutorProxy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i32)]
 pub enum SystemCounter {

@@ -215,7 +215,7 @@ pub struct RoundTrip {
     /// Time between the arrival of the request and the reply, in nanoseconds. It is 0 in requests,
     /// and in the replies of Coracle's drivers, which do not measure it.
     pub reception_delta_ns: i64,
-    /// The receiver that sends or answers the request; 0 means any.
+    /// The receiver that sends or answers the request; 0 means any receiver.
     pub receiver_id: i64,
 }
 

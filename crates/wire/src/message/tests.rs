@@ -84,7 +84,7 @@ fn only_messages_of_older_versions_may_lack_a_variable_field() {
     let mut buffer = [0; 128];
     let message = Rich { note: b"", ..rich() };
     let bytes = encoded(&message.into(), &mut buffer);
-    // The message without its last field, an empty `note` of 4 bytes.
+    // Cuts off the last field, an empty `note`, which consists only of its length (4 bytes).
     let short = bytes.len() - 4;
     assert!(Rich::decode(&bytes[..short]).is_err());
     // Version 1 of the schema does not have `note`.

@@ -1,5 +1,6 @@
-//! Messages with which a service's `Outbox` delivers reports to a client (docs/reports.md). The
-//! cluster protocol treats them as payload.
+//! Messages with which a service's `Outbox` delivers reports to a client (docs/reports.md). A
+//! report is a numbered message that the service keeps until its recipient has processed it. The
+//! cluster protocol treats all these messages as payload.
 //!
 //! ```text
 //!                 0      8           16             24             32
@@ -8,8 +9,9 @@
 //! acknowledgement | mark | kind      | recipient    | processed    | received |
 //! ```
 //!
-//! All values are little-endian, and the marks are checksums as in the parent module. `kind` is
-//! negative, so that no service decodes an acknowledgement as a numbered message without a mark.
+//! All values are little-endian, and `mark` is a checksum over the other header fields. `kind` is
+//! negative because it lies where an old request header without a mark (see the parent module) has
+//! its positive message number. So no service mistakes an acknowledgement for such a request.
 
 use super::{split_marked, with_mark};
 

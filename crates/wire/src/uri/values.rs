@@ -10,7 +10,7 @@ use alloc::string::ToString;
 pub enum SessionIdParameter {
     /// The session id itself.
     Id(SessionId),
-    /// The session id of the publication with this entity tag.
+    /// The session id of the publication that has this tag in `Tags::entity`.
     OfTag(i64),
 }
 

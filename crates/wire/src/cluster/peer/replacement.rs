@@ -1,4 +1,5 @@
-//! The message with which members of Coracle replace the machine of a member (docs/membership.md).
+//! The message with which members of Coracle agree that a new machine takes over the member id of
+//! an old one (docs/membership.md).
 //!
 //! It is sent on the consensus stream. Aeron has no message with this template id, and ignores it.
 
