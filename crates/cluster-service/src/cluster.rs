@@ -313,8 +313,8 @@ impl<'a> Cluster<'a> {
         self.requests.cancel_timer(timer.0, self.event.position);
     }
 
-    /// The longest message in bytes that clients and services can put into the log. Together with a
-    /// header of 32 bytes, its length is an eighth of a term buffer of the log, but at most 16 MiB.
+    /// The longest message in bytes that clients and services can put into the log. Such a message
+    /// and its header of 32 bytes take an eighth of a term buffer of the log, but at most 16 MiB.
     /// Equal on all members.
     ///
     /// The value is known from the first event of the log on. Before that, for example in
@@ -371,8 +371,8 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Reports that the service cannot continue. Its container records the cause and ends. After
-    /// several calls, the first cause counts.
+    /// Reports that the service cannot continue. Its container records the cause and ends. If this
+    /// method is called several times, only the first cause is recorded.
     pub fn fail(&mut self, cause: impl Into<String>) {
         self.failure.get_or_insert_with(|| cause.into());
     }

@@ -47,7 +47,8 @@ runtime::config! {
         /// File with the secret that the service sends to the archive. The program must read it
         /// with `Secret::read` before the launch.
         archive_secret: Secret = Secret::default(), "coracle.archive.secret.file";
-        /// Time limit for joining the log after the consensus module has requested it.
+        /// Time limit for joining the log, from when the consensus module tells the container to
+        /// join.
         join_timeout: Nanos = Nanos::from_secs(10), "coracle.cluster.service.join.timeout";
         /// Whether the service sends messages to clients. If false, the container opens no channels
         /// to clients.

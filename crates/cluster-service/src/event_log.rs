@@ -28,7 +28,7 @@ impl ServiceEvents {
         Self { log, service_id, logged: None }
     }
 
-    /// Called after each full pass: logs the values that have changed.
+    /// Called at the end of a duty cycle of the container: logs the values that have changed.
     pub(crate) fn on_pass(&mut self, activity: Activity, role: Role, now: Now) {
         if !self.log.is_on() {
             self.logged = None;

@@ -55,7 +55,7 @@ pub(crate) struct Host {
     /// Whether the service sends messages to clients.
     is_responder: bool,
     app_version: SemanticVersion,
-    /// The cluster time from which the next state hash is due.
+    /// The next state hash is taken after the first event at or after this cluster time.
     next_hash_time: i64,
 }
 
@@ -415,7 +415,7 @@ impl Host {
     }
 
     /// Called when this member has become leader: opens the channels to clients. Does nothing if
-    /// the module has just started, because then the module closes all sessions.
+    /// the consensus module has just started, because the module then closes all sessions.
     pub(crate) fn connect_clients(&mut self, is_startup: bool, handle: &Handle) {
         if self.is_responder && !is_startup {
             self.sessions.connect_all(handle);

@@ -17,8 +17,9 @@ use wire::uri::{ChannelUri, key};
 
 use crate::requests::Requests;
 
-/// Maximum number of acknowledgements that wait to be sent. A module that reads its stream never
-/// causes so many, because it waits for an acknowledgement before it sends more commands.
+/// Maximum number of acknowledgements that wait to be sent. The limit is reached only if the module
+/// does not read its stream, because the module waits for an acknowledgement before it sends more
+/// commands.
 const ACKS_MAX: usize = 16;
 /// Length of an encoded acknowledgement in bytes.
 const ACK_LENGTH: usize = 44;
@@ -116,9 +117,9 @@ impl ModuleLink {
     /// Queues an acknowledgement. Its id is one higher than that of the previous one.
     ///
     /// `relevant_id` depends on what is acknowledged: for the start of the service it is the id of
-    /// the container's Aeron client, for a snapshot the recording id. For a log that was joined,
-    /// it shows that the container accepts commands to take snapshots. It is -1 after a failure,
-    /// and in all other acknowledgements.
+    /// the container's Aeron client, for a snapshot the recording id. After the container has
+    /// joined a log, it is a special value that tells the module that the container accepts
+    /// commands to take snapshots. It is -1 after a failure, and in all other acknowledgements.
     ///
     /// # Errors
     /// Too many acknowledgements wait to be sent.

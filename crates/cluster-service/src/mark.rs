@@ -121,8 +121,8 @@ impl ServiceMark {
         let _ = self.mark.writer().set_i32(MEMBER_ID_OFFSET, member_id);
     }
 
-    /// Records that the service is writing the snapshot at this log position. Returns true if the
-    /// service may write it.
+    /// Returns true if the service may write the snapshot at this log position, and then records in
+    /// the mark file that the service is writing it.
     ///
     /// Returns false, and records nothing, if an earlier container crashed or failed while the
     /// service wrote this snapshot or a later one. The request for the snapshot stays in the log,

@@ -1,9 +1,10 @@
 //! [`Outbox`]: keeps the reports of a service until their recipients have acknowledged them.
 //! docs/reports.md is its manual, and `ReportReceiver` in `cluster-client` is the client's part.
 //!
-//! The outbox is a part of the service's state, and ignores the results of [`Cluster::send`]. So it
-//! is the client that notices a lost report, and asks the service to send the reports again from
-//! that one on.
+//! A report is a message from the service to a client that must not get lost. The outbox is a part
+//! of the service's state, so it ignores the results of [`Cluster::send`], which differ between
+//! members. When the client notices that a report is missing, it asks the service to resend that
+//! report and all later ones.
 
 mod queue;
 mod records;
@@ -104,8 +105,8 @@ impl Outbox {
     }
 
     /// Handles the message if it is a client's acknowledgement of reports, and returns whether it
-    /// was one. Pass every message to this method first. Any session may receive the reports of any
-    /// recipient: see [`Outbox::on_message_if`].
+    /// was one. Pass every message to this method first. It lets any session receive the reports of
+    /// any recipient. To restrict that, use [`Outbox::on_message_if`].
     pub fn on_message(
         &mut self,
         cluster: &mut Cluster<'_>,
@@ -188,8 +189,9 @@ impl Outbox {
     ) -> Result<&mut Queue, OutboxError> {
         let limit = self.limits.recipients;
         if self.queues.len() >= limit && !self.queues.contains_key(&recipient) {
-            // A client's request adds a recipient too. Recipients that never had a report and have
-            // no open session are removed, so that such requests cannot fill the outbox.
+            // A recipient is also added when a client asks for its reports. So that such requests
+            // cannot fill the outbox, recipients that never had a report and have no open session
+            // are removed.
             self.queues.retain(|_, it| it.has_had_reports || it.open_session(cluster).is_some());
             if self.queues.len() >= limit {
                 return Err(OutboxError::TooManyRecipients { recipient, limit });
@@ -199,8 +201,9 @@ impl Outbox {
     }
 }
 
-/// The longest report is this many bytes shorter than the longest message, so that it fits into a
-/// message with its header, and into a record of a snapshot with a prefix of the service.
+/// The longest report is this many bytes shorter than the longest message, which leaves room for
+/// the report's header in a message. In a record of a snapshot, it leaves room for the record's
+/// fields and for a prefix that the service adds.
 const RESERVED_LENGTH: usize = 32;
 
 fn send_due(cluster: &mut Cluster<'_>, recipient: i64, queue: &mut Queue, window_bytes: usize) {

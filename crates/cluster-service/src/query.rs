@@ -53,7 +53,8 @@ impl<'a> Query<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum QueryError {
-    /// The client tries the other members, which may run a newer version of the service.
+    /// The service does not implement queries. The client then tries the other members, which may
+    /// run a newer version of the service.
     #[error("the service answers no queries")]
     Unsupported,
     /// The query is invalid or not allowed. The client gets this reason, and does not try again.

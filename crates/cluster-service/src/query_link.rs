@@ -92,7 +92,8 @@ impl QueryLink {
         }
     }
 
-    /// False until the module has had a query for this service.
+    /// Whether both streams are open. They are not before the module has received its first query
+    /// for this service.
     #[inline]
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self.answers, Stream::Open(_))

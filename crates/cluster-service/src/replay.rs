@@ -73,7 +73,7 @@ struct Shared {
 }
 
 impl Replayer {
-    /// Does not call the service yet.
+    /// Creates a replayer. Does not call the service yet.
     #[must_use]
     pub fn new(service: Box<dyn ClusteredService>, start: &ReplayStart) -> Self {
         let shared = Arc::new(Mutex::new(Shared { service, last: ReplayedEvent::default() }));
@@ -120,7 +120,7 @@ impl Replayer {
     /// The message is invalid, or contradicts earlier ones.
     pub fn on_log(&mut self, message: &[u8], position: Position) -> Result<ReplayedEvent, String> {
         self.host.on_log(message, position, None)?;
-        // The log already contains the results of these requests.
+        // Drops the service's requests to the cluster: the log already contains their results.
         self.host.requests.drain(|_, _| true);
         let mut last = std::mem::take(&mut lock(&self.shared).last);
         let failure = self.host.take_failure();

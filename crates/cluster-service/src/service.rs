@@ -138,8 +138,8 @@ pub trait ClusteredService: Send {
     /// ```
     ///
     /// The members call this method at different times, so it must not change the replicated state.
-    /// The service fails if it changes timers, closes sessions or offers messages here. It may send
-    /// messages to clients.
+    /// The service fails if it changes timers, closes sessions or offers messages to the cluster
+    /// here. It may send messages to clients.
     fn do_background_work(&mut self, cluster: &mut Cluster<'_>, now: Now) -> Work {
         let _ = (cluster, now);
         Work::NONE
@@ -187,7 +187,7 @@ pub trait ClusteredService: Send {
     /// that snapshot: the container terminates this service, and continues with the returned one.
     ///
     /// With the default, `None`, the container ends with the error [`RESTART_NEEDED`]. A program
-    /// whose `main` is `run_service` or `run_service_container` then executes itself again. Other
+    /// whose `main` is `run_service` or `run_service_container` then restarts itself. Other
     /// programs have to launch the node or the container again.
     ///
     /// [`RESTART_NEEDED`]: crate::RESTART_NEEDED

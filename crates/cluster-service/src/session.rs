@@ -137,7 +137,7 @@ impl Sessions {
 
     /// Whether the container has to wait before it reads the next event, because the driver is
     /// still creating a publication. Without this wait, the service's first messages to the client
-    /// would fail. False again after [`CHANNEL_WAIT_MAX`].
+    /// would fail. The wait ends after [`CHANNEL_WAIT_MAX`] at the latest.
     pub(crate) const fn is_waiting(&self) -> bool {
         self.is_waiting
     }

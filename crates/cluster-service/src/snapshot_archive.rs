@@ -395,8 +395,8 @@ impl Writing {
         if self.is_sent() && !self.is_complete {
             if !std::mem::replace(&mut self.has_begun, true) {
                 // `pending` also keeps sent messages, so that `SnapshotWriter::last` can return the
-                // last one. The container's own records are dropped here, because the service must
-                // get only its own messages.
+                // last one. The container's own records are dropped here, because `last` must
+                // return only messages that the service wrote.
                 self.pending = PendingSnapshot::default();
             }
             self.is_complete = host.take_snapshot(&mut self.pending)? == Step::Done;
@@ -475,7 +475,8 @@ impl Discard {
 }
 
 /// The snapshot's channel with the publication's session id, so that only this session is recorded.
-/// The other parameters name the cluster, and limit the rate if that is positive.
+/// Also adds a parameter with the cluster's id and, if `rate` is positive, one that limits the rate
+/// of the recording.
 fn recorded_channel(
     channel: &str,
     session_id: i32,

@@ -56,8 +56,9 @@ impl StateHasher {
     }
 }
 
-/// The first full second after `time`. The container asks for a hash after the first event at or
-/// after that second. Only the log decides this, so all members choose the same events.
+/// The first full second after `time`. When an event's time stamp reaches that second, the
+/// container asks the service for its hash. Time stamps come from the log, so all members ask after
+/// the same events.
 pub(crate) fn next_hash_time(time: i64, unit: TimeUnit) -> i64 {
     let second = match unit {
         TimeUnit::Micros => 1_000_000,

@@ -174,8 +174,9 @@ impl<S: ClusteredService> TestCluster<S> {
         self.append(|service, cluster| service.on_new_leadership_term(cluster, term));
     }
 
-    /// Lets the service do background work once. Unlike a container, accepts requests that the
-    /// service makes there. Returns [`Work::NONE`] if the service had failed before.
+    /// Lets the service do background work once. Unlike in a container, the service does not fail
+    /// if it makes requests to the cluster during that work, such as setting a timer. Returns
+    /// [`Work::NONE`] if the service had failed before.
     pub fn do_background_work(&mut self, now: Now) -> Work {
         let mut work = Work::NONE;
         self.call(|service, cluster| work = service.do_background_work(cluster, now));

@@ -45,7 +45,7 @@ impl Timers {
         match self.deadline(timer) {
             Some(deadline) if deadline > cluster.time() => {
                 // The event belongs to an earlier deadline. On a follower, Aeron's consensus module
-                // deletes the timer when it reads such an event, so the timer is set again.
+                // deletes the timer when it reads such an event, so this code sets the timer again.
                 cluster.schedule_timer(timer, deadline);
                 false
             }

@@ -54,9 +54,9 @@ impl Verdict {
 pub struct MemberAccess {
     /// If set, this member proves with each message that it knows this secret.
     pub secret: Secret,
-    /// Whether this member refuses messages without such a proof.
+    /// Whether this member refuses messages whose sender does not prove that it knows the secret.
     pub is_required: bool,
-    /// Members that need no proof, even if `is_required` is true.
+    /// Members whose messages are accepted without that proof, even if `is_required` is true.
     pub exempt: Vec<MemberId>,
 }
 
@@ -100,10 +100,10 @@ pub trait Authenticator: Send {
         false
     }
 
-    /// Whether a backup or standby with this principal may make requests. One request is for the
-    /// ids of the recordings of the log and of a snapshot. The other is for a heartbeat, which
-    /// shows that this member is in service. By default every sender that the authenticator accepts
-    /// may do so, as in Aeron.
+    /// Whether a backup or standby with this principal may make requests. It can request the ids of
+    /// the recordings of the log and of a snapshot. It can also request a heartbeat, which this
+    /// member sends only if its election is complete. By default every sender that the
+    /// authenticator accepts may do so, as in Aeron.
     ///
     /// The module calls `on_connect`, `on_challenge_response` and `poll` for backups and standbys
     /// too. Their sessions have negative ids. Every member may get their requests, not only the

@@ -46,7 +46,8 @@ pub struct Backups {
 struct Requester {
     session: Session,
     link: Link,
-    /// Whether the sender is a member that joins from a snapshot.
+    /// Whether the sender is another member, which wants to copy a snapshot because it is too far
+    /// behind to catch up from the log.
     is_member: bool,
     /// The request is dropped at this time.
     deadline: Nanos,
@@ -71,13 +72,14 @@ impl Backups {
         self.requesters.is_empty()
     }
 
-    /// Drops all requests. Called when this member is not in service: the senders then ask another
-    /// member.
+    /// Drops all requests. Call this when this member cannot answer them, as during an election:
+    /// the senders then ask another member.
     pub fn clear(&mut self) {
         self.requesters.clear();
     }
 
-    /// Like [`Backups::clear`], but keeps the requests of members that join from a snapshot.
+    /// Like [`Backups::clear`], but keeps the requests of other members that want to copy a
+    /// snapshot.
     pub(crate) fn retain_members(&mut self) {
         self.requesters.retain(|requester| requester.is_member);
     }

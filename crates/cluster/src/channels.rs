@@ -196,7 +196,7 @@ pub fn catchup_replay(
 /// override the client's parameters. The template is the configured `aeron.cluster.egress.channel`.
 ///
 /// An IPC channel stays unchanged if `is_ipc_allowed`; otherwise the template takes its place.
-/// Without a template, every channel stays unchanged, also an invalid one.
+/// Without a template, every channel stays unchanged, even an invalid one.
 ///
 /// # Errors
 /// The client's channel is invalid, and there is a template.

@@ -312,7 +312,8 @@ fn failed(error: impl std::fmt::Display) -> Halt {
 
 impl ClusterBackup {
     /// Makes this backup a standby: it feeds its copy of the log to the containers of services that
-    /// use the same driver and archive. `member` has the number of services, and their channels.
+    /// use the same driver and archive. The number of services and their channels are taken from
+    /// `member`, the options of a cluster member.
     #[must_use]
     pub fn with_services(mut self, member: &crate::config::Config) -> Self {
         self.services = Some(FeedOptions {
@@ -408,7 +409,7 @@ impl Agent for ClusterBackup {
             Stage::Joining(joining) => self.join(joining, now),
             Stage::Running(mut running) => {
                 let work = running.do_work(now);
-                // Keep the backup even after an error, because `on_close` closes it.
+                // Keeps the backup even after an error, because `on_close` closes it.
                 self.stage = Stage::Running(running);
                 work
             }

@@ -62,8 +62,8 @@ runtime::config! {
     }
 }
 
-/// Property name of [`MemberConfig::guards`]. [`MemberConfig::set`] accepts only the former name,
-/// [`Config::set`] both.
+/// Property name of [`MemberConfig::guards`]. `WAL_FORMER` is its former name. [`Config::set`]
+/// accepts both names, but [`MemberConfig::set`] accepts only the former name.
 const WAL: &str = "coracle.cluster.wal";
 const WAL_FORMER: &str = "coracle.cluster.guards";
 
@@ -224,8 +224,8 @@ pub struct Config {
     /// For tests only: which rules of docs/election.md are switched on.
     #[doc(hidden)]
     pub rules: consensus::Rules,
-    /// For tests only: a member that joins from a snapshot records only the leadership term of that
-    /// snapshot.
+    /// For tests only: if true, a member that fetches a snapshot from another member writes only
+    /// the leadership term of that snapshot to recording.log, and leaves out the earlier terms.
     #[doc(hidden)]
     pub joins_without_older_terms: bool,
 }

@@ -1,5 +1,5 @@
-//! Finds corrupt recordings. An archive of Coracle reports each with a counter of type 1140
-//! (docs/counters.md).
+//! Finds corrupt recordings. Coracle's archive reports each corrupt recording with a counter of
+//! type 1140 (docs/counters.md).
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use wire::archive::corruption::{CorruptionKey, TYPE_ID};
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(200);
 
 /// The corrupt recordings of the archive `archive_id`, by the registration ids of their counters.
-/// If the archive's id is not known, those of all archives that use this driver.
+/// If `archive_id` is `None`, returns the corrupt recordings of all archives that use this driver.
 pub(crate) fn find_all(handle: &Handle, archive_id: Option<i64>) -> BTreeMap<i64, CorruptionKey> {
     let counters = handle.counters();
     let ids = counters.ids().filter(|&id| counters.type_id(id) == Some(CounterTypeId(TYPE_ID)));

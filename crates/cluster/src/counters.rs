@@ -215,8 +215,9 @@ impl Gauges {
     }
 
     /// Returns the command that an operator has written to the control toggle, if there is one. The
-    /// next [`Gauges::show`] replaces the command by the core's value. While the core carries out
-    /// the command, that value is equal to the command.
+    /// next [`Gauges::show`] replaces the command by the core's value. That value equals the
+    /// command until the core has carried the command out, so the operator still sees the command
+    /// meanwhile.
     pub fn take_request(&mut self) -> Option<Control> {
         let index = Gauge::ALL.iter().position(|&gauge| gauge == Gauge::ControlToggle)?;
         let counter = self.counters.get(index)?;

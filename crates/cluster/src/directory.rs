@@ -163,8 +163,9 @@ impl Directory {
         let (mut node_state, repairs) = NodeState::open(&ports.files, path, has_wal)?;
         findings.extend(repairs);
         // Old releases of Aeron stored the vote in the mark file, which is replaced below. If
-        // node-state.dat has no vote yet, that vote is copied. Otherwise it is ignored, because the
-        // mark file may be corrupt.
+        // node-state.dat has no vote yet, the vote in the mark file is copied there. If
+        // node-state.dat has a vote, the one in the mark file is ignored, because the mark file may
+        // be corrupt.
         if node_state.candidate_term() == LeadershipTermId::NONE
             && mark_file_vote > LeadershipTermId::NONE
         {
@@ -211,8 +212,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Records that no corrupt part of the log has to be truncated any more. The loss itself stays.
-    /// Blocks on file access.
+    /// Records that no corrupt part of the log has to be truncated any more. The file still records
+    /// that a part of the log is lost and has to be recovered. Blocks on file access.
     pub(crate) fn forget_cut(&mut self) -> io::Result<()> {
         let Some(loss) = self.loss.as_mut().filter(|loss| loss.cut.is_some()) else {
             return Ok(());
@@ -244,8 +245,8 @@ impl Directory {
         self.recording_log.recording_id()
     }
 
-    /// The state from which the core starts, and the snapshots that the core and the services load.
-    /// `log` is the recording of the log; `None` if there is none.
+    /// The state from which the core (crate `consensus`) starts, and the snapshots that the core
+    /// and the services load. `log` is the recording of the log; `None` if there is none.
     ///
     /// The newest snapshots are returned even if they lie beyond the end of the recording: see
     /// [`newest_snapshot`].
@@ -297,10 +298,10 @@ fn lock<'a>(
         .ok_or_else(|| DirectoryError::Locked(directory.to_path_buf()))
 }
 
-/// Gives a directory without `recording.log` a new incarnation (docs/membership.md). The other
-/// members then treat this member like one with a new disk, because it may have acknowledged
-/// messages that it no longer has. Returns a text for the error log if the directory was in use
-/// before.
+/// Gives a directory without `recording.log` a new incarnation: the random number by which members
+/// recognise a directory (docs/membership.md). The other members then treat this member like one
+/// with a new disk, because it may have acknowledged messages that it no longer has. Returns a text
+/// for the error log if the directory was in use before.
 ///
 /// Call it before `recording.log` is created again. In the other order, a start that fails between
 /// the two steps would leave a new `recording.log` and the old incarnation, and the next start
@@ -370,7 +371,7 @@ fn open_membership(
     Ok((stored, is_corrupt.then(|| text.to_string())))
 }
 
-/// Creates the membership record of a directory that counts as new.
+/// Creates the membership record for a directory that is empty, or that is treated like a new disk.
 ///
 /// The incarnation must differ from those of earlier directories of this member, which may be lost.
 /// So it is a random number, combined with the clock in case two processes draw the same one. It is
@@ -424,7 +425,7 @@ mod tests {
         assert!(open(&ports, &config()).is_ok());
     }
 
-    /// Each start takes over the mark file of the one before, and then fails.
+    /// Each start takes over the mark file of the previous start, and then fails.
     #[test]
     fn every_failed_start_names_the_cause_and_does_not_delay_the_next_one() {
         let (mut world, first) = ports();

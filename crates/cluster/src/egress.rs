@@ -39,8 +39,8 @@ pub struct Egress {
 }
 
 impl Egress {
-    /// Creates an egress without sessions. Some messages to clients contain values of
-    /// `announcement`.
+    /// Creates an egress without sessions. `announcement` has the member's id, the ingress
+    /// endpoints and the heartbeat timeout, which some messages to clients contain.
     #[must_use]
     pub const fn new(handle: Handle, announcement: Announcement) -> Self {
         Self { handle, announcement, links: BTreeMap::new(), buffer: Vec::new() }
@@ -85,8 +85,8 @@ impl Egress {
         }
     }
 
-    /// Sends the message of an action. Returns `BackPressured` if the core has to repeat the action
-    /// later, and `Done` if the message was sent or dropped.
+    /// Sends the message of an action. Returns `BackPressured` if the core (crate `consensus`) has
+    /// to repeat the action later, and `Done` if the message was sent or dropped.
     ///
     /// # Errors
     /// A field is too long to be encoded: the message can never be sent.

@@ -99,7 +99,8 @@ pub struct Ingress {
     streams: Vec<Stream>,
     /// The image to which each session is linked: see the top of this file.
     links: BTreeMap<ClusterSessionId, CorrelationId>,
-    /// For each session whose client replaces its publication: an id above that of the old image.
+    /// For each session whose client was asked to replace its publication: a correlation id from
+    /// that time. Images with lower ids are old, and their end does not end the session.
     replaced: BTreeMap<ClusterSessionId, CorrelationId>,
 }
 
@@ -126,9 +127,9 @@ impl Ingress {
         !self.streams.is_empty()
     }
 
-    /// Opens the subscriptions of a member in service. A follower receives on its own endpoint, to
-    /// redirect clients to the leader. If all members share one endpoint, only the leader receives
-    /// there. The leader also receives by IPC if that is allowed.
+    /// Opens the subscriptions, once this member's election is complete. A follower receives on its
+    /// own endpoint, to redirect clients to the leader. If all members share one endpoint, only the
+    /// leader receives there. The leader also receives by IPC if that is allowed.
     pub fn open(&mut self, is_leader: bool) {
         if self.is_open() {
             return;

@@ -62,9 +62,9 @@ struct StartupContext {
     machines: MachineExchange,
     /// Options of the module's session with its archive.
     archive: archive_client::Config,
-    /// Progress of a join from a snapshot.
+    /// Progress in fetching and installing a snapshot of another member.
     progress: Progress,
-    /// How often this start has checked whether the member needs a snapshot of another member.
+    /// How many times this start has checked whether the member needs a snapshot of another member.
     fetches: usize,
 }
 
@@ -207,7 +207,7 @@ impl ConsensusModule {
             Stage::Restarting(it) => self.restart(it, now),
             Stage::Running(mut module) => {
                 let work = module.do_work(now);
-                // Keep the module even after an error, because `on_close` closes it.
+                // Keeps the module even after an error, because `on_close` closes it.
                 self.stage = Stage::Running(module);
                 work
             }

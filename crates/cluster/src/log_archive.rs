@@ -106,12 +106,14 @@ pub struct LogArchive {
     recording_id: Option<RecordingId>,
     publication: Option<LogPublication>,
     source: Option<Source>,
-    /// Whether the module skips the live log in `source`, and reads `own_replay` instead.
+    /// Whether the module skips the live log in `source`, and reads `own_replay` instead: a replay
+    /// of this member's growing recording. A follower does so after it has begun a snapshot that no
+    /// other member takes.
     skips_live_log: bool,
     own_replay: Option<Replay>,
     follower: LogFollower,
-    /// The subscription to the leader's log, after this member has given it up because the driver
-    /// failed to add or remove a destination. The driver is closing the subscription's sockets.
+    /// Set if the driver failed to add or remove a destination of the subscription to the leader's
+    /// log. This member has then given up the subscription, and the driver is closing its sockets.
     /// This member finishes leaving the log only once they are closed.
     closing: Option<Closing>,
     task: Task,
@@ -430,14 +432,15 @@ impl LogArchive {
         self.recording_id
     }
 
-    /// Where the recording of the log began and ended when it last stopped; `None` if it has never
-    /// stopped.
+    /// The start and stop positions of the log's recording, as the archive reported them when the
+    /// recording last stopped; `None` if it has never stopped.
     pub(crate) fn stopped_range(&self) -> Option<(Position, Position)> {
         let recording = self.recording.as_ref()?;
         Some((recording.start_position, recording.stop_position?))
     }
 
-    /// Where this member's recording of the log began when it last stopped; 0 without a recording.
+    /// The start position of this member's recording of the log, as the archive reported it when
+    /// the recording last stopped; 0 without a recording.
     pub(crate) fn start_position(&self) -> Position {
         self.recording.as_ref().map_or(Position(0), |recording| recording.start_position)
     }

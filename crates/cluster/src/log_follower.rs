@@ -1,4 +1,5 @@
-//! Reads the log from a replay, a catch-up or the live stream, up to the limit that the core sets.
+//! Reads the log from a replay, a catch-up or the live stream, up to the limit that the core (crate
+//! `consensus`) sets.
 
 mod run;
 
@@ -108,13 +109,14 @@ impl LogConsumer for TimedCore<'_> {
 
 /// Reads the log, image by image.
 ///
-/// A message may begin in one image and end in the next. For example, this member has recorded only
-/// a part of the message when the leader stops. Then the replay of the recording ends within the
-/// message, and the log of the next leader has the rest.
+/// A message may begin in one image and end in the next. For example, this member may have recorded
+/// only a part of the message when the leader stops. Then the replay of the recording ends within
+/// the message, and the log of the next leader has the rest.
 ///
-/// The position of the core also advances within a message. If a message is longer than the
-/// receiver window, the rest of it arrives only after all readers of the image have advanced within
-/// the message. Services are such readers, and read no further than the core.
+/// The position of the core advances with each fragment, not only at the end of a message.
+/// Otherwise a long message would stall the log. If a message is longer than the receiver window,
+/// the rest of it arrives only after all readers of the image have advanced within the message.
+/// Services are such readers, and read no further than the core.
 pub struct LogFollower {
     app_version: SemanticVersion,
     assembler: ImageAssembler,

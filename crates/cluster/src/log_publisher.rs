@@ -114,7 +114,8 @@ pub fn session_header(header: SessionHeader) -> [u8; SESSION_HEADER_LENGTH] {
 ///
 /// `before` is the current position of the log. Some events contain the position at which they end:
 /// it is computed from `before`. If an event does not fit into the current term buffer, this
-/// position is wrong. But then the offer fails, and the event is encoded again.
+/// position is wrong. That does no harm: the offer then fails, and the event is encoded again for
+/// the next offer.
 ///
 /// # Errors
 /// A field is too long.

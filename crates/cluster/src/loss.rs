@@ -61,7 +61,7 @@ impl LossFile {
         }
         let file = self.files.open(&self.path)?;
         // `cut` is `None` here even if the corrupt part of the log is not truncated yet. In that
-        // case the archive finds the part again.
+        // case the archive detects the corruption again.
         let unknown = Loss { cut: None, term: newest, acknowledged: Position(i64::MAX) };
         let mut bytes = [0; 2 * HALF];
         if file.length()? < bytes.len() as u64 {

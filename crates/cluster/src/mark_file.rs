@@ -236,7 +236,7 @@ pub fn check_member(
 /// old releases of Aeron stored in this file; -1 if there is none.
 ///
 /// As in Aeron, a module counts as alive while its last heartbeat is less than 10 s old. An older
-/// heartbeat is replaced atomically, so that only one of several new modules succeeds.
+/// heartbeat is replaced atomically, so that only one module succeeds if several start at once.
 ///
 /// `is_owner_dead` is called with the process id and the start time (epoch milliseconds) from the
 /// mark file. If it returns true, the heartbeat need not expire.

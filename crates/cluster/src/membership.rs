@@ -21,7 +21,8 @@
 //! then Aeron or an earlier version of Coracle wrote the directory. Such a directory gets
 //! incarnation 1, unless it was copied from a backup (see below).
 //!
-//! A directory counts as new, and gets a random incarnation, in each of these cases:
+//! A directory counts as new (it is treated like a new, empty disk), and gets a random incarnation,
+//! in each of these cases:
 //!
 //! - It has neither this file nor any term or vote.
 //! - It was copied from a backup: it has terms, but no vote and no member's mark file.
@@ -152,7 +153,7 @@ pub fn keep_log(files: &Arc<dyn Files>, directory: &Path, member: MemberId) -> i
 }
 
 /// Encodes memberships for an introduction: one row for each member of each membership. `own` is
-/// the membership with which this member is a candidate or leads.
+/// the membership that this member uses as a candidate or as the leader.
 #[must_use]
 pub fn to_rows(known: &KnownMemberships, own: Option<&Membership>) -> Vec<wire_introduction::Seat> {
     let rows = |list: u8, membership: &Membership| {
@@ -172,7 +173,7 @@ pub fn to_rows(known: &KnownMemberships, own: Option<&Membership>) -> Vec<wire_i
 }
 
 /// Decodes the rows of an introduction. Returns the memberships that the sender knows, and the one
-/// with which it is a candidate or leads, if there is one.
+/// that it uses as a candidate or as the leader, if there is one.
 #[must_use]
 pub fn from_rows(
     rows: impl Iterator<Item = wire_introduction::Seat>,
@@ -189,9 +190,9 @@ pub fn from_rows(
         // ascend.
         //
         // The last condition separates two memberships with the same term and proposer, which can
-        // occur if the proposer got a new directory between its proposals. Both contain the
-        // proposer, so the first one ends at or above the proposer's id, and the second one begins
-        // at or below that id.
+        // occur if the proposer lost its disk between its proposals, and started again with an
+        // empty directory. Both contain the proposer, so the first one ends at or above the
+        // proposer's id, and the second one begins at or below that id.
         match lists.last_mut() {
             Some((list, membership))
                 if *list == row.list

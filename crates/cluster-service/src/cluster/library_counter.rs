@@ -1,5 +1,5 @@
-//! The counters that this crate keeps for a service. Each is a gauge that is added only when there
-//! is something to count.
+//! The counters that this crate keeps for a service. Each is a gauge (a counter that tools can
+//! read), and is added when the first occurrence is counted.
 
 use super::{Cluster, GaugeId};
 

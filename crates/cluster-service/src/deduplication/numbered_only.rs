@@ -8,7 +8,8 @@ use crate::cluster::{Cluster, LibraryCounter};
 impl Deduplication {
     /// Like [`Deduplication::admit`], for a service that accepts only numbered messages. Any other
     /// message gets an [`Admission::Reply`] with the text [`NOT_NUMBERED`], and increments the
-    /// counter "Service unnumbered message count". Both methods lead to the same state.
+    /// counter "Service unnumbered message count". The method changes the deduplication's state
+    /// exactly as `admit` does.
     pub fn admit_numbered<'s, 'm>(
         &'s mut self,
         cluster: &mut Cluster<'_>,

@@ -10,9 +10,9 @@
 //! MARKED_CLIENT | client | next | admission | epoch | first | earlier: epoch | first | next |
 //! MARKED_ANSWER | client | answer ... |
 //! ```
-//! The EPOCHS record is the first, and is left out if no epoch was opened. The record of each
-//! client is followed by the records of its answers: first those of the earlier epoch, then those
-//! of the current one.
+//! An epoch is the lifetime of one process of a client. The EPOCHS record comes first, and is
+//! left out if no epoch was opened. The record of each client is followed by the records of its
+//! answers: first those of the earlier epoch, then those of the current one.
 //!
 //! The first byte is the kind. All other fields except `answer` are little-endian words of 8 bytes.
 //! `first` is the number of the first message in the epoch, and `next` the number of the message

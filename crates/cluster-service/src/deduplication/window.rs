@@ -1,5 +1,6 @@
 //! The state of one client: the number of the message that is executed next, and the answers that
-//! may have to be sent again. The parent module explains epochs.
+//! may have to be sent again. Each process of a client sends its messages in a new epoch: see the
+//! parent module.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::OnceLock;
@@ -44,7 +45,7 @@ pub(super) struct Shared {
     pub(super) admissions: u64,
     /// The sum of the hashes of windows and answers. It is set when the service first asks for the
     /// hash, and then updated with each change. It is not calculated for a service that never asks,
-    /// because that would take most of the time of a replay with long messages.
+    /// because hashing long answers would take most of the time when the log is replayed.
     pub(super) hash: OnceLock<u64>,
     /// Buffer for a refusal or for the answer to a request for an epoch. Neither is stored.
     reply: Vec<u8>,

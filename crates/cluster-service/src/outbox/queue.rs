@@ -1,4 +1,5 @@
-//! [`Queue`]: the kept reports of one recipient.
+//! [`Queue`]: the reports for one recipient that are kept until the recipient acknowledges them. A
+//! report is a numbered message from the service to a client.
 
 use std::collections::VecDeque;
 
@@ -91,7 +92,8 @@ impl Queue {
         self.sent = self.count_up_to(number);
     }
 
-    /// Returns the next report with its number and counts it as sent, if the window allows that.
+    /// Returns the next report with its number, and counts it as sent. Returns `None` if all are
+    /// sent, or if the sent and unacknowledged reports have reached `window_bytes`.
     pub(super) fn next_to_send(&mut self, window_bytes: usize) -> Option<(i64, &[u8])> {
         let index = self.sent;
         if index >= self.len() || (index > 0 && self.bytes_of_oldest(index) >= window_bytes) {
@@ -114,7 +116,7 @@ impl Queue {
         [recipient, session, self.acknowledged, self.first, sent, digest, has_had_reports]
     }
 
-    /// The counterpart of [`Queue::words`]; `None` if the words are impossible.
+    /// Restores a queue from the result of [`Queue::words`]; `None` if the values are invalid.
     pub(super) fn from_words(words: [i64; 7]) -> Option<Self> {
         let [_, session, acknowledged, first, sent, digest, has_had_reports] = words;
         (0..first).contains(&acknowledged).then_some(Self {

@@ -5,9 +5,10 @@
 //! RECIPIENT | recipient | session | acknowledged | first | sent | digest | has had reports |
 //! REPORT    | recipient | number | report ... |
 //! ```
-//! The first byte is the kind, and the other fields except `report` are little-endian words of 8
-//! bytes. REMOVED comes first, and is left out if it would be 0. The record of each recipient is
-//! followed by those of its reports.
+//! The first byte is the kind, and the other fields except `report` are little-endian words of
+//! 8 bytes. The REMOVED record has the highest report number of any removed recipient. It comes
+//! first, and is left out if that number is 0. The record of each recipient is followed by those of
+//! its reports.
 
 use super::Outbox;
 use super::queue::Queue;

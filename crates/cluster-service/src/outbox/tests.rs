@@ -70,7 +70,8 @@ impl Fixture {
         (0..300).for_each(|_| self.step(client, || true));
     }
 
-    /// Continues with an outbox from a snapshot that is interrupted after each record.
+    /// Replaces the outbox by one that is restored from its snapshot. Each record is fetched with a
+    /// separate call, as if the snapshot were interrupted after each record.
     fn restart(&mut self) {
         let (mut restored, mut last) = (Outbox::new(self.outbox.limits), Vec::new());
         while let Some(record) = self.outbox.records_after(&last).next() {

@@ -14,7 +14,7 @@ use crate::service::Step;
 pub(super) struct SectionProgress {
     /// The tags of the complete sections.
     complete: Vec<u8>,
-    /// The tag of the section that has records in the snapshot, and is not complete.
+    /// The tag of the section that is partly written, if there is one.
     interrupted: Option<u8>,
     /// If that section is a map: the key of its last record.
     last_key: Option<AssertUnwindSafe<Box<dyn Any + Send + Sync>>>,
@@ -53,7 +53,8 @@ impl SnapshotWriter<'_> {
     /// the start of the section.
     ///
     /// # Panics
-    /// If two sections have the same tag, or a record is empty. Only the snapshot fails.
+    /// If two sections have the same tag, or a record is empty. The panic makes the
+    /// snapshot fail, but the service continues.
     pub fn section<Records>(&mut self, tag: u8, records_after: impl FnOnce(&[u8]) -> Records)
     where
         Records: IntoIterator<Item: AsRef<[u8]>>,

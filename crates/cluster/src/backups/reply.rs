@@ -148,8 +148,8 @@ fn snapshot_at_or_before(
 /// module.
 fn rows(set: &SnapshotSet, terms: &[TermRecord]) -> Vec<Snapshot> {
     // An operator can begin a new log from a snapshot (`RecordingLog::seed_from_snapshot`). The
-    // snapshot is then at position 0, and its term has no entry. That term's base position is 0
-    // too.
+    // snapshot is then at position 0, and its term has no entry. So the base position of a term
+    // without an entry is taken as 0.
     let term = terms.iter().find(|record| record.term == set.term);
     let base = term.map_or(Position(0), |record| record.base);
     let row = |service_id, recording_id| Snapshot {

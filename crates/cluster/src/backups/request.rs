@@ -51,15 +51,16 @@ pub enum RequestKind {
         /// later.
         position_max: Position,
     },
-    /// A reply that shows that this member is in service.
+    /// A sign of life. This member replies only if its election is complete.
     Heartbeat,
     /// Asks this member to copy a snapshot from the standby.
     StandbySnapshot,
 }
 
 impl FromBackup {
-    /// Whether the sender may be a member that joins from a snapshot. Always true for a challenge
-    /// response, because only the session shows who has sent that message.
+    /// Whether the sender may be another member, which wants to copy a snapshot because it is too
+    /// far behind to catch up from the log. Always true for a challenge response, because that
+    /// message does not show what kind of sender it has.
     pub(crate) fn may_be_of_member(&self) -> bool {
         match self {
             Self::Request(request) => request.is_of_member(),
@@ -69,8 +70,8 @@ impl FromBackup {
 }
 
 impl Request {
-    /// Whether the sender claims to be a member that joins from a snapshot. Such a sender is
-    /// authenticated like any backup.
+    /// Whether the sender claims to be another member that wants to copy a snapshot. Such a sender
+    /// is authenticated like any backup.
     pub(crate) fn is_of_member(&self) -> bool {
         let channel = ChannelUri::parse(&self.response_channel);
         channel.is_ok_and(|channel| channel.value(key::ALIAS) == Some(QUERY_ALIAS))

@@ -16,7 +16,7 @@ pub(super) enum Reply {
     Challenge(Vec<u8>),
     /// The recordings of the log and of a snapshot: see [`RequestKind::Query`].
     Recordings { position_max: Position },
-    /// This member is in service.
+    /// Shows the sender that this member is alive, and that its election is complete.
     Heartbeat,
     /// The request is refused.
     Refusal { code: EventCode, detail: String },
@@ -32,7 +32,7 @@ pub(super) struct Session {
 }
 
 enum Phase {
-    /// The authenticator does not know the sender yet.
+    /// The authenticator has not been asked about the sender yet.
     New,
     /// The last verdict of the authenticator was [`authentication::Verdict::Pending`].
     Undecided,
@@ -131,7 +131,7 @@ impl Session {
 /// The reply to a sender that the authenticator has accepted.
 fn accepted(request: RequestKind, is_authorised: bool) -> Reply {
     match request {
-        // The reply of Aeron with its default options.
+        // Coracle accepts no snapshots from standbys. Aeron sends the same refusal by default.
         RequestKind::StandbySnapshot => Reply::Refusal {
             code: EventCode::Error,
             detail: "Not configured to accept StandbySnapshot".to_string(),

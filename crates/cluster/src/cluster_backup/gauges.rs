@@ -35,7 +35,7 @@ const ALL: [(Gauge, CounterTypeId, &str); 3] = [
     (Gauge::Snapshots, CounterTypeId(240), "ClusterBackup snapshots retrieved"),
 ];
 
-/// The counters. A backup runs without those that the driver refuses.
+/// The counters of a backup. If the driver refuses to create one, the backup runs without it.
 pub(super) struct Gauges(Vec<Entry>);
 
 struct Entry {

@@ -24,8 +24,8 @@ const COPIES_MAX: usize = 256;
 /// Copies the log. First looks for an earlier copy, to continue it.
 pub(super) struct LogCopy {
     state: State,
-    /// Whether to begin a new recording if the member has deleted the log that would continue the
-    /// earlier copy.
+    /// Whether to begin a new recording if the earlier copy cannot be continued, because the member
+    /// has deleted the part of the log that follows it.
     may_begin_again: bool,
 }
 
@@ -36,7 +36,7 @@ enum State {
     Stop(Request<bool>),
     /// Waits until this time, and then looks for the stopped copy.
     FindAt(Nanos),
-    /// Asks the member where its log begins, to continue this earlier copy.
+    /// Asks the member where its log begins, to check whether this earlier copy can be continued.
     Locate(Box<Recording>, Request<Position>),
     Starting(Box<Starting>),
     Active(Box<Active>),
@@ -90,8 +90,8 @@ impl LogCopy {
         Ok(Some(CopiedLog { recording_id, start, end }))
     }
 
-    /// Asks the backup's archive to stop the recording, and does not wait for the answer: the next
-    /// [`LogCopy`] begins only when the recording has stopped.
+    /// Asks the backup's archive to stop the recording, and does not wait for the answer. That is
+    /// safe because the next [`LogCopy`] waits until the recording has stopped.
     pub(super) fn stop(&self, archive: &mut ArchiveClient, config: &Config) {
         let channel = match &self.state {
             State::Find(_) | State::Stop(_) | State::FindAt(_) | State::Locate(..) => return,

@@ -113,8 +113,9 @@ impl Source {
 /// has. `found` are the terms that begin in the new part of the copied log, and `end` is the end of
 /// that log. `snapshots` are those of the member.
 ///
-/// If the cluster has deleted the older part of the log, the log may begin within the term of a
-/// snapshot. Then only the snapshot shows where that term begins.
+/// The terms of the snapshots are included too. If the cluster has deleted the older part of the
+/// log, the log may begin in the middle of a snapshot's term. Then only the snapshot shows where
+/// that term begins.
 pub(super) fn new_terms(
     known: &[TermRecord],
     found: &[TermRecord],

@@ -16,7 +16,8 @@ use crate::recording_log::RecordingLog;
 
 /// Maximum number of recordings that one round looks at.
 const RECORDINGS_MAX: usize = 256;
-/// Service id of the consensus module's part of a snapshot, which makes the snapshot complete.
+/// Service id of the consensus module's part of a snapshot. A snapshot counts as complete if
+/// `recording.log` has this part.
 const MODULE: i32 = -1;
 
 /// One round of deletions. Errors of the archive are ignored: the next round tries again.
@@ -32,12 +33,13 @@ pub(super) struct Scope {
     pub(super) log_stream: StreamId,
     /// Whether to delete the recordings of snapshots that `recording.log` does not list as valid.
     pub(super) has_snapshots: bool,
-    /// The log is needed from here on.
+    /// The log from this position on must be kept.
     pub(super) log_start: Position,
 }
 
 impl Pruning {
-    /// Call this only while no snapshot is being copied: `recording.log` does not name that copy.
+    /// Begins a round. Call this only while no snapshot is being copied: `recording.log` does not
+    /// name such a copy yet, so the round could delete it.
     pub(super) fn begin(&mut self, archive: &mut ArchiveClient, scope: Scope) {
         self.listing.get_or_insert_with(|| (archive.list_recordings(0, RECORDINGS_MAX), scope));
     }

@@ -37,7 +37,7 @@ enum Link {
 /// A decoded reply to this query.
 enum Received {
     Source(Box<Source>),
-    /// The member demands credentials, for this session.
+    /// The member has sent a challenge. Contains the session id that the response must repeat.
     Challenge(i64),
 }
 

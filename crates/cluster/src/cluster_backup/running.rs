@@ -63,7 +63,7 @@ pub(super) struct Running {
     /// first scan.
     pub(super) scanned: Option<Position>,
     pub(super) members: MemberList,
-    /// `None` unless this is a standby.
+    /// `None` unless this is a standby: a backup that also runs services.
     pub(super) feed: Option<ServiceFeed>,
     pub(super) pruning: Pruning,
     pub(super) attempts: Attempts,
@@ -159,8 +159,9 @@ impl Running {
         Ok(work.and(polled).and(Work::done(read + fed)).due(now.mono + LOOK_INTERVAL))
     }
 
-    /// The services of a standby start once it has the cluster's newest snapshot. If no member
-    /// answers, they start from what the standby has.
+    /// Passes the copied log to the services, if this is a standby (a backup that runs services).
+    /// The services start once the standby has the cluster's newest snapshot. If no member answers,
+    /// they start from the snapshot and log that were copied earlier.
     fn feed_services(&mut self, now: Now) -> Result<usize, Halt> {
         let Attempts { has_succeeded, failed, has_gap } = self.attempts;
         let may_start = has_succeeded || failed > 0 && !has_gap && failed >= self.member_count();
@@ -264,8 +265,8 @@ impl Running {
         (self.report)(&format!("copying from member {}", source.member.id.0));
         let missing = source.missing_snapshots(&self.recording_log.snapshots());
         // A backup that keeps everything never replaces its copy of the log. A standby, or a backup
-        // that deletes old snapshots, does so only after it has asked all members, because one of
-        // them may still have the missing part of the log.
+        // that deletes old snapshots, may replace its copy, but only after it has asked all
+        // members, because one of them may still have the missing part of the log.
         let may_begin_again = (self.feed.is_some() || self.config.keep_snapshots > 0)
             && self.attempts.failed + 1 >= self.member_count();
         let log = LogCopy::new(&mut self.archive, &self.config, may_begin_again);
@@ -418,7 +419,8 @@ impl Running {
         Ok(())
     }
 
-    /// Begins to delete old snapshots and log. Called when the copies are complete.
+    /// Begins to delete old snapshots, and the log before the oldest snapshot that stays. Called
+    /// when the copies are complete.
     fn prune(&mut self, has_replaced_log: bool) -> Result<(), BackupError> {
         if self.feed.as_ref().is_some_and(ServiceFeed::is_loading) {
             return Ok(());

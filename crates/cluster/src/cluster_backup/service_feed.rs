@@ -1,5 +1,6 @@
-//! Feeds the copied log to the services of a standby. Towards their containers, the standby acts as
-//! the consensus module of a follower.
+//! Feeds the copied log to the services of a standby. A standby is a backup that also runs
+//! services. It sends their containers the same commands as the consensus module of a follower
+//! would.
 //!
 //! ```text
 //! Waiting -> Starting -> Idle -> Requesting -> Joining -> Reading
@@ -105,7 +106,8 @@ enum State {
     Waiting(Option<Request<Option<Recording>>>),
     /// The services load the snapshot that the key of this counter names.
     Starting(Added<Counter>),
-    /// Asks at this time whether there is more log, and then waits for the answer.
+    /// At this time, asks the archive whether the copy of the log has grown. Then waits for the
+    /// answer.
     Idle(Nanos, Option<Request<Position>>),
     Requesting(Request<ReplaySession>),
     /// Waits until the services have joined the replay. Holds the encoded `JoinLog` until it is
@@ -142,7 +144,8 @@ impl ServiceFeed {
         }
     }
 
-    /// Whether the services may still need a snapshot that is not the newest.
+    /// Whether the services are loading a snapshot. It must not be deleted meanwhile, even if a
+    /// newer one has been copied.
     pub(super) const fn is_loading(&self) -> bool {
         matches!(self.state, State::Starting(_))
     }
@@ -152,8 +155,8 @@ impl ServiceFeed {
         self.log.map(|_| self.position)
     }
 
-    /// Returns the amount of work. `may_start` is false while the standby may still copy a newer
-    /// snapshot for the services to start from.
+    /// Runs one pass, and returns the amount of work. The services start only once `may_start` is
+    /// true. Until then the standby may still copy a newer snapshot for them.
     pub(super) fn poll(
         &mut self,
         (archive, handle): (&mut ArchiveClient, &Handle),

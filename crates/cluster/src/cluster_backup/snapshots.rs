@@ -56,8 +56,9 @@ impl SnapshotCopies {
         copied.chain(self.current.as_ref().and_then(|current| current.recording_id))
     }
 
-    /// Receives the archive's answer to the current request. Call this before
-    /// [`SnapshotCopies::on_signal`]: the signals contain the id that is in the answer.
+    /// Receives the archive's answer to the current request, which contains the id of the
+    /// replication. Call this before [`SnapshotCopies::on_signal`], which needs that id to
+    /// recognise the signals of this replication.
     pub(crate) fn take_answer(&mut self, archive: &mut ArchiveClient) -> Result<(), BackupError> {
         if let Some(current) = &mut self.current
             && current.replication_id.is_none()

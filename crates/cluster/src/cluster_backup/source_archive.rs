@@ -53,8 +53,8 @@ impl SourceArchive {
         source
     }
 
-    /// How a member reaches the archive of another member. It uses the channels on which it also
-    /// copies the log.
+    /// Like `new`, for a cluster member that copies a snapshot from the archive of `member`. Uses
+    /// the channels that `settings` has for replicating the log.
     pub(crate) fn of_peer(
         member: &ClusterMember,
         settings: &Settings,

@@ -112,8 +112,8 @@ impl ConsensusModule {
         Ok(Work::done(1))
     }
 
-    /// Begins to connect to the archive. From here on the cluster directory belongs to a member,
-    /// even if a backup has written it.
+    /// Begins to connect to the archive. If a backup has written the cluster directory, first
+    /// removes the backup's list of members, because the directory now belongs to a member.
     pub(super) fn begin_archive(&mut self, joined: Joined, now: Now) -> Result<Work, StartError> {
         crate::cluster_backup::forget_members(&*self.ports.files, &self.config.member.directory)?;
         let (config, handle) = (joined.startup.archive.clone(), joined.client.handle());

@@ -2,8 +2,9 @@
 //!
 //! A snapshot set consists of the snapshots of the module and of all services at one position.
 //! Before services load their snapshots, the module checks that the archive has them. With the
-//! option `coracle.cluster.wal` (`guards` in the code), the module also reads them: a service whose
-//! snapshot is corrupt would fail, and fail again after each restart.
+//! option `coracle.cluster.wal` (`guards` in the code), the module also reads them to detect
+//! corruption. Otherwise a service whose snapshot is corrupt would fail, and fail again after each
+//! restart.
 //!
 //! If a snapshot is missing or corrupt, its set becomes invalid. The member then uses an older set,
 //! and replays more of the log.

@@ -1,6 +1,6 @@
-//! The stage `Replacing`: a new machine asks the members for consent to replace another machine
-//! ([`crate::replacement`]). It takes no part in elections before they have consented, so a request
-//! with a wrong member id does not disturb the cluster.
+//! The stage `Replacing`: this machine is to take over the member id of another machine, and asks
+//! the other members for their consent ([`crate::replacement`]). It takes no part in elections
+//! before they have consented, so a request with a wrong member id does not disturb the cluster.
 
 use runtime::{Nanos, Now, Work};
 
@@ -9,8 +9,8 @@ use super::joining::Joined;
 use super::{ConsensusModule, LOOK_INTERVAL, Stage, StartupContext};
 use crate::counters::Gauge;
 
-/// After the consent, the members have this time to connect to the new machine. The next stages
-/// wait only briefly for the answer of a leader.
+/// How long this stage continues after the consent, so that the members can connect to the new
+/// machine. The pause is needed because the next stages wait only briefly for a leader's answer.
 const ANNOUNCEMENT_TIME: Nanos = Nanos::from_secs(1);
 
 pub(super) struct Replacing {

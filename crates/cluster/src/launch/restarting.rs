@@ -22,7 +22,7 @@ const SERVICES_TIMEOUT: Nanos = Nanos::from_secs(60);
 pub(super) struct Restarting {
     client: Client,
     services: Services,
-    /// Kept because its counters show the services why the module has ended.
+    /// Kept because its counters tell the services that they must end for a restart.
     progress: Progress,
     authenticator: Box<dyn Authenticator>,
     mark: MarkFile,
@@ -49,7 +49,8 @@ impl Restarting {
 }
 
 impl ConsensusModule {
-    /// Blocks on file access when the module starts again.
+    /// Waits for the services to end, and then starts the module again. That start blocks on file
+    /// access.
     pub(super) fn restart(&mut self, mut stage: Box<Restarting>, now: Now) -> Result<Work, Halt> {
         let work = stage.client.do_work(now).map_err(StartError::from)?.due(stage.mark.beat(now));
         stage.progress.show(&stage.client.handle());

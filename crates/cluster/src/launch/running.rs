@@ -21,8 +21,9 @@ use crate::session_counters::SessionCounters;
 use crate::statistics::Statistics;
 
 impl ConsensusModule {
-    /// Creates the running module from the results of the earlier stages. `recording` is that of
-    /// the log, and `snapshots` are those from which this member starts, if they exist.
+    /// Creates the running module from the results of the earlier stages. `recording` is the
+    /// recording of the log, and `snapshots` are the snapshots from which this member starts. Each
+    /// is `None` if the member has none.
     pub(super) fn run(
         &mut self,
         joined: Joined,
@@ -56,7 +57,8 @@ impl ConsensusModule {
         // By default, the archives of all members receive requests on the same stream.
         let own_archive_stream = StreamId(archive_config.control_stream_id);
         let archive_stream = self.config.other_archives_stream.unwrap_or(own_archive_stream);
-        // The random number alone would repeat after a restart within the same process.
+        // `run_id` must differ after each start. The time is mixed in, because the random number
+        // would repeat after a restart within the same process.
         let run_id = self.ports.rng("read positions").next_i64() ^ now.epoch.0;
         let (snapshot_options, cluster_id) = (&self.config.snapshots, settings.cluster_id);
         let retention =

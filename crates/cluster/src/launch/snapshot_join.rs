@@ -1,8 +1,11 @@
-//! The stage `SnapshotJoin`: before the services start, completes an earlier join from a snapshot,
-//! and joins from a snapshot if the leader lacks the log that this member needs.
+//! The stage `SnapshotJoin`, which runs before the services start. If the leader has purged the log
+//! that this member needs, the member fetches a snapshot from another member and installs it. This
+//! is called a join from a snapshot. The stage first completes an earlier join, if one is
+//! unfinished.
 //!
 //! The member takes no part in elections meanwhile. So it gives up after a few attempts, and at
-//! once if the other members have no leader. The running module then continues to try.
+//! once if the other members have no leader. The module then starts without the snapshot, and tries
+//! again while it runs.
 
 use archive_client::{ArchiveClient, Recording};
 use consensus::{Consensus, Introduction, LeadershipTermId, PeerMessage};
@@ -37,8 +40,8 @@ pub(super) struct SnapshotJoin {
 }
 
 enum Step {
-    /// A fetch has left a journal. Lists the archive's recordings, to find those to install and
-    /// those to delete.
+    /// A fetch has left a journal: a file that records how far the fetch got. Lists the archive's
+    /// recordings, to find those to install and those to delete.
     List(Journal, Listing),
     Delete(Deletions),
     Search(LeaderSearch),
@@ -90,8 +93,8 @@ impl ConsensusModule {
         Ok(Work::done(1))
     }
 
-    /// Whether this start may try another fetch. The other members must be able to have a leader
-    /// without this one.
+    /// Whether this start may try another fetch. One condition is that the other members form a
+    /// quorum, because they must have a leader while this member takes no part in elections.
     pub(super) fn may_fetch(&self, joined: &Joined) -> bool {
         let StartupContext { settings, fetches, .. } = &joined.startup;
         self.config.member.joins_from_snapshot
@@ -143,7 +146,8 @@ impl SnapshotJoin {
             _ => {}
         };
         let fragments = peers.receive(on_message, |error| findings.push(error.to_string()));
-        // Findings pile up until the module runs, and a member may repeat an invalid message.
+        // Removes repeated texts: findings are written to the error log only once the module runs,
+        // and a member may send the same invalid message many times until then.
         findings.dedup();
         fragments
     }
@@ -211,8 +215,8 @@ impl SnapshotJoin {
                 let was_needed = fetch.is_needed();
                 match fetch.poll(context, || directory.recording_log.recording_ids(), now) {
                     None => return Next::Pass,
-                    // The leader's archive does not answer. The running module checks again if it
-                    // gets no log.
+                    // The leader's archive does not answer. If the running module later receives no
+                    // log, it checks again whether it needs a snapshot.
                     Some(FetchResult::Failed(_)) if !was_needed => FetchResult::Unnecessary,
                     Some(result) => result,
                 }

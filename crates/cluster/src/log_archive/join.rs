@@ -12,7 +12,8 @@ use super::publication::next_tags;
 use super::reader::Reader;
 use crate::channels;
 
-/// How long to wait until the driver has closed the sockets of a log that the member has left.
+/// How long to wait until the driver has closed the sockets of the log's subscription, after the
+/// member has stopped receiving the log because of an election.
 const CLOSE_TIMEOUT: Nanos = Nanos::from_secs(2);
 
 /// The subscription to the leader's log, requested or open.
@@ -180,8 +181,8 @@ impl Join {
     }
 }
 
-/// The subscription of a log that the member has left. It is kept until its sockets are closed,
-/// because the next log needs the same ports.
+/// The subscription to a log that the member no longer receives. It is kept until its sockets are
+/// closed, because the subscription to the next leader's log needs the same ports.
 pub(super) struct Closing {
     subscription: Subscription,
     removals: Vec<Pending<()>>,

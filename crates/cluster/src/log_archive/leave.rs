@@ -1,6 +1,6 @@
-//! Leaves the log when an election begins. If the log is being recorded or replicated, stops that
-//! operation. If the log is being truncated, waits until the truncation is complete. Then looks up
-//! where the recording ended.
+//! Ends this member's use of the log when an election begins. The code calls this "leaving the
+//! log". If the log is being recorded or replicated, stops that operation. If the log is being
+//! truncated, waits until the truncation is complete. Then looks up where the recording ended.
 
 use archive_client::{Recording, RecordingMatch, RecordingSignalEvent, Request, RequestError};
 use consensus::RecordingId;
@@ -60,8 +60,9 @@ impl Leave {
         Self { state, closing }
     }
 
-    /// Receives the id of a replication that was requested just before. Call this before signals
-    /// and failures are handled, because they name the replication by its id.
+    /// If a replication was requested shortly before the election, receives the archive's answer
+    /// with the id of the replication. Call this before signals and failures are handled, because
+    /// they name the replication by its id.
     pub(super) fn take_answer(&mut self, environment: &mut Environment) -> Result<(), LogFault> {
         let State::Replication(replication) = &mut self.state else { return Ok(()) };
         match replication.take_answer(environment) {

@@ -1,6 +1,6 @@
-//! After a follower has begun a snapshot that no other member takes, its module skips the live log,
-//! and reads the log from a replay of this member's growing recording: see
-//! [`consensus::Consensus::skips_live_log`].
+//! Lets a follower read the log from a replay of its own recording, which is still growing. Its
+//! consensus module then skips the live log from the leader. A follower does this after it has
+//! begun a snapshot that no other member takes: see [`consensus::Consensus::skips_live_log`].
 
 use consensus::ArchiveInput;
 use runtime::Now;
@@ -9,8 +9,9 @@ use super::replay::Replay;
 use super::{LogArchive, Source};
 
 impl LogArchive {
-    /// Skips the frames in the image of the live log, so that its flow control waits only for the
-    /// archive. Returns the amount of work done.
+    /// Skips the frames in the image of the live log, so that the module does not hold back the
+    /// leader's flow control. The archive still records the frames. Returns the amount of work
+    /// done.
     pub(crate) fn skip_live_log(&mut self) -> usize {
         self.skips_live_log = matches!(self.source, Some(Source::Join(_)));
         let Some(Source::Join(join)) = &mut self.source else { return 0 };
@@ -38,7 +39,8 @@ impl LogArchive {
         let Some(replay) = &mut self.own_replay else { return };
         match replay.poll(&mut self.environment, now) {
             Ok(None) => {}
-            // Only the image of the live log shows whether the leader has closed its publication.
+            // The end of a replay does not mean that the leader has closed its publication, so it
+            // is not reported as the end of the stream.
             Ok(Some(ArchiveInput::ImageClosed { .. })) => {
                 self.report(ArchiveInput::ImageClosed { is_end_of_stream: false });
             }

@@ -53,8 +53,8 @@ impl Reader {
         matches!(self.end, End::Recorded { .. })
     }
 
-    /// Reports the end of the stream once: true if the publication was closed, false if the image
-    /// was lost. Returns `None` before and after that.
+    /// Reports the end of the stream once. Returns `Some(true)` if the publication was closed, and
+    /// `Some(false)` if the image was lost. All earlier and later calls return `None`.
     ///
     /// The driver keeps an image open until all of it is read. But the module never reads messages
     /// that no quorum has recorded. So a completely recorded stream also counts as ended when the

@@ -30,8 +30,9 @@ enum State {
     Running(Running),
     /// The replication has ended: requests the description of this member's recording.
     Describing(Description),
-    /// There is nothing to poll: the request failed, the archive created no recording, or this
-    /// member leaves the log and [`Leave`](super::leave::Leave) has taken over the description.
+    /// There is nothing to poll: the request failed, the archive created no recording, or an
+    /// election has begun and [`Leave`](super::leave::Leave) has taken over the request for the
+    /// description.
     Idle,
 }
 
@@ -214,8 +215,8 @@ impl Replication {
         }
     }
 
-    /// Removes and returns the running request for the description, if there is one. Called when
-    /// this member leaves the log: [`Leave`](super::leave::Leave) continues the request.
+    /// Removes and returns the running request for the description, if there is one. Called when an
+    /// election begins: [`Leave`](super::leave::Leave) continues the request.
     pub(super) fn take_description(&mut self) -> Option<Description> {
         let is_describing = matches!(self.state, State::Describing(_));
         let state = is_describing.then(|| std::mem::replace(&mut self.state, State::Idle));

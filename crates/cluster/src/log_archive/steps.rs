@@ -1,5 +1,6 @@
-//! Polls the parts of [`LogArchive`], and collects their events for the core and their faults for
-//! the error log.
+//! Polls the parts of [`LogArchive`], and collects their events for the core (crate `consensus`)
+//! and their faults for the error log. A member "leaves the log" when an election begins: it stops
+//! sending, receiving and recording the log.
 
 use archive_client::{ArchiveError, RecordingSignalEvent};
 use client::CorrelationId;
@@ -62,8 +63,8 @@ impl LogArchive {
         };
         match answered {
             Ok(()) => {}
-            // To leave the log, this member must stop its replication. The archive did not answer
-            // with the id of the replication, without which it cannot be stopped.
+            // To leave the log, this member must stop its replication. That needs the id of the
+            // replication, which the archive has not sent. So the archive is treated as lost.
             Err(fault) if matches!(self.task, Task::Leave(_)) => self.on_archive_lost(fault),
             Err(fault) => self.on_task_fault(fault),
         }

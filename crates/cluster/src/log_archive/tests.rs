@@ -43,7 +43,8 @@ impl Fixture {
     /// Runs until `poll` returns a value. Panics after 5 s of simulated time.
     ///
     /// [`LogArchive`] reports an error if it waits 10 s for an event of the archive. The limit here
-    /// is shorter. So a test fails if [`LogArchive`] notices a refusal only after these 10 s.
+    /// is shorter on purpose: a test fails if [`LogArchive`] misses a refusal of the archive, and
+    /// only reports its own timeout.
     fn until<T>(&mut self, mut poll: impl FnMut(Now) -> Option<T>) -> T {
         for _ in 0..5_000 {
             self.world.run_for(Nanos::from_millis(1));
@@ -87,8 +88,9 @@ impl Fixture {
     }
 }
 
-/// The archive refuses to truncate a recording beyond its end. The next election begins once the
-/// member has left the log.
+/// The test makes a truncation fail: it names a position beyond the end of the recording. The
+/// member must still be able to leave the log, that is, to stop all operations on the log and
+/// report where the recording ends. The next election begins only after that report.
 #[test]
 fn after_a_failed_truncation_the_member_leaves_the_log_and_can_elect_again() {
     let mut fixture = Fixture::new();

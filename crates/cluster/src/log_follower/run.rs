@@ -1,4 +1,5 @@
-//! Passes consecutive messages of one client to the core as a single event.
+//! Passes a run, that is, consecutive messages of one client in the log, to the core (crate
+//! `consensus`) as a single event.
 //!
 //! From a client's message, the core learns only that the session is active, and the time and the
 //! position of the log. So the last message of such a run has the same effect as all of them.
@@ -20,7 +21,8 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// Adds the fragment if it is a whole message that continues the run. Returns whether it did.
+    /// Adds the fragment if it is a whole message that continues the run. Returns whether the
+    /// fragment was added.
     #[inline(always)]
     pub(super) fn extend(&mut self, fragment: &Fragment<'_>) -> bool {
         let (Some(last), Some(next)) = (&mut self.last, client_message(fragment)) else {
@@ -37,7 +39,7 @@ impl Run {
     }
 
     /// Ends the run. Begins the next one if the fragment is a whole message of a client within the
-    /// consumer's limit, and returns whether it did.
+    /// consumer's limit, and returns whether a run has begun.
     #[inline(always)]
     pub(super) fn restart(
         &mut self,

@@ -187,7 +187,8 @@ fn the_log_of_another_major_version_of_the_application_is_refused() {
     assert!(decode(&buffer, SemanticVersion::new(0, 9, 9)).is_ok());
 }
 
-/// Reads one message of 64 bytes for each session id, as far as runs accept them. Returns the end
+/// Passes one message of 64 bytes for each session id to a `Run`, which merges consecutive messages
+/// of one client. Stops at the first message that the run does not accept. Returns the end
 /// positions and session ids that the consumer gets, and the number of accepted messages.
 fn read_runs(sessions: &[i64], limit: i64) -> (Vec<(i64, i64)>, usize) {
     let (mut run, mut consumer) = (Run::default(), recorder(limit));

@@ -29,7 +29,8 @@ impl Module {
         let recording_id = log.recording_id().unwrap_or(RecordingId(-1));
         let timestamp = settings.consensus.time_unit.from_nanos(now.epoch.0);
         let mut failure = None;
-        // State of this member that goes with some messages: see `consensus::Introduction`.
+        // This member's membership state, which is sent along with some messages: see
+        // `consensus::Introduction`.
         let introduction = core.due_introduction();
         let introduction = introduction.as_ref();
         let done = core.drain_peers(|action| match action {
@@ -187,8 +188,9 @@ impl Module {
 }
 
 /// Adds this member's catch-up endpoint to a catch-up request. The leader replays the log to that
-/// endpoint. The core does not know the endpoint, because the driver may choose the port. `None` if
-/// this member has left the log since the core requested the catch-up: the request is then dropped.
+/// endpoint. The core does not know the endpoint, because the driver may choose the port. Returns
+/// `None` if this member has closed its subscription to the log since the core requested the
+/// catch-up, as it does in an election. The request is then dropped.
 fn with_endpoint(position: &CatchupPosition, endpoint: Option<&str>) -> Option<PeerMessage> {
     let catchup_endpoint = endpoint?.to_string();
     Some(PeerMessage::CatchupPosition(CatchupPosition { catchup_endpoint, ..position.clone() }))
