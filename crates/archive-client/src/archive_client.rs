@@ -130,9 +130,9 @@ impl ArchiveClient {
         Some(answer.and_then(|answer| T::from_answer(AnswerValue(answer)).ok_or(unexpected)))
     }
 
-    /// Like [`ArchiveClient::take`], but fails if the request has no result and is not open either,
-    /// which means that the caller made it in an earlier session. The error calls the request
-    /// `name`.
+    /// Like [`ArchiveClient::take`], but fails if the request has no result and is not open either.
+    /// The caller then made the request in an earlier session. `name` is the request's name in the
+    /// error message.
     pub(crate) fn take_open<T: FromAnswer>(
         &mut self,
         request: Request<T>,

@@ -20,7 +20,7 @@ const UNTAKEN_MAX: usize = 1024;
 /// The expected kind of response.
 #[derive(Clone, Debug)]
 pub(crate) enum Expected {
-    /// A single response, whose relevant id is the answer.
+    /// A single response, whose field `relevant_id` is the answer.
     Value,
     /// At most `left` more recordings, in addition to those `found`.
     Recordings { left: usize, found: Vec<Recording> },
@@ -280,9 +280,9 @@ fn convert_response(
     }
 }
 
-/// The error in a response, whose relevant id is the error code.
+/// The error in a response. The field `relevant_id` of such a response is the error code.
 pub(crate) fn archive_error(response: &ControlResponse<'_>) -> ArchiveError {
-    // No archive uses the code `i32::MIN`, so it stands for an id that is not a code.
+    // No archive uses the code `i32::MIN`, so it replaces a `relevant_id` that is out of range.
     let code = i32::try_from(response.relevant_id).unwrap_or(i32::MIN);
     let message = String::from_utf8_lossy(response.error_message).into_owned();
     ArchiveError { code: ArchiveErrorCode::from_code(code), message }

@@ -39,8 +39,8 @@ pub struct ReplayParameters {
     /// Maximum number of bytes that the archive reads at a time, to limit the load of the replay.
     /// If unset, the archive's option `aeron.archive.file.io.max.length` applies.
     pub file_io_max_length: Option<i32>,
-    /// A token from [`ArchiveClient::replay_token`](crate::ArchiveClient::replay_token), only for
-    /// [`ArchiveClient::encode_replay`](crate::ArchiveClient::encode_replay).
+    /// A token from [`ArchiveClient::replay_token`](crate::ArchiveClient::replay_token). Set it
+    /// only for [`ArchiveClient::encode_replay`](crate::ArchiveClient::encode_replay).
     pub token: Option<i64>,
 }
 

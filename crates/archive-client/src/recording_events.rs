@@ -99,7 +99,7 @@ impl RecordingEvents {
 }
 
 impl RecordingEvent {
-    /// Decodes a message; `None` if it is invalid or no recording event.
+    /// Decodes a message; `None` if it is invalid or is not a recording event.
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<Self> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

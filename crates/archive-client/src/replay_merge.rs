@@ -21,8 +21,8 @@ use crate::archive_client::ArchiveClient;
 use crate::error::RequestError;
 use crate::parameters::{ReplayLength, ReplayParameters};
 
-/// The live stream is added once the replay is at most this many bytes, and at most a quarter of a
-/// term, behind the recorded position.
+/// The live stream is added once the replay is close to the recorded position. The distance may be
+/// at most this many bytes, and at most a quarter of a term.
 const JOIN_WINDOW_MAX: i64 = 32 << 20;
 /// The first interval between requests for the recorded position, and the longest. The interval
 /// doubles with each request until it reaches the longest.

@@ -55,8 +55,8 @@ impl Secret {
         let error = |kind, cause: String| {
             io::Error::new(kind, format!("secret file {}: {cause}", path.display()))
         };
-        // Three more bytes than the longest secret: two for a line end, and one that shows that the
-        // file is too long.
+        // Reads three more bytes than the longest secret has: two for a line end, and one that
+        // shows that the file is too long.
         let bytes = read(path, SECRET_BYTES_MAX as u64 + 3);
         let bytes = bytes.map_err(|cause| error(cause.kind(), cause.to_string()))?;
         let line = bytes.strip_suffix(b"\n").unwrap_or(&bytes);

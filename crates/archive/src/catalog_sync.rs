@@ -40,8 +40,8 @@ impl CatalogSync {
         Self { kind, background, in_flight, submitted: 0, completed: 0, is_needed }
     }
 
-    /// The number of the sync that covers everything changed so far; 0 if nothing has changed since
-    /// the archive's start, or syncs are disabled.
+    /// The number of the sync that covers everything changed so far; 0 if syncs are disabled, or if
+    /// nothing has changed since the archive's start.
     pub(crate) fn barrier(&mut self, catalog: &mut Catalog) -> u64 {
         let is_changed = catalog.take_unsynced();
         if self.kind.is_none() {

@@ -58,7 +58,7 @@ impl Checksum {
 mod tests {
     use super::*;
 
-    /// The expected values are the published ones for this text.
+    /// The expected values are the published check values of both CRCs for the text "123456789".
     #[test]
     fn checksums_are_the_standard_ones() {
         assert_eq!(Checksum::Crc32.compute(b"123456789"), 0xcbf4_3926_u32.cast_signed());

@@ -97,7 +97,8 @@ pub(crate) struct Conductor {
     replications: Vec<Replication>,
     corruption: CorruptionTracker,
     pending_stops: PendingStops,
-    /// This queue and the next one are empty between passes, and kept to reuse their memory.
+    /// This queue and the next one are empty between passes. They are fields only so that their
+    /// memory is reused.
     recorder_events: Vec<RecorderEvent>,
     replay_events: Vec<ReplayEvent>,
     events: EventsStream,
@@ -125,7 +126,8 @@ impl Conductor {
             background: ports.background(),
             event_log: ports.event_log(),
             authenticator: setup.authenticator,
-            // Random, so that new sessions are unlikely to have the ids of an earlier run.
+            // The first id is random, so that new sessions are unlikely to have the ids of an
+            // earlier run.
             next_session_id: i64::from(rng.next_i32() & i32::MAX),
             rng,
             sources: setup.sources,
@@ -342,7 +344,8 @@ impl Conductor {
                     self.event_log.log(codes::REPLAY_SESSION_STATE_CHANGE, || {
                         format!("replay {replay_session_id} has started, request {correlation_id}")
                     });
-                    // 0: a replay does not change the catalog, so there is no sync to wait for.
+                    // The barrier is 0: a replay does not change the catalog, so the response waits
+                    // for no sync.
                     self.confirm(control_session_id, correlation_id, replay_session_id, 0);
                 }
                 ReplayEvent::Failed {
@@ -406,7 +409,8 @@ impl Conductor {
         }
     }
 
-    /// The label of a counter: `text`, which is cut if it is too long, and the archive's id.
+    /// The label of a counter: `text`, followed by the archive's id. `text` is cut if it is too
+    /// long.
     fn counter_label(&self, text: &str) -> Label {
         Label::ending_with(text, &format!(" - archiveId={}", self.archive_id))
     }

@@ -204,7 +204,7 @@ impl AccessConfig {
 }
 
 /// Present property name of the option [`StorageConfig::guards`]. [`Config::set`] accepts this name
-/// and the former one, [`StorageConfig::set`] only the former one.
+/// and the former one. [`StorageConfig::set`] accepts only the former one.
 const WAL: &str = "coracle.archive.wal";
 const WAL_FORMER: &str = "coracle.archive.guards";
 
@@ -226,7 +226,7 @@ pub struct Config {
 /// Options that are out of range or contradict each other.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// A required option is not set: the control channel, or the file with the secret.
+    /// A required option is not set. This can be the control channel or the file with the secret.
     #[error("{property} must be set")]
     Missing {
         /// The option.
@@ -266,8 +266,8 @@ pub enum ConfigError {
     /// The cached length is negative.
     #[error("coracle.archive.cached.length={0}: expected 0 or more")]
     CachedLength(i64),
-    /// A control channel has the wrong transport: requests over the network need UDP, requests from
-    /// the same host IPC.
+    /// A control channel has the wrong transport: requests over the network need UDP, and requests
+    /// from the same host need IPC.
     #[error("{property}={channel}: expected a channel that begins with {prefix}")]
     Medium {
         /// The option.

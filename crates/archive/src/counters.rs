@@ -182,10 +182,9 @@ impl Gauges {
         self.errors.add(1);
     }
 
-    /// Called at the start of each full pass, which
-    /// [`FullPassTimer`](runtime::duty_cycle::FullPassTimer) describes. `was_idle` is whether the
-    /// last full pass did no work. If so, the time since that pass does not count as the duration
-    /// of a cycle.
+    /// Called at the start of each full pass: a duty cycle that also handles requests (see
+    /// [`FullPassTimer`](runtime::duty_cycle::FullPassTimer)). `was_idle` is whether the last full
+    /// pass did no work. If so, the time since that pass does not count as the duration of a cycle.
     pub(crate) fn on_pass(&mut self, was_idle: bool, now: Now) {
         if was_idle {
             self.stalls.resume();

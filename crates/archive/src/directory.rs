@@ -69,15 +69,15 @@ impl DirectoryError {
 pub struct Directory {
     /// Access to the segment files.
     pub store: Store,
-    /// The catalog. Every recording has a stop position, unless it is out of service, that is,
-    /// marked [`RecordingState::Invalid`].
+    /// The catalog. Every recording has a stop position, unless it is marked
+    /// [`RecordingState::Invalid`]. This file calls such a recording "retired" or "out of service".
     pub catalog: Catalog,
     /// Shows other processes that the archive is running.
     pub mark_file: MarkFile,
     /// Messages for the error log, about damage, repairs, and options that differ from the last
     /// start.
     pub findings: Vec<String>,
-    /// Corrupt recordings that are out of service.
+    /// Corrupt recordings, which the catalog marks as invalid.
     pub rotten: Vec<Corruption>,
     /// New recordings that have no files yet.
     pub(crate) unwritten: UnwrittenRecordings,
@@ -249,10 +249,10 @@ struct EarlierRecordings<'a> {
 }
 
 impl EarlierRecordings<'_> {
-    /// Ends every recording that was still active. Takes corrupt recordings out of service, so that
+    /// Ends every recording that was still active. Marks corrupt recordings as invalid, so that
     /// the archive can start with the others. Adds a message for each corrupt or truncated
-    /// recording to `findings`. Returns the corruption of all recordings that are out of service,
-    /// including those that an earlier start took out.
+    /// recording to `findings`. Returns the corruption of all invalid recordings, including those
+    /// that an earlier start has marked.
     fn end_active(
         &self,
         config: &Config,
@@ -287,7 +287,7 @@ impl EarlierRecordings<'_> {
                 }
             }
         }
-        // A recording that was taken out of service above, or at an earlier start, has no stop
+        // A recording that was marked as invalid above, or at an earlier start, has no stop
         // position and so still counts as active. Each start reports its corruption again.
         let mut corruptions = Vec::new();
         for recording in catalog.retired().filter(|recording| recording.is_active()) {
@@ -303,7 +303,7 @@ impl EarlierRecordings<'_> {
         Ok(corruptions)
     }
 
-    /// Finds the corruption of a recording that is out of service. Clients can truncate the
+    /// Finds the corruption of a recording that is marked as invalid. Clients can truncate the
     /// recording only if its corruption is reported.
     ///
     /// # Errors
@@ -316,8 +316,8 @@ impl EarlierRecordings<'_> {
         buffer: &mut Vec<u8>,
     ) -> Result<Corruption, RecoveryError> {
         let position = self.recover(recording, config, EndedBy::PowerCut, buffer)?.stop_position;
-        // The valid frames end at `position`. A search with `EndedBy::Kill` also looks for valid
-        // frames beyond `position`: they show how far the recording was written.
+        // The first invalid or missing frame is at `position`. A search with `EndedBy::Kill` also
+        // looks for valid frames beyond `position`: they show how far the recording was written.
         let end = match self.recover(recording, config, EndedBy::Kill, buffer) {
             Ok(recovered) => recovered.stop_position,
             Err(error) => error.corruption().ok_or(error)?.end,
@@ -525,7 +525,7 @@ mod tests {
         disk.write("0-0.rec", 64 + 8, &[0xff]);
         let corruption = Corruption { recording_id: 0, position: 64, end: 192 };
         // The host has not restarted, so a power cut cannot explain the invalid frame. The archive
-        // therefore does not truncate the recording, but takes it out of service.
+        // therefore does not truncate the recording, but marks it as invalid.
         assert_eq!(open(&disk).unwrap().rotten, [corruption]);
         assert_eq!(open(&disk).unwrap().rotten, [corruption]);
         let path = Path::new(DIRECTORY);

@@ -82,7 +82,8 @@ impl EventsStream {
             },
             State::On(publication) => {
                 let mut done = 0;
-                // Events that could not be sent are kept if there is a subscriber.
+                // An event that could not be sent is kept for the next call, unless there is no
+                // subscriber.
                 self.progress.retain(|&recording_id, &mut (start_position, position)| {
                     let event = RecordingProgress { recording_id, start_position, position };
                     let is_sent = publication.offer(&encode(&event)).is_ok();

@@ -19,8 +19,8 @@ use crate::payload::PAGE;
 
 /// Length of a unit in bytes. Each segment consists of whole units.
 const UNIT: u64 = 64 << 10;
-/// No unit is filled for shorter blocks. They are usual while the archive is not busy, and then a
-/// short delay matters more than CPU time.
+/// Minimum length of a block for which a unit is filled. Shorter blocks are usual while the archive
+/// is not busy, and low latency then matters more than CPU time.
 const BLOCK_MIN: u64 = PAGE;
 
 static ZEROS: [u8; UNIT as usize] = [0; UNIT as usize];
@@ -34,7 +34,7 @@ pub(crate) fn prepare(file: &dyn File, block: Range<u64>) {
 }
 
 /// Offset of the unit in which a block ends, if the block is the first one to reach this unit.
-/// `None` also for short blocks.
+/// `None` otherwise, and for blocks shorter than `BLOCK_MIN`.
 fn new_unit(block: Range<u64>) -> Option<u64> {
     let unit = block.end - block.end % UNIT;
     let is_long = block.end - block.start >= BLOCK_MIN;

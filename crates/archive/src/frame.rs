@@ -99,7 +99,8 @@ impl Header {
         (i64::from(self.frame_length) + alignment - 1) & -alignment
     }
 
-    /// Number of bytes of the frame that are stored. Of a padding frame, this is only the header.
+    /// Number of bytes of the frame that are stored. For a padding frame, only the header is
+    /// stored.
     pub(crate) fn stored_length(&self) -> usize {
         if self.is_padding() {
             HEADER_LENGTH

@@ -1,10 +1,11 @@
-//! Checksums of frame headers, since the checksum in a frame covers only the payload. With the
-//! option `coracle.archive.wal`, each segment has a file for them, `<segment>.sum`.
+//! Checksums of frame headers. They are needed because the checksum in a frame covers only the
+//! payload. With the option `coracle.archive.wal`, each segment has a file for them,
+//! `<segment>.sum`.
 //!
 //! Without this option, most segments have no such file. The archive creates it only if the last
 //! synced frame looks as if a power cut had torn it, for example because the frame has no checksum
-//! and contains a page of zeros. The file then has only the synced position. From it, the
-//! archive knows at its next start that the frame is complete.
+//! and contains a page of zeros. The file then contains only the synced position (see below). At
+//! its next start, the archive knows from this position that the frame is complete.
 //!
 //! ```text
 //! 0                    8             12      16
@@ -43,9 +44,9 @@ const START: u64 = 16;
 /// Number of bytes of a segment for each byte of header checksums: every 32 bytes have a checksum
 /// of 4 bytes.
 const RATIO: u64 = 8;
-/// How much later than its header checksums a segment may have been written, in nanoseconds. The
-/// archive writes the checksums of a block right after the block, so a longer time means that the
-/// segment was written without checksums.
+/// Maximum time in nanoseconds from the last change of a `.sum` file to the last change of its
+/// segment. The archive writes the checksums of a block right after the block, so a longer time
+/// means that the segment was written without checksums.
 const MODIFICATION_TOLERANCE: i64 = 10_000_000_000;
 
 /// Path of the file with the header checksums of a segment. Here and below, `id` is the id of the
@@ -189,8 +190,8 @@ impl ChecksumReader {
         read_exact_at(&*self.file, &mut self.loaded, at)
     }
 
-    /// Whether the header of the frame at `position`, in the loaded range, matches its checksum or
-    /// has none.
+    /// Whether the header of the frame at `position` matches its checksum. Also true if the header
+    /// has no checksum. `position` must lie in the loaded range.
     pub(crate) fn matches(&self, position: i64, frame: &[u8]) -> bool {
         let Some(header) = frame.get(..HEADER_LENGTH) else { return false };
         self.checksum_at(position)
@@ -320,7 +321,7 @@ mod tests {
         }
     }
 
-    /// Eight frames of 1,024 bytes, of which the first six are synced.
+    /// Writes eight frames of 1,024 bytes, of which the first six are synced.
     fn write(disk: &Disk, id: i64) {
         let directory = Arc::from(Path::new(DIRECTORY));
         let checksum = Some(Checksum::Crc32c);

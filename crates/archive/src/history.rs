@@ -63,7 +63,7 @@ impl RunInfo {
             boot_id: files.boot_id(),
             sync_level: config.file_sync_level,
             checksum: config.record_checksum,
-            // The option `coracle.archive.wal`, by its former name.
+            // `guards` is the former name of the option `coracle.archive.wal`.
             has_wal: config.guards,
             start_ms: now.epoch_millis() & START_MASK,
         }
@@ -85,7 +85,7 @@ impl RunInfo {
     /// - The earlier run synced its data. At its start, it made sure that older data was synced.
     /// - The host has restarted since the earlier run. All data that remains is then on the disk.
     ///
-    /// The last two cases count only if the mark file has the start time of the earlier run.
+    /// The last two cases apply only if the mark file has the start time of the earlier run.
     /// Otherwise an archive of Aeron may have recorded without syncs since then: Aeron's archive
     /// replaces the mark file, but does not change `archive.history`.
     pub(crate) fn is_durable(self, earlier: Option<Self>, mark_start_ms: Option<i64>) -> bool {
@@ -201,8 +201,8 @@ impl HistoryRecords {
         let bytes: Vec<u8> = run.into_iter().chain(sessions).flatten().collect();
         let file = files.create(&new_path)?;
         write_all_at(&*file, &bytes, 0)?;
-        // Always synced: the old file may be durable, and a power cut must not replace it by an
-        // empty one.
+        // The new file is synced even if syncs are disabled: the old file may be durable, and a
+        // power cut must not replace it by an empty one.
         file.sync(SyncKind::All)?;
         files.rename(&new_path, &directory.join(FILE_NAME))?;
         if is_synced {
@@ -348,11 +348,13 @@ mod tests {
         let synced = run_info(&disk, SyncLevel::Data);
         let mark_ms = disk.now().epoch_millis();
         disk.run();
-        // First without a restart of the host since the run `synced`, then after a power cut.
+        // In the first round, the host has not restarted since the run `synced`. The second round
+        // follows a power cut.
         for _ in 0..2 {
             let next = run_info(&disk, SyncLevel::Data);
             assert!(next.is_durable(Some(synced), Some(mark_ms)));
-            // The start time of an archive of Aeron, and a mark file that was removed.
+            // Two cases: Aeron's archive has written another start time into the mark file, or the
+            // mark file was removed.
             for other in [Some(mark_ms + 1), None] {
                 assert!(!next.is_durable(Some(synced), other), "{other:?}");
             }

@@ -83,8 +83,9 @@ impl Inventory<'_> {
     }
 
     /// Searches the other recordings for the missing segments of `recording`, which an interrupted
-    /// migration may have renamed. Completes or undoes that migration, of which `recording` is the
-    /// source. If no other recording has the segments, adds a message that they are missing.
+    /// migration may have renamed. `recording` is then the source of that migration, and this
+    /// function completes or undoes it. If no other recording has the segments, adds a message that
+    /// they are missing.
     fn repair(
         &mut self,
         recording: &Recording,
@@ -105,8 +106,8 @@ impl Inventory<'_> {
             // still has a segment with frames, it was not migrated: `other` is a copy, and the
             // missing segments are lost.
             //
-            // A migrated source may still have one segment without frames, which followed its last
-            // full one. It is removed here.
+            // A migrated source may still have one empty segment, which was created after its last
+            // full one. That segment is removed here.
             let covers = other.start_position <= start && stop <= other.stop_position;
             if covers && !self.has_frames(recording) {
                 catalog.update(id, |it| it.stop_position = start)?;

@@ -68,7 +68,8 @@ struct Starting {
     added_subscriptions: Vec<Subscription>,
 }
 
-/// An archive. It steps its own client of the driver, and can share its thread with other agents.
+/// An archive. It runs the duty cycle of its own client of the driver, and can share its thread
+/// with other agents.
 pub struct Archive {
     config: Config,
     ports: Ports,
@@ -121,7 +122,7 @@ impl Archive {
             return Ok(Work::NONE.due(due));
         };
         let configured = self.config.control.archive_id;
-        // -1, the default, stands for the id of the client.
+        // With -1, the default, the archive uses the client id that it has at the driver.
         let archive_id = if configured == -1 { client.client_id().0 } else { configured };
         if is_archive_id_in_use(&client, archive_id) {
             return Err(StartError::Duplicate(archive_id));

@@ -1,5 +1,5 @@
-//! Sends a client the list of recordings or recording subscriptions that it has requested, in
-//! several cycles of the archive.
+//! Sends a client the list of recordings or recording subscriptions that it has requested. A long
+//! list takes several duty cycles of the archive.
 
 use wire::archive::response::{
     ControlResponseCode, RecordingDescriptor, RecordingSubscriptionDescriptor,

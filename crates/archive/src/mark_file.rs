@@ -4,8 +4,8 @@
 //!
 //! Two things prevent a second archive from using the directory. An archive of Coracle holds a file
 //! lock, which the operating system releases when the process ends. Aeron's archive does not know
-//! this lock, but checks the activity time in this file, as Coracle does too: an archive counts as
-//! running while its activity time is less than 10 s old.
+//! this lock. Both kinds of archive also check the activity time in the mark file: an archive
+//! counts as running while its activity time is less than 10 s old.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -116,8 +116,8 @@ impl MarkFile {
         let _ = self.0.writer().set_i64(ARCHIVE_ID_OFFSET, archive_id);
     }
 
-    /// The error log in memory, for readers in this process. The log in the file lacks errors whose
-    /// writes failed.
+    /// The error log in memory, for readers in this process. Unlike the log in the file, it also
+    /// contains errors that could not be written to the disk.
     #[must_use]
     pub fn error_log(&self) -> AtomicBuffer {
         self.0.writer().error_log()
@@ -252,7 +252,8 @@ mod tests {
         assert_eq!(words[..3], [0x00c8_0080, 0x0002_0064, 0x0003_0100]);
         assert_eq!(words[4..6], [1_000_000, 0], "activity time");
         assert_eq!(words[8], 4_711, "process id");
-        // Three stream ids, the lengths of the header and of the error log, a gap, the archive id.
+        // These words are three stream ids, the lengths of the header and of the error log, a gap,
+        // and the archive id.
         assert_eq!(words[10..18], [10, 10, 30, 8_192, 1_048_576, 0, 77, 0]);
         assert_eq!(bytes[136..140], [0, 0, 0, 0], "an empty control channel");
         assert_eq!(bytes[140..144], [25, 0, 0, 0], "length of the local control channel");

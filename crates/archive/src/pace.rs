@@ -15,8 +15,9 @@ use crate::control::refusal::Refusal;
 const BLOCK_LENGTH_MAX: usize = 128 << 10;
 /// No block is written while this many bytes wait for a sync.
 const UNSYNCED_LENGTH_MAX: i64 = 512 << 10;
-/// A recording that is late by up to this time may write faster until it is on time again. Threads
-/// sleep longer than requested, so without this the rate would not be reached.
+/// A recording that is late by up to this time may write faster until it is on time again. Without
+/// this allowance the recording would stay below its rate, because threads sleep longer than
+/// requested.
 const DELAY_MAX: Nanos = Nanos::from_millis(4);
 
 /// The schedule of the writes of one recording.
@@ -54,8 +55,8 @@ impl Pace {
         self.next_write = self.next_write.max(now - DELAY_MAX) + duration;
     }
 
-    /// When the next block may be written; `Nanos::MAX` if that time has come, because the recorder
-    /// then needs no deadline to wake up.
+    /// When the recorder has to wake up to write the next block. `Nanos::MAX` if the rate already
+    /// allows a write: the recorder then waits only for data or for a sync.
     pub(crate) fn due(&self, now: Nanos) -> Nanos {
         if self.next_write > now { self.next_write } else { Nanos::MAX }
     }

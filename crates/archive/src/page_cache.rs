@@ -10,8 +10,8 @@
 //!
 //! While writes to new pages are slow, the archive keeps much less data cached: see [`CacheLimit`].
 //!
-//! The host may ignore these requests: neither the content of files nor their durability depends on
-//! them.
+//! The host (the operating system) may ignore these requests: neither the content of files nor
+//! their durability depends on them.
 
 use std::path::Path;
 
@@ -31,7 +31,8 @@ const ALIGNMENT: u64 = 1 << 20;
 /// them, so that the disk has had time. If a page is still dirty at that time, it stays cached.
 const DROP_DISTANCE: i64 = 64 << 20;
 
-/// Shorter writes are not measured, because most of their time is that of the system call.
+/// Minimum length in bytes of a write whose speed is measured. Shorter writes are left out, because
+/// most of their time is that of the system call.
 const MEASURED_WRITE_MIN: usize = 16 << 10;
 /// The speed of writes is averaged over this many bytes.
 const SAMPLE_LENGTH: i64 = 16 << 20;
@@ -39,12 +40,13 @@ const SAMPLE_LENGTH: i64 = 16 << 20;
 /// reach 3 to 6 GB/s if the kernel has free pages, and 0.4 GB/s if a hypervisor has to provide
 /// them.
 const SLOW_SAMPLE: Nanos = Nanos::from_millis(16);
-/// Writes are slow after this many slow samples in a row. A single one may only show that the
-/// thread was interrupted.
+/// Writes count as slow after this many slow samples in a row. A single slow sample may only show
+/// that the thread was interrupted.
 const SLOW_SAMPLES_MIN: u32 = 2;
-/// The limit after slow writes, in bytes. Another [`DROP_DISTANCE`] stays cached beyond any limit.
+/// The "short limit": how many bytes of each recording stay cached after slow writes. With every
+/// limit, [`DROP_DISTANCE`] more bytes stay cached, because pages are dropped with a delay.
 const SHORT_LIMIT: i64 = 4 << 20;
-/// The short limit applies until this many bytes were written since writes were last slow.
+/// After the last slow writes, the short limit applies until this many more bytes are written.
 const SHORT_LIMIT_SPAN: i64 = 16 << 30;
 
 /// Decides how many bytes of each recording stay cached, from the speed of writes.

@@ -27,7 +27,8 @@ pub(crate) enum PayloadStatus {
     Intact,
     /// The field contains a session id of the recording, so the payload cannot be checked.
     Unchecked,
-    /// The field contains neither: the payload is damaged, or the session id is not known.
+    /// The field contains neither the checksum nor a known session id. Either the payload is
+    /// damaged, or the session id is not known.
     Unknown,
 }
 
@@ -153,8 +154,8 @@ impl<'a> Window<'a> {
 /// Whether the data frame at `position`, which has neither a valid checksum nor a known session id,
 /// was probably recorded without a checksum.
 ///
-/// That is so if the data frame before it or after it has no valid checksum either. It is also so
-/// if the segment has no other data frame up to `end`. The segment begins at `base`.
+/// Returns true if the data frame before it or after it has no valid checksum either. Also returns
+/// true if the segment has no other data frame up to `end`. The segment begins at `base`.
 pub(crate) fn is_likely_unchecked(
     window: &mut Window<'_>,
     recording: &Recording,

@@ -3,8 +3,8 @@
 //! In each cycle the recorder writes at most one block of each recording, and publishes positions.
 //! Without syncs, it publishes a position as soon as the bytes are written. With syncs, it waits
 //! for the sync that covers them. Syncs run in the background, one at a time, and each covers
-//! everything written since the one before. Recordings with a [`Pace`] have syncs of their own, so
-//! that other recordings do not wait for their data.
+//! everything written since the one before. Recordings with a rate limit ([`Pace`]) have syncs of
+//! their own, so that other recordings do not wait for their data.
 //!
 //! If a write fails, the recording ends after the last complete block. If a sync fails, all
 //! recordings that it covers end at their last published positions.
@@ -55,7 +55,8 @@ struct Session {
     published: i64,
     is_ending: bool,
     failure: Option<Refusal>,
-    /// Whether a sync or a note has failed, so that no later position may be published.
+    /// Whether a sync has failed, or a note could not be written, so that no later position may be
+    /// published.
     is_broken: bool,
     pace: Option<Pace>,
 }
@@ -306,9 +307,10 @@ impl Recorder {
         1
     }
 
-    /// Called when a sync has completed that covers doubtful recordings. Writes the notes that
-    /// their last frames are complete, and starts to sync these notes. All positions of the first
-    /// sync are published once the second one has completed.
+    /// Called when a sync has completed that covers recordings whose last frames may look torn
+    /// (`flight.doubtful`). Writes the notes that these frames are complete, and starts to sync
+    /// these notes. All positions of the first sync are published once the second one has
+    /// completed.
     fn sync_notes(&mut self, queue: usize, sync: SyncKind, flight: SyncInFlight) {
         let mut files = Vec::new();
         for (recording_id, position) in &flight.positions {

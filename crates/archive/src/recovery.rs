@@ -1,9 +1,9 @@
 //! Finds the end of a recording that was still active when the archive ended.
 //!
-//! Reads the last segments from frame to frame, because their lengths show neither where the frames
-//! end nor whether some are lost. Every frame header has to match its position. This search changes
-//! no files. Afterwards [`Recovered::apply`] removes what follows the end, and the caller updates
-//! the catalog.
+//! Reads the last segments from frame to frame, because the lengths of the files show neither where
+//! the frames end nor whether some are lost. Every frame header has to match its position. This
+//! search changes no files. Afterwards [`Recovered::apply`] removes what follows the end, and the
+//! caller updates the catalog.
 //!
 //! What may be missing depends on how the last run ended. If the archive was killed, and the host
 //! has not restarted, no written data is lost. A block that was only partly written is not found,
@@ -35,7 +35,8 @@
 //!
 //! Three kinds of damage do not count as the result of a crash: a missing segment below the last
 //! one, an invalid frame that is known to be synced, and, after a kill, an invalid frame header
-//! before valid frames. The recording is then corrupt, and is taken out of service.
+//! before valid frames. The recording is then corrupt, and the archive marks it as invalid in the
+//! catalog ("out of service").
 
 use std::io;
 use std::path::Path;
@@ -278,8 +279,8 @@ pub(crate) fn recover_after(
     let is_own = |it: &&Segment| !it.is_deleted && it.base >= lowest && layout.is_base(it.base);
     let mut segments: Vec<Segment> = segments.iter().filter(is_own).copied().collect();
     let mut recovered: Option<Recovered> = None;
-    // Bases of the segments checked so far, highest first; the [`End`] of the segment that was
-    // checked last, which is the lowest of them; number of bytes checked.
+    // `above` has the bases of the segments checked so far, highest first. `end_above` is the `End`
+    // of the lowest of these segments. `checked` is the number of bytes checked.
     let (mut above, mut end_above, mut checked) = (Vec::new(), End::Empty, 0);
     // The search goes from the highest segment down. The recording ends after the last frame of the
     // highest segment that has frames. But if a lower segment has a hole, the recording ends there.
@@ -297,7 +298,8 @@ pub(crate) fn recover_after(
         let mut scanner =
             Scanner::new(recording, segment, window, checksums, once_synced, ended_by);
         let scan = scanner.scan_with_retry(from, &mut check).map_err(failed)?;
-        // Where the frames in the higher segments end; the base of this segment if there are none.
+        // The end of the frames in the higher segments. If those have no frames, this is the base
+        // of the current segment.
         let found_end = recovered.as_ref().map_or(segment.base, |found| found.stop_position);
         let (synced, position) = (scanner.synced(), scan.position);
         // A kill never leaves valid frames after an invalid header: if there are any, the header is
@@ -319,8 +321,7 @@ pub(crate) fn recover_after(
             let mut beyond = above.clone();
             // If this segment is full, the recording ends at the base of the next one. If that
             // segment exists, it is kept, but emptied: it is taken off the list of segments to
-            // remove. The result then has the `End` of the kept segment, which is the reason why
-            // that segment has no valid frames.
+            // remove. The result then reports the `End` of the kept segment, not `End::Full`.
             let is_kept = end == End::Full && beyond.pop().is_some();
             let end = if is_kept { end_above } else { end };
             recovered = Some(Recovered { stop_position: position, end, beyond });

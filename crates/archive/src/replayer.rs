@@ -64,7 +64,7 @@ impl Replayer {
         replays.map(Replay::position).min()
     }
 
-    /// Begins a replay, which fails later if its publication has no subscriber by `deadline`.
+    /// Begins a replay. The replay fails if its publication has no subscriber by `deadline`.
     pub(crate) fn add(&mut self, request: ReplayRequest, client: &Handle, deadline: Nanos) {
         self.sequence += 1;
         self.replays.push(Replay::new(request, self.sequence, client, deadline));

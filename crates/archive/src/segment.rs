@@ -13,8 +13,8 @@ use runtime::files::Files;
 /// How a recording is divided into segment files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
-    /// Position of the first byte of the term in which the recording began, and of its first
-    /// segment.
+    /// Position of the first byte of the term in which the recording began. The first segment
+    /// begins at this position.
     term_base: i64,
     /// Length in bytes of each segment file.
     pub segment_length: i64,

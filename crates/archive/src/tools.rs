@@ -121,7 +121,7 @@ impl<'a> FrameReader<'a> {
     }
 }
 
-/// Which part of a recording [`verify`] reads, and what it demands.
+/// Which part of a recording [`verify`] reads, and which checksum it requires.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct VerifyOptions {
     /// Reads all segments, not only the last one.
@@ -194,8 +194,8 @@ pub fn end(store: &Store, recording: &Recording) -> Result<i64, ReadError> {
 /// Returns how many frames were changed. They are synced when this returns.
 ///
 /// The recording must have a stop position. `range` must begin at a frame, and contain all frames
-/// of each segment that it touches. Other frames of such a segment would lose their header
-/// checksums.
+/// of each segment that it touches. If it covered only a part of a segment, the other frames of
+/// that segment would lose their header checksums.
 ///
 /// Every frame of a segment is checked before the segment is changed. Otherwise a corrupt frame
 /// would get a matching checksum.
@@ -283,8 +283,9 @@ pub fn open_catalog(
 }
 
 /// The segments outside of a recording: those that a client has detached but not deleted, and those
-/// that a crash has left. A segment that begins exactly at the stop position is not an orphan: the
-/// archive creates it when the previous segment is full, and may extend the recording there.
+/// that a crash has left. Such segments are called orphans. A segment that begins exactly at the
+/// stop position is not an orphan: the archive creates it when the previous segment is full, and
+/// may extend the recording there.
 #[must_use]
 pub fn orphans(recording: &Recording, segments: &[Segment]) -> Vec<Segment> {
     let layout = recording.layout();

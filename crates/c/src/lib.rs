@@ -65,7 +65,8 @@ pub unsafe extern "C" fn coracle_request(
     })
 }
 
-/// Reads the service's state without a message in the log.
+/// Sends a query, which reads the service's state and is not appended to the cluster's log. Waits
+/// for the answer.
 ///
 /// # Safety
 /// `query` is null or points to `length` bytes.
@@ -133,7 +134,7 @@ pub extern "C" fn coracle_receive(
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_received_free(received: Option<&mut CReceived>) {
     if let Some(received) = received {
-        // SAFETY: the caller ensures the same condition.
+        // SAFETY: `free` has the same safety condition as this function, and the caller ensures it.
         unsafe { received.free() };
     }
 }
@@ -149,7 +150,7 @@ pub extern "C" fn coracle_longest_message(connection: Option<&ClusterConnection>
     longest
 }
 
-/// Waits for missing answers, and closes the connection.
+/// Waits for the answers that have not arrived yet, and closes the connection.
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_close(connection: Option<&ClusterConnection>) -> c_int {
     guarded(|| required(connection, "connection")?.close().map(|()| OK))

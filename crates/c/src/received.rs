@@ -1,10 +1,10 @@
-//! [`CReceived`]: the struct `coracle_received` of the header.
+//! [`CReceived`]: the struct `coracle_received` of the C header file.
 
 use std::{mem, ptr};
 
 use coracle::connection::Received;
 
-// Values of the field `kind`, as in the header.
+// Values of the field `kind`, as in the header file.
 const ANSWER: i32 = 1;
 const MESSAGE: i32 = 2;
 const NEW_LEADER: i32 = 3;
@@ -14,7 +14,7 @@ const DROPPED: i32 = 6;
 const REPORT: i32 = 7;
 const REPORTS_LOST: i32 = 8;
 
-/// A [`Received`] for C, with the fields of all kinds.
+/// A [`Received`] for C. It has the fields of all variants, and `kind` identifies the variant.
 #[repr(C)]
 pub struct CReceived {
     kind: i32,

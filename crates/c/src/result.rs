@@ -1,4 +1,5 @@
-//! Turns errors and panics into the result codes of the header, and stores their texts.
+//! Turns errors and panics into the result codes of the C header file, and stores the error
+//! messages.
 
 use std::cell::RefCell;
 use std::ffi::{CString, c_char, c_int};
@@ -33,7 +34,8 @@ pub(crate) fn guarded(body: impl FnOnce() -> Result<c_int, ConnectionError>) -> 
         Err(_) => ConnectionError::Failed("the library panicked: see standard error".to_string()),
     };
     let text = CString::new(error.to_string().replace('\0', " ")).unwrap_or_default();
-    // The variable no longer exists if C calls from a handler that runs when the thread ends.
+    // `try_with` fails if C calls this library while the thread is exiting, after `LAST_ERROR` was
+    // destroyed. The message is then not stored.
     let _ = LAST_ERROR.try_with(|last| last.replace(text));
     code_of(&error)
 }

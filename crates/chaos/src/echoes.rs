@@ -9,8 +9,8 @@ pub(crate) struct EchoWorkload {
     rng: Rng,
     /// The message that was created last.
     message: Vec<u8>,
-    /// The oldest unanswered message and all later ones. For each: the seed from which [`content`]
-    /// generates its bytes, its length, and whether its answer has arrived.
+    /// The oldest unanswered message and all later ones. Each entry has the seed for [`content`],
+    /// the length of the message, and whether the answer has arrived.
     waiting: VecDeque<(u64, usize, bool)>,
     /// Number of the first message in `waiting`. The first message of a client has number 1.
     first_number: i64,
@@ -35,7 +35,7 @@ impl EchoWorkload {
     /// Creates a message of 0 to `limit` bytes. All orders of magnitude are equally frequent:
     /// lengths of 2 to 3 bytes, for example, are as frequent as those of 64 to 128 KiB.
     pub(crate) fn next_message(&mut self, limit: usize) -> &[u8] {
-        // Draws the number of bits that the length has, and then a length with so many bits.
+        // Draws the number of bits that the length has, and then a length with that many bits.
         let bits_max = u64::from(usize::BITS - limit.leading_zeros());
         let length = match self.rng.below(bits_max + 1) {
             0 => 0,
@@ -104,7 +104,8 @@ mod tests {
         let lengths: Vec<usize> = (0..100_000).map(|_| echoes.next_message(limit).len()).collect();
         let missing = (0..=limit).find(|length| !lengths.contains(length));
         assert_eq!((missing, lengths.iter().max()), (None, Some(&limit)));
-        // Lengths below 32 have 0 to 5 bits, and the limit has 10: about 6 of 11 lengths are short.
+        // Lengths below 32 have 0 to 5 bits, and the limit has 10 bits. So about 6 in 11 lengths
+        // are below 32.
         assert!(lengths.iter().filter(|length| **length < 32).count() > 40_000);
     }
 

@@ -32,7 +32,8 @@ enum FaultKind {
     CutFromOne,
     /// The link of each member drops 1 to 25 % of the packets, at random.
     DropRandom,
-    /// The leader is asked for a snapshot. This is no fault, but changes what a restart has to do.
+    /// The leader is asked for a snapshot. This is not a fault, but it changes how members recover
+    /// when they restart.
     Snapshot,
     /// The leader is asked to let one follower take a snapshot.
     FollowerSnapshot,
@@ -123,7 +124,8 @@ struct Fault {
 }
 
 /// Injects faults for `span`, one or two at a time, and checks after each such round that the
-/// cluster recovers. If this succeeds, all faults have ended, except that clocks stay wrong.
+/// cluster recovers. When this function returns `Ok`, all faults have ended, except that clocks
+/// stay wrong.
 ///
 /// # Errors
 /// A fault cannot be injected or ended, a client or member does not behave as it must, the cluster
@@ -157,8 +159,8 @@ pub(crate) fn inject(world: &mut World, seed: u64, span: Nanos) -> Result<Totals
         let injected: Vec<FaultKind> = faults.iter().map(|fault| fault.kind).collect();
         result.map_err(|cause| format!("during {injected:?}: {cause}"))?;
         // A member whose files in shared memory were removed must end by itself. `heal` waits for
-        // that, and must do so before it heals other faults: if the member was also killed, healing
-        // the kill restarts it with new files.
+        // this exit. So `EmptyMemory` is healed first: if the member was also killed, healing the
+        // kill would restart it with new files.
         faults.sort_by_key(|fault| fault.kind != FaultKind::EmptyMemory);
         let healed = faults.iter().try_for_each(|fault| heal(fault, world));
         healed.map_err(|cause| format!("healing {injected:?}: {cause}"))?;
@@ -216,7 +218,7 @@ fn draw_fault(kind: FaultKind, world: &World, rng: &mut Rng) -> Fault {
         matches!(kind, FaultKind::Snapshot | FaultKind::FollowerSnapshot | FaultKind::Transfer);
     let targets_leader = rng.chance(0.6) || is_request;
     let id = world.leader().filter(|_| targets_leader).unwrap_or(random_member);
-    // One of the two other members.
+    // Picks one of the two other members.
     let other = (id + 1 + usize::from(rng.chance(0.5))) % MEMBERS;
     let day = 86_400;
     let seconds = rng.below(2 * day).cast_signed() - day.cast_signed();

@@ -22,8 +22,8 @@ const CLIENTS: u64 = 3;
 const WINDOW: usize = 64;
 /// Maximum number of commands that a client sends in a second.
 const COMMAND_RATE: i64 = 700;
-/// Maximum number of echo messages that a client sends in a second. With their average length of
-/// 11 KB this is about 2 MB.
+/// Maximum number of echo messages that a client sends in a second. With their average length of 11
+/// KB this is about 2 MB per second.
 const ECHO_RATE: i64 = 200;
 /// Length of the term buffers of nodes and clients, in bytes.
 const TERM_LENGTH: i32 = 1 << 20;
@@ -89,8 +89,8 @@ impl Load {
         })
     }
 
-    /// Number of sessions that clients lost. The clients continue in new sessions, without losing
-    /// messages.
+    /// Number of sessions that clients lost. A client then opens a new session and sends its
+    /// unanswered messages again.
     pub(crate) fn sessions_lost(&self) -> u64 {
         self.clients.iter().map(|client| client.client.sessions_lost()).sum()
     }

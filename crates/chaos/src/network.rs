@@ -66,8 +66,8 @@ impl Network {
         Ok(())
     }
 
-    /// Returns whether `tc netem` works here. If so, netem causes the random packet loss. Otherwise
-    /// nft rules cause it.
+    /// Returns whether `tc netem` works here. If so, `drop_random` uses netem to drop packets.
+    /// Otherwise it uses nft rules.
     fn try_netem(&self) -> bool {
         let link = self.link(0);
         let netem = ["tc", "qdisc", "add", "dev", &link, "root", "netem", "loss", "1%"];

@@ -39,9 +39,9 @@ impl Service {
         }
     }
 
-    /// The value of `--snapshot-log-length`: about as much as the log grows in a few seconds. So a
-    /// member that was down for some seconds may find that the others have purged the part of the
-    /// log that it needs.
+    /// The value of `--snapshot-log-length`: the members take a snapshot each time the log has
+    /// grown by this length, which takes a few seconds. So a member that was down for some seconds
+    /// may find that the other members have purged the part of the log that it needs.
     const fn snapshot_log_length(self) -> &'static str {
         match self {
             Self::OrderBook => "1m",
@@ -65,8 +65,8 @@ pub(crate) struct Status {
     /// Number of commands that were executed twice, as counted by the order book; 0 for the echo
     /// service.
     pub(crate) executed_twice: i64,
-    /// Log position up to which the order book has executed the log. The echo service has no such
-    /// counter, so its number of echoed messages is used instead.
+    /// Position up to which the order book has executed the log. The echo service has no such
+    /// counter, so for it this field is the number of echoed messages.
     pub(crate) position: i64,
 }
 
@@ -116,7 +116,8 @@ struct Node {
     machine: Machine,
     /// How many times the node was started. Each process has its own driver directory.
     starts: usize,
-    /// Until this time the process may end by itself, because of a fault.
+    /// Until this time the process may exit by itself without failing the test, because a fault was
+    /// injected.
     exit_allowed_until: Nanos,
     /// Whether the process has received SIGTERM, and has not ended yet.
     is_terminating: bool,
@@ -206,7 +207,8 @@ impl Nodes {
         &self.nodes[id].machine
     }
 
-    /// Allows a member to end by itself in the next 10 seconds, because of a fault.
+    /// Called for a fault that may make a member exit by itself. An exit in the next 10 seconds
+    /// then does not fail the test.
     pub(crate) fn allow_exit(&mut self, id: usize) {
         self.nodes[id].exit_allowed_until = clock::now().mono + EXIT_ALLOWED_FOR;
     }
@@ -265,7 +267,8 @@ impl Nodes {
         Ok(())
     }
 
-    /// Sends SIGTERM to a node that has started, if it has not received one yet.
+    /// Sends SIGTERM to a node. Does nothing if the node has no counters yet, or has already
+    /// received SIGTERM.
     ///
     /// # Errors
     /// The signal cannot be sent.
@@ -326,7 +329,8 @@ impl Nodes {
         node.counters.as_ref().map(Status::read)
     }
 
-    /// Starts a command of `coracle` for a member, and does not wait for the command to end.
+    /// Starts a subcommand of the `coracle` program for a member, and does not wait for the command
+    /// to end.
     ///
     /// # Errors
     /// The process cannot be created.

@@ -6,7 +6,8 @@ use std::io::Read as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// Events in the output of the nodes that the report counts, each with its text in the report.
+/// The events that the final report counts. Each pair is the event's name in the output of the
+/// nodes, and its description in the report.
 const COUNTED_EVENTS: [(&str, &str); 5] = [
     ("LEADERSHIP_TRANSFERRED", "transfers of leadership"),
     ("FOLLOWER_SNAPSHOT", "snapshots by a follower"),
@@ -15,15 +16,16 @@ const COUNTED_EVENTS: [(&str, &str); 5] = [
     ("JOIN_ENDED", "joins from a snapshot"),
 ];
 
-/// Commands of `coracle` that run in the background. Dropping this kills them.
+/// Subcommands of the `coracle` program that run in the background. Dropping this kills them.
 #[derive(Default)]
 pub(crate) struct Operator {
     commands: Vec<Child>,
 }
 
 impl Operator {
-    /// Starts `program arguments... place`. The result of the command is ignored, because the
-    /// member may have lost its leadership meanwhile, or may be frozen.
+    /// Starts `program arguments... place`, where `place` is the driver directory of a member. The
+    /// result of the command is ignored, because the member may have lost its leadership meanwhile,
+    /// or may be frozen.
     ///
     /// # Errors
     /// The process cannot be created.
@@ -44,7 +46,8 @@ impl Operator {
     /// Forgets the commands that have ended.
     ///
     /// # Errors
-    /// The program has refused the arguments of a command, which then has tested nothing.
+    /// `coracle` has rejected the arguments of a command. This fails the run, because such a
+    /// command tests nothing.
     pub(crate) fn check(&mut self) -> Result<(), String> {
         let mut errors = String::new();
         self.commands.retain_mut(|child| {
@@ -54,7 +57,8 @@ impl Operator {
             }
             is_running
         });
-        // The exit code would not do: `coracle cluster` has the same one for its other errors.
+        // Invalid arguments are recognised by the usage text, because `coracle cluster` uses the
+        // same exit code for other errors.
         if errors.contains("Usage:") { Err(format!("invalid command: {errors}")) } else { Ok(()) }
     }
 }

@@ -1,4 +1,5 @@
-//! The commands that a client sends to the order book, and the reports that must answer them.
+//! The commands that a client sends to the order book, and the answers that it expects. The order
+//! book answers each command with a [`Report`].
 
 use std::collections::VecDeque;
 
@@ -6,8 +7,8 @@ use coracle::runtime::random::Rng;
 use order_book::book::{OrderBook, Side};
 use order_book::command::{Command, Outcome, Report};
 
-/// Creates the commands of one client, and executes each of them once and in order in an order book
-/// of its own. The reports of this book are the expected answers.
+/// Creates the commands of one client, and also executes them, in order, in a local order book. The
+/// reports of the local book are the expected answers.
 ///
 /// The order book of the cluster contains the orders of all clients. But the reports to one client
 /// do not depend on the orders of other clients. The first client trades only with itself. All
@@ -20,8 +21,8 @@ pub(crate) struct OrderWorkload {
     first_order_id: u64,
     /// Number of orders placed.
     order_count: u64,
-    /// The oldest unanswered command and all later ones: for each the expected report, and whether
-    /// the command was answered. Answers may come out of order.
+    /// The oldest unanswered command and all later ones. Each entry has the expected report, and
+    /// whether the command was answered. Answers may come out of order.
     waiting: VecDeque<(Report, bool)>,
     /// Number of the first command in `waiting`. The first command of a client has number 1.
     first_number: i64,
@@ -42,7 +43,7 @@ impl OrderWorkload {
     }
 
     /// Number of commands from the oldest unanswered one to the latest; 0 if all are answered.
-    /// Later commands count even if they are answered already.
+    /// The number includes later commands that are answered already.
     pub(crate) fn unanswered(&self) -> usize {
         self.waiting.len()
     }
@@ -78,7 +79,7 @@ impl OrderWorkload {
 
     fn draw_command(&mut self) -> Command {
         if self.order_count > 0 && self.rng.chance(if self.is_trading { 0.3 } else { 0.5 }) {
-            // One of the latest 200 orders, which may be open, filled or cancelled.
+            // Cancels one of the latest 200 orders, which may be open, filled or cancelled.
             let back = 1 + self.rng.below(200.min(self.order_count));
             return Command::Cancel { id: self.first_order_id + self.order_count - back };
         }
@@ -90,7 +91,8 @@ impl OrderWorkload {
             let price = 90 + self.rng.below(21).cast_signed();
             return Command::Place { id, side, price, amount };
         }
-        // At most 50. The first client sells for at least 90, so these orders never trade.
+        // The price is at most 50. The first client sells for at least 90, so these orders never
+        // trade.
         let price = 1 + self.rng.below(50).cast_signed();
         Command::Place { id, side: Side::Buy, price, amount }
     }
@@ -145,8 +147,8 @@ mod tests {
             let workload = &mut workloads[turn % 3];
             let command = workload.next_command();
             let expected = workload.waiting.pop_back().map(|(report, _)| report);
-            // `execute` uses only the `book` of a workload: here the one with the orders of all
-            // clients.
+            // `execute` uses only the field `book`. So a temporary workload can execute the command
+            // in the book that has the orders of all clients.
             let mut shared = OrderWorkload { book: all, ..OrderWorkload::new(0, 0) };
             let report = shared.execute(command);
             all = shared.book;

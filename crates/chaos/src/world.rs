@@ -23,8 +23,8 @@ const RECOVERY_MAX: Nanos = Nanos::from_secs(60);
 /// How long [`World::wait_for_exit`] waits at most.
 const EXIT_TIME_MAX: Nanos = Nanos::from_secs(5);
 
-/// A cluster under test. Fields are dropped in this order: clients and nodes end before their
-/// network and their directories are removed.
+/// A cluster under test. The order of the fields matters when it is dropped: clients and nodes end
+/// before their network and their directories are removed.
 pub(crate) struct World {
     pub(crate) load: Load,
     pub(crate) nodes: Nodes,
@@ -79,8 +79,8 @@ impl Drop for RunDirectories {
 }
 
 impl World {
-    /// Starts nodes and clients, and waits until all members are in service and a client has got an
-    /// answer.
+    /// Starts nodes and clients, and waits until all members are ready (see `is_in_service`) and a
+    /// client has got an answer.
     ///
     /// # Errors
     /// The nodes or clients cannot be started, or get no correct answer in time.
@@ -117,7 +117,7 @@ impl World {
         };
         world.wait_for("all members to be in service", |world| world.is_in_service())?;
         world.wait_for_answer()?;
-        // Elections and silence during the start do not count.
+        // The report leaves out the elections and the time without answers during the start.
         (world.failovers, world.load.longest_silence) = (0, Nanos(0));
         Ok(world)
     }
@@ -149,7 +149,7 @@ impl World {
             self.nodes.check()?;
             self.members = std::array::from_fn(|id| self.nodes.status(id));
             // An isolated member may still have the role of leader after another one was elected,
-            // so the leader of the newest term counts.
+            // so the member that leads in the newest term is taken as the leader.
             let leading = |id: &usize| self.members[*id].filter(Status::is_leading);
             let by_term = |id: &usize| leading(id).map(|status| status.term);
             let leader = (0..MEMBERS).filter(|id| leading(id).is_some()).max_by_key(by_term);
@@ -166,13 +166,15 @@ impl World {
         self.leader
     }
 
+    /// Whether all members are ready: each has completed its election and runs its service, and one
+    /// of them is the leader.
     fn is_in_service(&self) -> bool {
         self.members.iter().all(|member| member.is_some_and(|it| it.is_in_service()))
             && self.members.iter().flatten().any(Status::is_leading)
     }
 
     /// Steps the clients until the condition is true. Fails after [`RECOVERY_MAX`]; `awaited`
-    /// completes the error message.
+    /// describes the condition in the error message.
     fn wait_for(&mut self, awaited: &str, condition: impl Fn(&Self) -> bool) -> Result<(), String> {
         let end = clock::now().mono + RECOVERY_MAX;
         while !condition(self) {
@@ -228,10 +230,11 @@ impl World {
         Ok(())
     }
 
-    /// Waits until every member is in service. Call this only while there is no fault.
+    /// Waits until every member has completed its election and runs its service, and one of them is
+    /// the leader. Call this only while there is no fault.
     ///
     /// # Errors
-    /// A member is not in service in time, or an error of [`World::run_for`].
+    /// The members are not ready in time, or an error of [`World::run_for`].
     pub(crate) fn wait_until_in_service(&mut self) -> Result<(), String> {
         self.wait_for("all members to be in service", Self::is_in_service)
     }

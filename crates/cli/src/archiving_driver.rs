@@ -100,7 +100,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         coracle::os::thread::sleep(INTERVAL);
     }
     let archive_result = archive.close();
-    // If the driver has failed, the archive fails too, so the error of the driver is the cause.
+    // If the driver has failed, the archive fails too, so the error of the driver is returned
+    // first.
     driver.close()?;
     archive_result?;
     output::report(format_args!("archive and driver closed"));

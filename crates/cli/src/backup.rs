@@ -57,7 +57,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let BackupConfiguration { mut config, backup, .. } = read;
     config.read_secrets(&coracle::os::read_only::read)?;
-    // `true`: the thread has sockets, on which it may wait.
+    // `true` means that the thread has sockets, so the idle strategy may block on them.
     let strategy = config.idle.strategy(true);
     let stop = coracle::os::signal::termination()?;
     let _event_log = coracle::os::event_log::start(&config.events)?;

@@ -164,8 +164,8 @@ fn run_cases(settings: &Settings, cases: &[Case], config: &BenchConfig) -> Resul
     Ok(())
 }
 
-/// Creates the directories of the measurements, and compiles Aeron's roles if its jar is given. The
-/// directories are removed when they are dropped.
+/// Creates the directories of the measurements, and compiles the Java programs that measure Aeron
+/// (its "roles") if Aeron's jar is given. The directories are removed when they are dropped.
 fn prepare(settings: &Settings) -> Result<([WorkDirectory; 2], BenchConfig), Failure> {
     if point::ARE_BUILT_IN {
         output::print(format_args!(

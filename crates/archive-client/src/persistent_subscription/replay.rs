@@ -35,7 +35,7 @@ pub(super) struct ReplayStart {
     position: Position,
     channel: ChannelUri,
     stream_id: StreamId,
-    /// Set from the start if the subscription is added before the replay is requested.
+    /// The subscription, if it is added before the replay is requested. `new` then sets it.
     stream: Option<Stream>,
     request: Option<ReplayRequest>,
     /// When to give up if the driver has not added the subscription, or has not opened its port.

@@ -5,8 +5,8 @@ use wire::position::{SessionId, StreamId};
 
 pub(super) struct Stream {
     subscription: SubscriptionState,
-    /// Taken out of the subscription, which drops closed images: the final position must stay
-    /// readable after the image has closed.
+    /// The image is taken out of the subscription, because a subscription drops closed images. The
+    /// final position must stay readable after the image has closed.
     image: Option<Image>,
 }
 

@@ -7,10 +7,10 @@ use wire::archive::catalog::{Frame, HEADER_LENGTH, RecordingState};
 use super::{Catalog, CatalogError};
 
 impl Catalog {
-    /// Removes the entries of all recordings that are deleted or out of service, and the unused
-    /// space after the last entry. New recordings do not get the ids of removed ones. Returns the
-    /// total length of the removed entries in bytes. The change is durable when this returns, and a
-    /// crash leaves either the old file or the new one. Blocks.
+    /// Removes the entries of all recordings that are deleted or marked INVALID. Also removes the
+    /// unused space after the last entry. New recordings do not get the ids of removed ones.
+    /// Returns the total length of the removed entries in bytes. The change is durable when this
+    /// returns, and a crash leaves either the old file or the new one. Blocks.
     ///
     /// # Errors
     /// See [`CatalogError`].

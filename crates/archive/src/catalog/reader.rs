@@ -11,10 +11,10 @@ use wire::archive::catalog::{CatalogHeader, Frame, HEADER_LENGTH, LENGTH_OFFSET,
 use super::{CatalogError, FILE_NAME, Recording};
 use crate::checksum::Checksum;
 
-/// An entry of the catalog file, in service or not.
+/// An entry of the catalog file, in any state.
 #[derive(Clone, Debug)]
 pub struct CatalogEntry {
-    /// Whether the recording is in service, out of service or deleted.
+    /// Whether the recording is valid, marked invalid (usually because it is corrupt), or deleted.
     pub state: RecordingState,
     /// The description of the recording. Check it with [`CatalogEntry::is_sound`] before you
     /// calculate with its numbers.
@@ -26,8 +26,8 @@ pub struct CatalogEntry {
 
 impl CatalogEntry {
     /// Whether ids, lengths and positions are in range, and the texts have no zero bytes. If this
-    /// is false for a recording in service, an archive does not start. But if the entry is the last
-    /// one of the file, the archive removes it and starts.
+    /// is false for an entry in state VALID, an archive refuses to start. The exception is the last
+    /// entry of the file, which the archive removes at its start.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let Recording { stripped_channel, original_channel, source_identity, .. } = &self.recording;

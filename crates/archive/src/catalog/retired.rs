@@ -1,22 +1,23 @@
-//! Entries that are out of service but not deleted, usually because the recording is corrupt.
+//! Retired recordings: those whose catalog entry has the state INVALID, usually because the
+//! recording is corrupt. They are not deleted, and can become valid again.
 
 use wire::archive::catalog::Frame;
 
 use super::{Catalog, CatalogError, Entry, Recording};
 
 impl Catalog {
-    /// The recordings that are out of service, in the order of their ids.
+    /// The retired recordings, in the order of their ids.
     pub fn retired(&self) -> impl Iterator<Item = &Recording> {
         self.retired.values().map(|entry| &entry.recording)
     }
 
-    /// Applies `change` to a recording that is out of service, and puts it back into service.
+    /// Applies `change` to a retired recording, and sets its state to VALID again.
     ///
     /// Without a write-ahead log, this replaces the whole file, and blocks until the new one is
     /// synced.
     ///
     /// # Errors
-    /// See [`CatalogError`]. The recording then stays out of service.
+    /// See [`CatalogError`]. The recording then stays retired.
     pub fn revive(
         &mut self,
         recording_id: i64,
@@ -29,8 +30,9 @@ impl Catalog {
         let (offset, old_length) = (entry.offset, entry.frame_length);
         // Without a write-ahead log, the entry must not be written in place. Its state and its stop
         // position may lie in two sectors, and a power cut may leave only the new stop position on
-        // the disk. The recording would then stay out of service, and later starts would not report
-        // it, because they report only recordings without a stop position.
+        // the disk. The recording would then stay retired. Later starts of the archive would not
+        // report it as corrupt, because they report only retired recordings that have no stop
+        // position.
         let survives_torn_write = false;
         let entry = self.change_entry(recording, offset, old_length, survives_torn_write)?;
         self.retired.remove(&recording_id);

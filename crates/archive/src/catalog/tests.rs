@@ -94,8 +94,8 @@ fn recordings_survive_a_restart_and_ids_are_never_used_again() {
     assert!(matches!(catalog.update(2, |_| ()), Err(CatalogError::Unknown(2))));
 }
 
-/// If syncs are disabled, a power cut can leave the last entry in the file, but an older next id in
-/// the header.
+/// If syncs are disabled, a power cut can keep the last entry of the file and lose the update of
+/// the next id in the header. "Out of service" in the names of tests means DELETED or INVALID.
 #[test]
 fn ids_of_entries_out_of_service_are_not_used_again_if_the_header_is_older() {
     for state in [RecordingState::Deleted, RecordingState::Invalid] {
@@ -140,8 +140,8 @@ fn a_rewrite_is_refused_if_the_disk_returns_wrong_bits() {
         filled(&disk).update(1, |it| it.original_channel = long.clone()).unwrap();
         disk.read(FILE_NAME)
     };
-    // Wrong bits in the file itself, but not in entry 1, which is updated. Each entry has 256
-    // bytes.
+    // First case: a bit is wrong in the file itself, outside entry 1, which the test updates. Each
+    // entry has 256 bytes.
     let entry_2 = HEADER_LENGTH + 2 * 256;
     for offset in [
         // The header of the file.
@@ -167,7 +167,7 @@ fn a_rewrite_is_refused_if_the_disk_returns_wrong_bits() {
         catalog.update(1, |it| it.original_channel = long.clone()).unwrap();
         assert_eq!(disk.read(FILE_NAME), written);
     }
-    // A bit that is wrong in only one read, at different offsets.
+    // Second case: a bit is wrong in only one read. Each round flips it at another offset.
     for corrupted_before in 0..16 {
         let disk = Disk::new();
         let mut catalog = filled(&disk);
@@ -342,7 +342,7 @@ fn a_power_cut_while_a_recording_is_put_back_into_service_changes_all_or_nothing
     catalog.revive(1, |it| it.stop_position = it.start_position).unwrap();
     check_power_cuts(&journal, prepared, |catalog| match catalog.get(1) {
         Some(recording) => assert_eq!(recording.stop_position, recording.start_position),
-        // Still out of service, and still without a stop position.
+        // The recording is still marked INVALID, and still has no stop position.
         None => assert!(catalog.retired().next().unwrap().is_active()),
     });
     assert!(open(&disk).unwrap().get(1).is_some());

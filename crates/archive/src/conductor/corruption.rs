@@ -106,9 +106,9 @@ impl Conductor {
         self.corruption.recordings.get(&recording_id).map(|recording| recording.corruption.position)
     }
 
-    /// Truncates a corrupt recording at its corruption or before it, and puts the recording back
-    /// into service. When the archive starts, it takes corrupt recordings out of service: clients
-    /// can then only truncate them.
+    /// Truncates a corrupt recording at its corruption or before it, and marks it as valid again.
+    /// When the archive starts, it marks corrupt recordings as invalid ("retired") in the catalog.
+    /// Clients can then only truncate them.
     pub(super) fn truncate_corrupt(
         &mut self,
         requester: Requester,
@@ -171,7 +171,8 @@ impl Conductor {
         self.corruption.scrub.due
     }
 
-    /// Reads the next part of a recording, within one term because [`Reader::next`] requires that.
+    /// Reads the next part of a recording. The part lies within one term, as [`Reader::next`]
+    /// requires.
     fn scrub(&mut self, now: Now) {
         let Scrub { recording_id, position, .. } = self.corruption.scrub;
         let Some(recording) = self.catalog.iter_from(recording_id).next().cloned() else {

@@ -8,7 +8,7 @@ use super::replication::ReplicationEnd;
 use crate::control::outbox::Signal;
 use crate::control::refusal::Refusal;
 
-/// The code of a request; `None` if Aeron's agent has none for it.
+/// The event code of a request; `None` if Aeron's logging agent has no code for the request.
 fn code_of(request: &Request<'_>) -> Option<EventCode> {
     Some(match request {
         Request::CloseSessionRequest(_) => codes::CMD_IN_CLOSE_SESSION,
@@ -52,8 +52,8 @@ fn code_of(request: &Request<'_>) -> Option<EventCode> {
     })
 }
 
-/// The event of a request from a client. `ids` are those of the session and of the request, if it
-/// has them. Credentials are left out.
+/// The event of a request from a client. `ids` are the control session id and the correlation id,
+/// if the request has both. Credentials are left out.
 pub(super) fn request(
     request: &Request<'_>,
     ids: Option<(i64, i64)>,
@@ -73,7 +73,7 @@ pub(super) fn request(
     Some((code, values))
 }
 
-/// The values of a request, each after a comma.
+/// The main fields of a request as text. A comma precedes each field.
 fn values(request: &Request<'_>) -> String {
     let recording = |id: i64| format!(", recording {id}");
     let position = |id: i64, position: i64| format!(", recording {id}, position {position}");
@@ -140,7 +140,7 @@ fn stream(stream_id: i32, channel: &[u8]) -> String {
     format!("stream {stream_id} of {}", String::from_utf8_lossy(channel))
 }
 
-/// The values of a response: the relevant id, or why the request was refused or has failed.
+/// Describes a response: its `relevant_id`, or why the request was refused or has failed.
 pub(super) fn response(
     session_id: i64,
     correlation_id: i64,
@@ -153,7 +153,7 @@ pub(super) fn response(
     format!("session {session_id}, request {correlation_id}: {answer}")
 }
 
-/// The values of a signal, such as the start or the stop of a recording.
+/// Describes a signal, such as the start or the stop of a recording.
 pub(super) fn signal(session_id: i64, signal: &Signal) -> String {
     format!(
         "{}, recording {}, position {}, session {session_id}, request {}",
@@ -164,14 +164,14 @@ pub(super) fn signal(session_id: i64, signal: &Signal) -> String {
     )
 }
 
-/// The values of a replay that has ended, or was stopped.
+/// Describes a replay that has ended, or was stopped.
 pub(super) fn replay_end(id: Option<i64>, recording_id: i64, position: i64) -> String {
     // A replay gets its id when its publication is ready.
     let replay = id.map_or_else(|| "a replay".to_string(), |id| format!("replay {id}"));
     format!("{replay} of recording {recording_id} has ended at position {position}")
 }
 
-/// The values of a replication that has ended.
+/// Describes a replication that has ended.
 pub(super) fn replication_end(id: i64, recording_id: i64, end: &ReplicationEnd) -> String {
     let end = match end {
         ReplicationEnd::Done => "done".to_string(),

@@ -19,8 +19,8 @@ use crate::pace::Pace;
 pub(super) struct RecordingSubscription {
     pub(super) id: i64,
     /// See [`subscription_key`](crate::channel::subscription_key). `None` once a client has stopped
-    /// one of the recordings by recording id: then the subscription lasts only until its other
-    /// recordings end.
+    /// one of this subscription's recordings by its recording id. The subscription then lasts only
+    /// until its other recordings end.
     pub(super) key: Option<String>,
     pub(super) stream_id: i32,
     /// The channel of the subscription: `stripped_channel`, with the prefix `aeron-spy:` if it is a
@@ -60,7 +60,7 @@ pub(super) struct ActiveRecording {
 
 enum RecordingState {
     /// Waits for the counter, and for the sync of the catalog entry if syncs are enabled. `barrier`
-    /// is the number of this sync; 0 for none.
+    /// is the number of this sync, or 0 if no sync is needed.
     Starting { counter: Pending<Counter>, image: Image, barrier: u64 },
     /// The recorder writes the image into segment files.
     Recording { position: CounterReader },

@@ -159,7 +159,8 @@ impl Conductor {
             return Err(Refusal::generic(format!("replay length {length} is negative")));
         }
         // A replay may begin while segments are being deleted. The start or stop position of the
-        // recording was moved before that, so the replay does not read those segments.
+        // recording was moved before the deletion began, so the replay does not read those
+        // segments.
         let request = ReplayRequest {
             control_session_id: requester.session_id,
             correlation_id: requester.correlation_id,

@@ -12,8 +12,9 @@
 //!
 //! - With a live destination: `Describe -> SourcePosition -> Subscribe` checks that the source
 //!   recording is active. `AwaitImage -> Join -> Merged` changes to the live stream: near the end
-//!   of the replay the subscription receives both, and finally only the live stream. If the source
-//!   recording has stopped meanwhile, `Join -> SourceStop -> Copy` copies the replay to its end.
+//!   of the replay the subscription receives both the replay and the live stream, and finally only
+//!   the live stream. If the source recording has stopped meanwhile, `Join -> SourceStop -> Copy`
+//!   copies the replay to its end.
 //! - Over response channels: `Subscribe -> Token -> Publish -> Replay`.
 //! - If there is nothing to copy: `Describe -> Done`.
 //!
@@ -122,8 +123,7 @@ struct Join {
     /// Number of requests in a row that have timed out.
     timeouts: u32,
     /// Whether both the replay and the live stream were arriving when the position was last
-    /// requested. False if that request has failed: `target` is then the response to an earlier
-    /// request, which may have been sent before the live stream arrived.
+    /// requested.
     was_live_at_request: bool,
     /// Whether the live destination was added to the subscription.
     is_added: bool,
@@ -306,9 +306,9 @@ impl Conductor {
         })
     }
 
-    /// The secret of this archive, for a source archive with the same secret. Empty if the
-    /// requester has not sent the secret. Such a client could name a source archive of its own, and
-    /// would receive the secret there.
+    /// The secret of this archive, to be sent as credentials to the source archive. Empty if the
+    /// requester has not sent the secret itself. Otherwise a client could learn the secret by
+    /// naming a source archive that the client controls.
     fn shared_secret(&self, requester: Requester) -> Vec<u8> {
         let secret = &self.config.access.secret;
         let session = self.sessions.get(&requester.session_id);

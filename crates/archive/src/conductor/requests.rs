@@ -23,8 +23,9 @@ use crate::listing::{
     Listing, ListingKind, RecordingFilter, contains, recording_descriptor, subscription_descriptor,
 };
 
-/// The relevant id of the response; `None` if the response is sent later, or if the request gets no
-/// response. For the meaning of the id, see docs/archive-protocol.md, "Requests and responses".
+/// The field `relevant_id` of the response; `None` if the response is sent later, or if the request
+/// gets no response. For the meaning of the id, see docs/archive-protocol.md, "Requests and
+/// responses".
 pub(super) type Answer = Result<Option<i64>, Refusal>;
 
 /// The client that sent a request.
@@ -105,9 +106,9 @@ impl Conductor {
     }
 
     /// Whether a request may be handled. Its session must be authenticated, and the request must
-    /// arrive on the image of its session. Only a replay request with a valid token may arrive on
-    /// another image; with an invalid token, it gets an error response. All other requests that may
-    /// not be handled are dropped without a response.
+    /// arrive on the image of its session. The exception is a replay request with a valid token,
+    /// which may arrive on another image. A request that is not admitted is dropped without a
+    /// response, unless it has an invalid token: then the client gets an error response.
     fn is_admitted(&mut self, requester: Requester, request: &Request<'_>, now: Now) -> bool {
         let has_valid_token = self.has_valid_token(request, now);
         let Some(session) = self.sessions.get_mut(&requester.session_id) else { return false };
@@ -381,7 +382,8 @@ impl Conductor {
         let Requester { session_id, correlation_id, .. } = requester;
         let max_count = usize::try_from(count).unwrap_or(0);
         let first = usize::try_from(index).unwrap_or(usize::MAX);
-        // A subscription without a key is ending, so it is not listed.
+        // A subscription has no key once a client has stopped one of its recordings by id. Such a
+        // subscription is ending, so it is not listed.
         let listed = self.subscriptions.values().filter(|it| it.key.is_some());
         let matching = listed.skip(first).filter(|it| {
             stream_id.is_none_or(|expected| it.stream_id == expected)

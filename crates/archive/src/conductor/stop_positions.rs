@@ -48,7 +48,7 @@ impl Conductor {
         if now.mono >= self.pending_stops.due {
             for (recording_id, stop) in std::mem::take(&mut self.pending_stops.stops) {
                 match self.try_write_stop(recording_id, stop) {
-                    // Unknown: the recording was purged in the meantime.
+                    // `Unknown` means that the recording was purged in the meantime.
                     Ok(()) | Err(CatalogError::Unknown(_)) => {}
                     Err(_) => drop(self.pending_stops.stops.insert(recording_id, stop)),
                 }

@@ -28,9 +28,9 @@ pub(crate) struct Outbox {
     has_overflowed: bool,
 }
 
-/// A change of a recording. It is sent to the client that requested the recording, replication or
-/// deletion, even if another client stops the recording. Ids and positions that do not apply are
-/// -1.
+/// A signal reports a change of a recording. It goes to the client that requested the recording,
+/// replication or deletion. That client also gets the signal if another client stops the recording.
+/// Ids and positions that do not apply are -1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Signal {
     pub(crate) correlation_id: i64,

@@ -103,8 +103,8 @@ pub(crate) struct Session {
     /// Time at which the session is aborted. `None` once the client is authenticated, as long as
     /// sends succeed.
     deadline: Option<Nanos>,
-    /// When to repeat the step of the phase: a request to the driver or to the authenticator, or a
-    /// response.
+    /// When to repeat the action of the current phase: asking the driver, polling the
+    /// authenticator, or sending the response to the connect request.
     next_attempt: Nanos,
     next_ping: Nanos,
     /// Whether the authenticator has refused the client. Stays true when the phase `Rejected` ends.
@@ -348,7 +348,8 @@ impl Session {
         } else {
             context.authenticator.poll(id, now)
         };
-        // While the verdict is pending, even an idle archive polls the authenticator this often.
+        // Sets a wake-up time, so that even an idle archive keeps polling the authenticator while
+        // the verdict is pending.
         self.next_attempt = now.mono + RESEND_INTERVAL;
         let is_decided = verdict != Verdict::Pending;
         self.on_verdict(verdict, now);
@@ -451,7 +452,7 @@ impl Session {
         matches!(sent, SendResult::Sent)
     }
 
-    /// Whether a listing may send messages. Those in the outbox are sent first.
+    /// Whether a listing may send its messages. It has to wait until the outbox is empty.
     pub(crate) fn may_list(&self) -> bool {
         matches!(self.phase, Phase::Active) && self.outbox.is_empty()
     }

@@ -144,7 +144,7 @@ impl<'a> Scanner<'a> {
                 let is_after_unknown = matches!(last, Some((.., PayloadStatus::Unknown)));
                 let is_lost = match self.ended_by {
                     // Synced data is not lost in a crash. So zeros in this frame are payload, and
-                    // only damage ends the valid frames here.
+                    // the frame is invalid only if `is_damaged` is true.
                     _ if position < synced => is_damaged,
                     // A kill leaves no incomplete frames: the archive writes the length of the
                     // first frame of a block last. So this frame is kept. If its payload is

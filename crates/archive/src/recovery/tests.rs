@@ -194,7 +194,7 @@ fn a_hole_ends_a_recording_even_when_later_frames_are_there() {
     assert!(fixture.disk.read("3-0.rec")[kept as usize..].iter().all(|&byte| byte == 0));
 }
 
-/// Frames whose header names another position, or another stream.
+/// The header of the last frame names another position, or another stream.
 #[test]
 fn a_recording_ends_before_a_frame_of_another_position_or_stream() {
     for change in [0_usize, 1, 2] {
@@ -216,7 +216,8 @@ fn a_recording_ends_before_a_frame_of_another_position_or_stream() {
 
 #[test]
 fn a_recording_ends_before_a_frame_with_an_invalid_length() {
-    // Negative, shorter than a header (32), longer than the MTU (8,192) or than the term.
+    // These lengths are negative, shorter than a header (32), or longer than the MTU (8,192) or the
+    // term.
     for length in [i32::MIN, -32, -1, 1, 31, 8_193, 65_537, i32::MAX] {
         let mut fixture = Fixture::new(0);
         fixture.data(&[1; 100]);
@@ -230,7 +231,7 @@ fn a_recording_ends_before_a_frame_with_an_invalid_length() {
 
 #[test]
 fn a_torn_frame_with_a_checksum_is_removed_wherever_bytes_are_missing() {
-    // Offsets in the frame: in its first sector, in another sector, and in another page.
+    // These offsets lie in the first sector of the frame, in another sector, and in another page.
     for torn_byte in [40_u64, 600, 4_500] {
         let mut fixture = Fixture::new(0);
         fixture.checksum = Some(Checksum::Crc32c);

@@ -1,5 +1,5 @@
-//! Reads a recording and checks every frame, for a replay, or for the scrub that searches all
-//! recordings for corruption.
+//! Reads a recording and checks every frame. Replays use this reader. So does the scrub, a
+//! background task that searches all recordings for corruption.
 //!
 //! As in Aeron, the checksum of a frame's payload is stored in the session id field of the frame.
 //! Frames that were recorded without checksums have their session id there (`payload.rs`).
@@ -37,8 +37,8 @@ struct OpenSegment {
     checksums: Option<ChecksumReader>,
 }
 
-/// Number of bytes to read at once to find out whether the frames before and after a frame have
-/// checksums.
+/// Length in bytes of each read when `is_damaged` checks whether the neighbours of a suspect frame
+/// have checksums.
 const WINDOW_LENGTH: usize = 64 << 10;
 
 /// Reads one recording.

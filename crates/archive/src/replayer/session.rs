@@ -21,8 +21,8 @@ use crate::writer::Store;
 /// log. The driver logs an error for each attempt.
 const SPACE_INTERVAL: Nanos = Nanos::from_millis(500);
 
-/// Longest read directly into the log of the publication, in bytes. The frames are then still in
-/// the processor's cache when they are checked.
+/// Maximum number of bytes that are read directly into the log buffer of the publication at a time.
+/// With this limit, the frames are still in the processor's cache when they are checked.
 const DIRECT_READ_MAX: usize = 448 << 10;
 
 /// The position up to which a recording can be read.
@@ -405,7 +405,8 @@ impl Replay {
             if space.is_empty() {
                 return 0;
             }
-            // Padding and errors are left to later reads into the buffer.
+            // A padding frame or an error is ignored here. A later read into the reader's buffer
+            // finds it again and handles it.
             match self.reader.read_into(store, after, space, end) {
                 Ok(Part::Block(length)) => {
                     set_ids(&mut space[..length], session_id, stream_id);
@@ -428,8 +429,8 @@ impl Replay {
         end: i64,
     ) -> usize {
         let (after, frame_max) = (self.position + length as i64, self.frame_length_max());
-        // If the block is shorter than `frame_max`, either a padding frame follows it, or this pass
-        // may read nothing more.
+        // If the block is shorter than `frame_max`, a direct read is useless: either a padding
+        // frame follows the block, or the block already has all that this pass may read.
         if length < frame_max || after >= end || after < self.buffered_until {
             return 0;
         }

@@ -1,9 +1,9 @@
-//! Keeps the prepared segments of recordings that have just ended. A recording prepares its next
-//! segment while it still fills the current one: see [`writer`](super).
+//! Keeps the prepared segments ("spares") of recordings that have just ended. A recording prepares
+//! its next segment while it still fills the current one: see [`writer`](super).
 //!
 //! A member of a cluster stops recording its log when an election begins, and extends the recording
-//! a moment later. If the prepared segment were removed and created again, its 128 MiB of zeros
-//! would delay the syncs of the log during the election.
+//! a moment later. If the prepared segment were removed and created again, filling it with 128 MiB
+//! of zeros would delay the syncs of the log during the election.
 
 use std::io;
 use std::path::PathBuf;

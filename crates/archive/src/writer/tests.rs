@@ -53,7 +53,7 @@ impl Fixture {
     }
 
     /// Fills the rest of the term with a padding frame. Two terms fill a segment. The writer
-    /// requests the next segment after the first of them.
+    /// requests the next segment once the first term is full.
     fn pad(&mut self, writer: &mut Writer) -> io::Result<()> {
         let rest = i64::from(TERM) - writer.position() % i64::from(TERM);
         let frame = test_padding(recording().frame_location(writer.position()), 99, rest as i32);

@@ -13,8 +13,9 @@ use super::shape::ClusterShape;
 use crate::Failure;
 
 /// The cases to measure. Cold start, failover and rolling restart are left out if the user has
-/// chosen a message length, several sessions or a sync level, because they do not support these
-/// options. The last two are also left out if the cluster has only one member.
+/// chosen a message length, several sessions or a sync level, because these cases do not support
+/// those options. Failover and rolling restart are also left out if the cluster has only one
+/// member.
 pub(crate) fn cases(length: Option<u32>, shape: &ClusterShape) -> &'static [Case] {
     if length.is_some() {
         &LENGTH_CASES
@@ -27,7 +28,7 @@ pub(crate) fn cases(length: Option<u32>, shape: &ClusterShape) -> &'static [Case
     }
 }
 
-/// Indexes in [`CASES`].
+/// Indexes of the cold start and of the failover in [`CASES`].
 const COLD_START: usize = 4;
 const FAILOVER: usize = 5;
 
@@ -146,15 +147,16 @@ type OptionList = Vec<(&'static str, String)>;
 /// How a cluster is set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SetUp {
-    /// The default options of each side.
+    /// The default options of each side. The two sides are Coracle and Aeron.
     Defaults,
-    /// For round trips on few cores.
+    /// Tuned for round trips on a machine with few cores.
     RoundTrip,
     /// For messages of any length.
     AnyLength,
     /// For latencies at fixed rates, with the same settings on both sides.
     FixedRate,
-    /// For throughput on few cores, with term buffers of this length for log, ingress and egress.
+    /// Tuned for throughput on a machine with few cores, with term buffers of this length for log,
+    /// ingress and egress.
     Throughput(&'static str),
 }
 
@@ -201,9 +203,9 @@ impl SetUp {
     }
 }
 
-/// The idle strategy of all threads, except in members with default options. On few cores, a thread
-/// that waits on its sockets leaves the core to busy threads. Aeron cannot wait on its sockets, and
-/// every idle strategy that sleeps makes it slower.
+/// The idle strategy of all threads, except in members with default options. On a machine with few
+/// cores, a thread that waits on its sockets leaves the core to busy threads. Aeron cannot wait on
+/// its sockets, and every idle strategy that sleeps makes it slower.
 const fn idle(is_coracle: bool, set_up: SetUp) -> &'static str {
     match set_up {
         _ if !is_coracle => "yield",
@@ -212,7 +214,8 @@ const fn idle(is_coracle: bool, set_up: SetUp) -> &'static str {
     }
 }
 
-/// Options of all tuned drivers, by property names that both sides accept.
+/// Driver options for every set-up except `Defaults`, and for all clients. Both Coracle and Aeron
+/// accept these property names.
 fn tuned_driver() -> OptionList {
     [
         ("aeron.threading.mode", "SHARED"),
@@ -274,7 +277,7 @@ fn member_options(runner: &Runner<'_>, set_up: SetUp, member: u32) -> OptionList
                 ("aeron.archive.file.sync.level", shape.sync_level.to_string()),
                 ("aeron.archive.catalog.file.sync.level", shape.sync_level.to_string()),
                 ("aeron.cluster.log.channel", set_up.log_channel(shape.members)),
-                // The default is 10.
+                // Raises the default limit of 10 sessions if more are needed.
                 ("aeron.cluster.max.sessions", shape.sessions.max(10).to_string()),
             ]);
             if runner.is_coracle() && matches!(set_up, SetUp::Throughput(_)) {
@@ -292,7 +295,8 @@ fn start_members(runner: &mut Runner<'_>, set_up: SetUp) -> Result<Vec<ProcessIn
     (0..members).map(start).collect()
 }
 
-/// Options of a client in any role. The client is always tuned, because it is not what is measured.
+/// Options that all client programs share. A client has tuned options even if the members have
+/// their defaults, because only the members are measured.
 fn client_options(runner: &Runner<'_>, set_up: SetUp, length: u32) -> OptionList {
     let shape = &runner.config.shape;
     let members = 0..shape.members;
@@ -305,7 +309,7 @@ fn client_options(runner: &Runner<'_>, set_up: SetUp, length: u32) -> OptionList
         ("ingress-channel", set_up.session_channel(shape, &[])),
         ("egress", set_up.session_channel(shape, &["endpoint=127.0.0.1:0"])),
         // `load` and `at_rate` append this option again, with the number that the user has chosen.
-        // The later value counts.
+        // The later value overrides this one.
         ("sessions", "1".to_string()),
         ("aeron.dir.delete.on.start", "true".to_string()),
     ];

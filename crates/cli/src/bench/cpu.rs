@@ -112,7 +112,8 @@ mod tests {
     fn time_in_use_is_split_into_own_others_and_stolen() {
         let before = Sample { own: 30, ..machine_sample(BEFORE).unwrap() };
         let after = Sample { own: 90, ..machine_sample(AFTER).unwrap() };
-        // 200 ticks of two cores: 80 busy, 60 of them own, 10 stolen, 110 idle.
+        // Two cores have 200 ticks between the samples: 80 are busy, 10 stolen and 110 idle. The
+        // benchmark's own processes have used 60 of the busy ticks.
         let usage = after.since(before);
         assert_eq!(usage, Usage { own: 0.6, others: 0.2, stolen: 0.1 });
         assert!(!usage.is_quiet());

@@ -1,5 +1,5 @@
 //! `coracle bench growth`: measures whether adding a publication or a recording takes longer once
-//! there are many.
+//! thousands of them exist.
 
 use super::pairs::{Case, Runner};
 use super::report::{Better, Column, Run};

@@ -71,8 +71,10 @@ impl Conductor {
                     }
                     return Err(refusal);
                 }
-                // A frame without a checksum contains its session id instead. To recognise such
-                // frames, readers need the session ids of all images.
+                // The checksum of a recorded frame replaces the session id in its header. A frame
+                // that was recorded without a checksum still has the session id there. To recognise
+                // such frames, readers need the session ids of all earlier images, so the history
+                // keeps them.
                 let recording = self.recording(recording_id)?;
                 if recording.start_position < recording.stop_position {
                     let session_id = recording.session_id;

@@ -81,8 +81,8 @@ impl Conductor {
     /// Checks that the limit on active recordings and the free disk space allow another recording.
     fn expect_capacity(&self) -> Result<(), Refusal> {
         let limits = &self.config.limits;
-        // A subscription without an active recording counts as a recording too, because its image
-        // may still arrive.
+        // A subscription without an active recording also counts towards the limit, because an
+        // image may still arrive and start a recording.
         let is_used = |it: &RecordingSubscription| {
             self.active.values().any(|recording| recording.subscription_id == it.id)
         };
@@ -163,7 +163,8 @@ impl Conductor {
     }
 
     pub(crate) fn stop_by_subscription(&mut self, id: i64) -> Answer {
-        // For clients, a subscription without a key no longer exists: see `RecordingSubscription`.
+        // `stop_by_identity` removes the key. The subscription then only waits for its other
+        // recordings to end, and clients can no longer refer to it.
         if self.subscriptions.get(&id).is_none_or(|it| it.key.is_none()) {
             let text = format!("unknown recording subscription {id}");
             return Err(Refusal::new(ArchiveErrorCode::UnknownSubscription, text));
@@ -185,8 +186,8 @@ impl Conductor {
         Ok(Some(1))
     }
 
-    /// Closes a subscription if none of its recordings continues and a client has stopped one of
-    /// them by recording id (`key` is `None`). Leaves other subscriptions open.
+    /// Closes the subscription if two conditions hold: a client has stopped one of its recordings
+    /// by recording id (`key` is `None`), and none of its recordings continues.
     pub(super) fn end_unused_subscription(&mut self, id: i64) {
         let is_used = self.active.values().any(|it| it.subscription_id == id && !it.is_aborted);
         if !is_used && self.subscriptions.get(&id).is_some_and(|it| it.key.is_none()) {

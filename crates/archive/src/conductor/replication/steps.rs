@@ -17,11 +17,10 @@ use crate::conductor::Conductor;
 use crate::conductor::requests::Requester;
 use crate::control::refusal::Refusal;
 
-/// The live destination is added once the copy is at most this many bytes, and at most a quarter of
-/// a term, behind the source.
+/// The live destination is added once the copy is close to the source's position. The distance may
+/// be at most this many bytes, and at most a quarter of a term.
 const JOIN_WINDOW_MAX: i64 = 32 << 20;
-/// The replication fails when this many consecutive requests for the source's position have timed
-/// out.
+/// The replication fails after this many timeouts in a row of requests for the source's position.
 const TIMEOUTS_MAX: u32 = 3;
 /// Interval between requests for the source's position or stop position.
 const POSITION_REQUEST_INTERVAL: Nanos = Nanos::from_millis(10);
@@ -422,8 +421,8 @@ impl Replication {
     /// recorded position. Removes the destination of the replay if the copy is already at that
     /// position when the response arrives.
     ///
-    /// It is not enough that the copy reaches the position after the response. By then the live
-    /// stream may be more than a receiver window ahead, and the driver would drop all of its data.
+    /// If the copy reaches that position only later, the replay must continue: by then the live
+    /// stream may be more than a receiver window ahead, and the driver would drop its data.
     fn join(&mut self, archive: &mut Conductor, now: Now) -> Result<usize, ReplicationEnd> {
         let Some(position) = archive.recorded_position(self.recording_id) else {
             self.find_stop_position(archive, now);
@@ -469,8 +468,8 @@ impl Replication {
         if can_leave_replay {
             return self.leave_replay(archive, position);
         }
-        // Requests the source's position at first, and again whenever the copy has reached the last
-        // reported one.
+        // Requests the source's position when this phase begins, and again whenever the copy has
+        // reached the last reported one.
         if (behind.is_none() || has_caught_up) && now.mono >= join.next_request {
             // Two transports: both the replay and the live stream arrive.
             join.was_live_at_request = join.is_added && transports >= 2;
@@ -547,9 +546,10 @@ impl Join {
         }
     }
 
-    /// Called when the source has reported that it has recorded everything up to `target`. The copy
-    /// ends at `position`. Returns whether the replay is no longer needed: the copy has reached
-    /// `target`, and the live stream was already arriving when the request was sent.
+    /// Called when the source has reported that it has recorded everything up to `target`.
+    /// `position` is how far the copy is recorded. Returns whether the replay is no longer needed:
+    /// the copy has reached `target`, and the live stream was already arriving when the request was
+    /// sent.
     const fn on_source_position(&mut self, target: i64, position: i64) -> bool {
         (self.position_request, self.timeouts, self.target) = (None, 0, Some(target));
         self.was_live_at_request && target <= position
@@ -608,8 +608,8 @@ mod tests {
         assert!(!join.on_source_position(100, 100), "the live stream did not arrive yet");
         join.was_live_at_request = true;
         assert!(!join.on_source_position(200, 199));
-        // The copy reaches 200 later, but the live stream may be far ahead by then. So only the
-        // response to another request counts.
+        // The copy reaches 200 later, but the live stream may be far ahead by then. So the replay
+        // may end only after the response to a new request.
         join.on_failed_request();
         assert!(!join.on_source_position(300, 200));
         assert!(join.on_source_position(400, 400));

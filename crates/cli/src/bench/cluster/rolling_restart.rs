@@ -22,6 +22,8 @@ pub(super) const CASE: Case = Case {
     measure,
 };
 
+/// Starts a member. It prints `SERVING` once its election is complete, so that it leads or follows.
+/// The description above calls this "in service".
 fn start_member(runner: &mut Runner<'_>, member: u32) -> Result<ProcessIndex, Failure> {
     runner.start("restartable-member", &member_options(runner, SetUp::Defaults, member))
 }
