@@ -24,7 +24,8 @@ struct ExpectedAck {
     ack_id: i64,
     position: Position,
     barrier: Barrier,
-    /// A join that is obsolete. Its acknowledgements are still consumed before the next join.
+    /// Whether this is a request to join the log that has become obsolete. Its acknowledgements are
+    /// still consumed before the next join.
     is_abandoned: bool,
 }
 
@@ -173,8 +174,9 @@ impl Services {
         }
     }
 
-    /// Called when only the end of a message was read in the log. This member had appended the
-    /// message as the leader: see [`crate::Consensus::read_rest`].
+    /// Called when only the last fragments of a message, which ends at `position`, were read in the
+    /// log. This member had appended the message as the leader: see
+    /// [`crate::Consensus::read_rest`].
     pub(crate) fn on_rest(&mut self, position: Position) {
         for pending in &mut self.pending {
             if let Some((_, id)) = pending.first_uncommitted.take_if(|(end, _)| *end == position) {
@@ -206,8 +208,9 @@ pub(crate) struct PendingMessages {
     queue: VecDeque<Pending>,
     bytes: usize,
     bytes_max: usize,
-    /// The first uncommitted message when leadership was lost, with its end in the log. If a part
-    /// of it was committed, the log of the next leader may continue with the rest.
+    /// The end position and id of the first message that was uncommitted when this member lost the
+    /// leadership. If only some of its fragments were committed, the next leader's log may contain
+    /// the remaining ones.
     first_uncommitted: Option<(Position, ClusterSessionId)>,
 }
 

@@ -80,7 +80,7 @@ impl ReplicatedState {
             write(SnapshotItem::Timer { correlation_id, deadline });
         }
         for (index, pending) in self.services.pending.iter().enumerate() {
-            // If no message waits, the next one gets the id after the last one in the log.
+            // If no message waits, the snapshot stores `log_id + 1` as the id of the next message.
             // `next_id` can be lower: the log has the messages that the leader's service offered,
             // and this member's service may have failed to offer one of them. If the snapshot had
             // the lower id, the service's next message would get this id after a restart. The log

@@ -34,7 +34,7 @@ const REPEATS: u32 = 25;
 /// counts as one that sends no reports.
 const FIRST_REPORT_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// How long the leader waits for the remaining members once the result is certain and its own
-/// snapshot has ended. Their reports then only decide whether the result names them as missing.
+/// snapshot has ended. Their reports then only decide whether the result lists them as missing.
 const REMAINDER_TIMEOUT: Nanos = Nanos::from_secs(5);
 
 /// State of a snapshot on one member.
@@ -118,7 +118,8 @@ impl SnapshotReports {
     ///
     /// `work` is the snapshot under way, if there is one: its position, and the recordings of the
     /// services' parts once all are complete. `count` is the number of snapshots that this member
-    /// has recorded since its start. `is_durable` means that all requested records are on disk.
+    /// has recorded since its start. `is_durable` means that all records that this member has asked
+    /// to persist, such as the snapshot's entries in the recording log, are on disk.
     fn update_own(
         &mut self,
         work: Option<(Position, &[RecordingId])>,
@@ -240,7 +241,8 @@ impl SnapshotReports {
 
 impl Context {
     /// As a follower: reports this member's snapshot to the leader. As the leader: decides whether
-    /// the snapshot counts as taken. Does neither during an election.
+    /// the snapshot counts as taken. Does neither during an election, when `is_in_service` is
+    /// false.
     pub(crate) fn advance_snapshot_reports(&mut self, input: &Input<'_>, is_in_service: bool) {
         let (now, interval) = (self.mono(), self.wait(Wait::HeartbeatInterval));
         let work = self.control.snapshot.as_ref();
@@ -270,8 +272,8 @@ impl Context {
             return;
         }
         reports.tally = None;
-        // A report waits in the queue until all records before it are durable. It could be outdated
-        // by then, so this member sends no report while records are being written.
+        // An outgoing message is held back until all earlier writes to disk are durable. A report
+        // could be outdated by then, so this member sends none while such writes are pending.
         let Some(leader) = self.leadership.leader.filter(|_| is_durable) else { return };
         if let Some((log_position, state)) =
             reports.take_due_report((leader, self.leadership.term), interval, now)

@@ -32,7 +32,7 @@ impl Consensus {
         self.ctx.log.position
     }
 
-    /// The term in which this member follows or leads, or did so last (counter type 239).
+    /// The latest term in which this member has followed or led (counter type 239).
     #[must_use]
     pub fn leadership_term_id(&self) -> LeadershipTermId {
         self.ctx.leadership.term
@@ -117,9 +117,9 @@ impl Consensus {
     ///
     /// - Its id.
     /// - The last term and the end of its log, from its last canvass position or vote. `None` if
-    ///   none has arrived since this core last began a canvass.
-    /// - When its last report of any kind arrived, or when this core last became leader, whichever
-    ///   is later. `None` if neither has happened.
+    ///   none has arrived since this member last began a canvass.
+    /// - When its last report of any kind arrived, or when this member last became leader,
+    ///   whichever is later. `None` if neither has happened.
     pub fn member_views(
         &self,
     ) -> impl Iterator<Item = (MemberId, Option<(LeadershipTermId, Position)>, Option<Nanos>)> {

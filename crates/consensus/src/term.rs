@@ -94,8 +94,8 @@ impl TermTable {
         &self.records
     }
 
-    /// Adds the record of a newer term. Returns false if it is the newest record of the table
-    /// already.
+    /// Adds the record of a newer term. Returns false, and changes nothing, if `record` equals the
+    /// newest record of the table.
     pub(crate) fn record(&mut self, record: TermRecord) -> Result<bool, Incoherent> {
         let Some(&last) = self.records.last() else {
             self.records.push(record);

@@ -4,8 +4,8 @@
 //! fire a timer, the leader appends a timer event to the log.
 //!
 //! The consensus module reads the log independently of the services. So it may read the event of a
-//! timer long before this member's service reaches the position where it requests that timer. And a
-//! leader may fire a timer that its service has just cancelled or moved.
+//! timer long before this member's service reaches the log position at which the service requests
+//! that timer. And a leader may fire a timer that its service has just cancelled or moved.
 //!
 //! One rule gives the same result on all members: **an event settles the timer with its id if the
 //! timer was requested before the event in the log, and was due at the event's time**. A settled

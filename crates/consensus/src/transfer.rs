@@ -32,8 +32,8 @@ use clients::Clients;
 use closing::Closing;
 use survey::Survey;
 
-/// How long a leader waits for a follower that can take over, and a closing member for a quorum of
-/// other members.
+/// How long a leader waits for a follower that can take over. A member that is shutting down waits
+/// equally long for the other members to form a quorum.
 const SEARCH_TIMEOUT: Nanos = Nanos::from_secs(5);
 /// How long the leader waits for clients to acknowledge the announcement. It serves them meanwhile.
 const ANNOUNCE_TIMEOUT: Nanos = Nanos::from_millis(100);
@@ -53,7 +53,8 @@ const INTERVAL: Nanos = Nanos::from_millis(5);
 /// Maximum number of messages that wait for the agent. Further ones are dropped.
 const OUTBOX_MAX: usize = 256;
 
-/// This member's part in transfers of leadership, and its preparation for an orderly end.
+/// This member's part in transfers of leadership, and its preparation for an orderly shutdown
+/// ("closing").
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transfers {
     attempt: Option<Attempt>,
@@ -105,13 +106,13 @@ impl Transfers {
         self.attempt.map(|attempt| attempt.step)
     }
 
-    /// Whether the leader leaves messages of clients in the ingress.
+    /// Whether the leader has stopped reading the ingress.
     #[inline]
     pub(crate) fn holds_ingress(&self) -> bool {
         matches!(self.step(), Some(Step::Drain(_)))
     }
 
-    /// Whether the leader appends no session events, timers and messages of services.
+    /// Whether the leader has stopped appending session events, timer events and service messages.
     pub(crate) fn holds_events(&self) -> bool {
         matches!(self.step(), Some(Step::Pause(_) | Step::Drain(_)))
     }
@@ -134,8 +135,8 @@ impl Transfers {
         }
     }
 
-    /// Returns a follower that can take over; `None` if the leader has to wait for one. A leader
-    /// that closes also needs a quorum without itself.
+    /// Returns a follower that can take over; `None` if the leader has to wait for one. If the
+    /// leader is shutting down, the other members must also be a quorum without it.
     fn find_successor(
         &self,
         ctx: &Context,
@@ -175,7 +176,7 @@ impl Transfers {
             && (waited >= OTHER_FOLLOWERS_TIMEOUT || !ctx.members.others().any(is_awaited))
     }
 
-    /// The next step of a leader in service; the present one if it has to wait.
+    /// Returns the next step of the transfer, or the present step if the leader has to wait.
     fn next_step(&mut self, ctx: &Context, attempt: &Attempt) -> Result<Step, TransferError> {
         check_state(ctx)?;
         let waited = ctx.mono() - attempt.step_began;
@@ -192,7 +193,7 @@ impl Transfers {
                 Step::Drain(to)
             }
             Step::Pause(to) if waited >= PAUSE_TIMEOUT => Step::Drain(to),
-            // Only tests switch off the rule.
+            // Only tests hand over without draining the log.
             Step::Drain(to) if !ctx.config.rules.drain_before_hand_over => Step::Election(to),
             Step::Drain(to) if self.is_drained(ctx, to, waited) => Step::Election(to),
             Step::Drain(_) if waited >= DRAIN_TIMEOUT => return Err(TransferError::NotDrained),
@@ -268,7 +269,7 @@ impl Consensus {
         self.transfers.count
     }
 
-    /// When a transfer, or the preparation for the end, needs the next tick; `Nanos::MAX` if
+    /// When a transfer, or the preparation for a shutdown, needs the next tick; `Nanos::MAX` if
     /// neither is under way.
     #[must_use]
     pub fn transfer_due(&self) -> Nanos {
@@ -290,7 +291,8 @@ impl Consensus {
         self.transfers.service_position = position;
     }
 
-    /// Handles a message of another member. Counts it as refused if it names no other member.
+    /// Handles a message of another member. Counts it as refused if its sender id is not that of
+    /// another member.
     pub fn on_transfer_message(&mut self, message: &MemberTransfer, now: Now) {
         self.ctx.now = now;
         let is_other =
@@ -325,8 +327,8 @@ impl Consensus {
         count
     }
 
-    /// Whether this member is in service in `term` or later, and has applied the log up to
-    /// `position`.
+    /// Whether this member has completed the election of `term` or a later term, and has applied
+    /// the log up to `position`.
     fn readiness(&self, term: LeadershipTermId, position: Position) -> Readiness {
         let ctx = &self.ctx;
         let is_ready = self.election.state() == ElectionState::Closed
@@ -350,7 +352,7 @@ impl Consensus {
             Some(Attempt { term, requested, deadline, step: Step::Search, step_began });
     }
 
-    /// Takes the steps of a transfer, and of the preparation for the end, that are due.
+    /// Takes the steps of a transfer, and of the preparation for a shutdown, that are due.
     pub(crate) fn advance_transfer(&mut self) {
         if !self.transfers.is_active() {
             return;
@@ -432,8 +434,8 @@ impl Consensus {
         }
     }
 
-    /// The result of the election after the hand-over; `None` until this member is in service
-    /// again.
+    /// The result of the election after the hand-over; `None` until this member has completed that
+    /// election.
     fn election_result(&self, attempt: &Attempt) -> Option<Result<MemberId, TransferError>> {
         let is_in_service = self.election.state() == ElectionState::Closed;
         let Some(leader) = self.ctx.leadership.leader.filter(|_| is_in_service) else {

@@ -22,9 +22,9 @@ impl Votes {
     /// The highest term in which this member voted for another candidate. This member refuses
     /// leaders of lower terms (rule V1 in docs/election.md).
     ///
-    /// The promised term can be higher than that vote. After a restart, it is the stored candidate
-    /// term, because votes are not stored separately. After a part of the log was lost, it is
-    /// raised to the candidate term: see [`Votes::promise_candidate_term`].
+    /// The promised term can also be higher than the term of that vote. After a restart, it is the
+    /// stored candidate term, because votes are not stored separately. After a part of the log was
+    /// lost, it is raised to the candidate term: see [`Votes::promise_candidate_term`].
     pub(crate) const fn promised(&self) -> LeadershipTermId {
         self.promised
     }

@@ -44,10 +44,11 @@ pub(crate) enum Wait {
     UnanimousVotes,
     /// Longest time of a ballot. It grows with each failed election.
     Ballot,
-    /// A member that sends no message for this long counts as failed, and so does a join or copy
-    /// without progress. The wait is longer than the configured timeout if recent pauses between
-    /// heartbeats were long ([`HeartbeatPauses`]). It also grows with each failed election.
-    /// Otherwise no election would succeed on a machine with an overloaded disk or processor.
+    /// A member that sends no message for this long counts as failed. An attempt to join or copy
+    /// the log also fails after this long without progress. The wait is longer than the configured
+    /// timeout if recent pauses between heartbeats were long ([`HeartbeatPauses`]). It also grows
+    /// with each failed election. Otherwise no election would succeed on a machine with an
+    /// overloaded disk or processor.
     Heartbeat,
     /// Time between messages of a leader, and of a follower, when nothing has changed.
     HeartbeatInterval,
@@ -55,22 +56,22 @@ pub(crate) enum Wait {
     /// no longer leads.
     LeaderInDoubt,
     /// If the leader's host refuses messages to the leader (ICMP port unreachable), the leader
-    /// counts as ended after this silence. Its last messages may arrive a little later than the
-    /// refusal.
+    /// counts as dead once it has been silent for this long. The wait is needed because its last
+    /// messages may arrive a little later than the refusal.
     RefusedLeader,
-    /// Replaces [`Wait::RefusedLeader`] if this member has already left the leader's term because
-    /// of refused messages, and then found the leader still running. A firewall can refuse messages
-    /// to a running leader. So this wait is longer than the heartbeat interval and than recent
-    /// pauses between heartbeats.
+    /// Replaces [`Wait::RefusedLeader`] if refused messages have already made this member begin an
+    /// election in the leader's term, and the leader turned out to be still running. A firewall can
+    /// refuse messages to a running leader. So this wait is longer than the heartbeat interval and
+    /// than recent pauses between heartbeats.
     RefusedRunningLeader,
     /// Time between requests for a catch-up, until the replay arrives. Leaders with an earlier
     /// version of Coracle start the replay again at each request, so it must have time to arrive.
     CatchupRequest,
     /// How long a recording may stay behind the commit position without progress.
     StuckRecording,
-    /// Minimum time between two commit positions that a leader in service sends. Clients do not
-    /// wait for these messages. If there are fewer of them, the services of followers read more of
-    /// the log at once.
+    /// Minimum time between two commit positions that a leader sends after its election. Clients do
+    /// not wait for these messages. If there are fewer of them, the services of followers read more
+    /// of the log at once.
     CommitInterval,
 }
 
@@ -78,7 +79,7 @@ pub(crate) enum Wait {
 #[derive(Clone, Debug)]
 pub(crate) struct Waits {
     timeouts: Timeouts,
-    /// Failed elections since this member was last in service.
+    /// Failed elections since this member last completed one.
     failures: u32,
     /// The pauses between messages from the leader, or from the followers.
     pub(crate) pauses: HeartbeatPauses,
@@ -130,7 +131,7 @@ impl Waits {
         Nanos(longer.min(timeout.max(BACKOFF_MAX).0))
     }
 
-    /// Counts the failed elections since this member was last in service. Called after each step of
+    /// Counts the failed elections since this member last completed one. Called after each step of
     /// the election, with the states before and after the step.
     pub(crate) fn on_transition(&mut self, before: ElectionState, after: ElectionState) {
         use ElectionState as E;

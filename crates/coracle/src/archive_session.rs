@@ -438,8 +438,9 @@ impl ArchiveSession {
     ///
     /// The replication ends in one of three ways: where the source recording stops, at
     /// [`ReplicationParameters::stop_position`], or once the copy has joined
-    /// [`ReplicationParameters::live_destination`]. Without any of these it never ends, so use
-    /// [`ArchiveClient::replicate`] with [`ArchiveSession::request`] then.
+    /// [`ReplicationParameters::live_destination`]. If none of these can happen, the replication
+    /// never ends. In that case call [`ArchiveClient::replicate`] through
+    /// [`ArchiveSession::request`] instead of this method.
     ///
     /// # Errors
     /// The archive refuses, the replication fails, or the time is over. After the timeout, the

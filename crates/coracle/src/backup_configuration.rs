@@ -32,7 +32,7 @@ pub struct BackupFlags {
     pub directory: Option<PathBuf>,
     /// Address at which the members reach the backup.
     pub host: Option<String>,
-    /// With `host`: the backup uses ports up to four above this one.
+    /// The backup's ports are at most four above this one. Requires `host`.
     pub base_port: Option<u16>,
     /// How often to look for a new snapshot.
     pub interval: Option<Nanos>,
@@ -111,7 +111,7 @@ impl BackupConfiguration {
         &mut self.merged.given
     }
 
-    /// Each option on a line, with its value and its origin.
+    /// Returns one line for each option, with its value and its origin.
     #[must_use]
     pub fn text(&self) -> String {
         let mut derived = self.merged.derived_values(&self.config);

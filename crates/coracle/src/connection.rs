@@ -163,10 +163,10 @@ impl ClusterConnection {
         Call::new(&self.mailbox).send(message).await
     }
 
-    /// Returns the next answer to [`ClusterConnection::send`], other message of the service, or
-    /// event of the connection. Returns `None` if nothing arrives within `timeout`.
+    /// Returns what arrived next: an answer to [`ClusterConnection::send`], another message of the
+    /// service, or an event of the connection. Returns `None` if nothing arrives within `timeout`.
     ///
-    /// The call acknowledges each [`Received::Report`] that earlier calls have returned.
+    /// Each call acknowledges every [`Received::Report`] that earlier calls have returned.
     ///
     /// # Errors
     /// The connection has ended, and everything that arrived before was returned.
@@ -207,7 +207,7 @@ impl ClusterConnection {
     }
 
     /// Closes the connection for all clones, as dropping the last one does. It neither waits for
-    /// answers nor acknowledges the report that `receive` returned last.
+    /// answers nor acknowledges the `Received::Report` that `receive` returned last.
     pub fn abort(&self) {
         self.worker.stop();
     }

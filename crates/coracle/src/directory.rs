@@ -1,4 +1,4 @@
-//! Reads the directory of a driver, of Coracle or Aeron, whether the driver runs or not.
+//! Reads the directory of a Coracle or Aeron driver, whether the driver runs or not.
 
 use std::io;
 use std::path::{Path, PathBuf};

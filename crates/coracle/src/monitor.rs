@@ -1,9 +1,10 @@
 //! Monitors a driver, an archive or a cluster member, of Coracle or Aeron. See docs/monitoring.md.
 //!
-//! A [`Place`] is the directories of a driver, and of the archive and the member that use it. These
-//! three are called its parts. An [`Observer`] reads the counters and files of a place, and returns
-//! a [`Status`]. A [`Monitor`] does this on threads of its own: it logs events such as elections,
-//! and serves metrics, health checks and a status page over HTTP.
+//! A [`Place`] is the directories of a driver, and of the archive and the member that use it. The
+//! driver, the archive and the member are called the parts of the place. An [`Observer`] reads the
+//! counters and files of a place, and returns a [`Status`]. A [`Monitor`] does this on threads of
+//! its own: it logs events such as elections, and serves metrics, health checks and a status page
+//! over HTTP.
 //!
 //! Nothing here writes to shared memory or sends a request to an agent. So a monitor works from any
 //! process that may read the files, and cannot delay messages.

@@ -26,7 +26,8 @@ use run_options::RunOptions;
 /// All options of a node, from all sources. docs/options.md says which source overrides which.
 #[derive(Debug)]
 pub struct NodeConfiguration {
-    /// The options of all parts. A program may change them before the launch.
+    /// The options of the driver, the archive, the consensus module and the services. A program may
+    /// change them before the launch.
     pub config: Config,
     run: RunOptions,
     merged: MergedOptions,
@@ -46,7 +47,8 @@ impl NodeConfiguration {
         Self::of(Self::merge(file, flags, sources)?)
     }
 
-    /// The first half of [`NodeConfiguration::read`], after which the caller may change the keys.
+    /// The first half of [`NodeConfiguration::read`], after which the caller may change the keys
+    /// (the top-level entries of the configuration file).
     pub(crate) fn merge(
         file: Option<&Path>,
         flags: NodeOptions,
@@ -107,7 +109,7 @@ impl NodeConfiguration {
         &mut self.merged.given
     }
 
-    /// Each option on a line, with its value and its origin.
+    /// Returns one line for each option, with its value and its origin.
     #[must_use]
     pub fn text(&self) -> String {
         let keys = self.keys();
@@ -131,9 +133,9 @@ impl NodeConfiguration {
         text + &self.merged.given.configuration_with(&self.merged.derived_values(&self.config))
     }
 
-    /// The consensus endpoints of the cluster's members, if the node is a standby. `--promote` and
-    /// `--replace` override `coracle.standby.of`, so that the standby's configuration file can stay
-    /// as it is.
+    /// The consensus endpoints of the cluster's members, if the node is a standby, which copies the
+    /// cluster's log without being a member. `--promote` and `--replace` override
+    /// `coracle.standby.of`, so that the standby's configuration file can stay as it is.
     #[must_use]
     pub fn standby_of(&self) -> Option<&str> {
         let is_promoted =

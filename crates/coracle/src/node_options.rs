@@ -101,7 +101,8 @@ pub struct NodeOptions {
     /// Preset of durability and timeouts.
     #[serde(deserialize_with = "word")]
     pub profile: Option<Profile>,
-    /// Whether the parts of the node share one thread.
+    /// Whether the parts of the node (driver, archive, consensus module, services) share one
+    /// thread.
     #[serde(deserialize_with = "word")]
     pub threads: Option<Threads>,
     /// What a thread does when there is nothing to do.
@@ -114,7 +115,8 @@ pub struct NodeOptions {
     #[serde(deserialize_with = "time_unit")]
     pub time_unit: Option<TimeUnit>,
     /// Name of the service. Tools print it, and a program with several services can choose one by
-    /// this name. With `none`, the node runs no service: all run in processes of their own.
+    /// this name. With `none`, the node itself runs no service, because all services run in
+    /// separate processes.
     pub service: Option<String>,
     /// Instead of `service`: the names of several services, in the order of their ids.
     pub services: Option<Vec<String>>,
@@ -402,8 +404,8 @@ impl NodeOptions {
     /// shared memory. `None` if it is in shared memory, or was set.
     ///
     /// # Errors
-    /// As [`NodeOptions::settings`]. Also if the settings are invalid, or if the system does not
-    /// report the free space in `/dev/shm`. Also if the properties name an authorisation service:
+    /// As [`NodeOptions::settings`]. It also fails if the settings are invalid, if the system does
+    /// not report the free space in `/dev/shm`, or if the properties name an authorisation service:
     /// only [`NodeConfiguration`](crate::NodeConfiguration) can apply that.
     pub fn config(&self) -> Result<(Config, Option<String>), NodeOptionsError> {
         if let Some(text) = self.property(AUTHORISATION).filter(|text| !text.is_empty()) {
@@ -455,7 +457,8 @@ impl NodeOptions {
         let member_id = member_id.ok_or(NodeOptionsError::Missing("member_id"))?;
         // The user's own properties come last, so that they override those of the keys.
         let mut properties = self.properties_of_keys(&directory);
-        // A driver's directory that comes from Aeron's options stays at the end, as in Aeron.
+        // If the driver's directory is Aeron's default or comes from `aeron.dir`, it is not deleted
+        // at shutdown, as in Aeron.
         let is_aerons_default = self.directory.is_none() && self.aeron_directory.is_none();
         if is_aerons_default || self.property("aeron.dir").is_some() {
             properties.push(("aeron.dir.delete.on.shutdown".to_string(), "false".to_string()));
@@ -477,7 +480,7 @@ impl NodeOptions {
         })
     }
 
-    /// Expresses as properties the keys and defaults that have no field in [`Settings`].
+    /// Returns properties for the keys and defaults that have no field in [`Settings`].
     /// `directory` is the node's directory, or the working directory if the key `directory` is not
     /// given.
     fn properties_of_keys(&self, directory: &Path) -> Vec<(String, String)> {
@@ -543,7 +546,7 @@ mod tests {
         assert_eq!((settings.cluster_id, settings.member_id), (2, 1));
         let hosts = ["a", "b", "c"].map(str::to_string).to_vec();
         assert_eq!(settings.members, Members::Hosts { hosts, base_port: 20_000 });
-        // The variant has the former name of `aeron-defaults`.
+        // `Reference` is the variant for the profile `aeron-defaults`.
         assert_eq!(settings.profile, Profile::Reference);
         assert_eq!((settings.threads, settings.idle), (Threads::Dedicated, Idle::Spin));
         assert_eq!(settings.term_length, Some(1 << 20));

@@ -31,9 +31,10 @@ use crate::service_program::ServiceProgram;
 /// Interval at which [`Node::wait_unless`] checks whether the node has ended or must stop.
 const INTERVAL: Nanos = Nanos::from_millis(100);
 
-/// Interval at which a closing node checks whether its consensus module is prepared for the end.
+/// Interval at which a closing node checks whether its consensus module is ready to shut down.
 const CLOSE_INTERVAL: Nanos = Nanos::from_millis(1);
-/// How long a closing node waits for that, in case the module's thread is blocked.
+/// Longest time for which a closing node waits for its consensus module, whose thread may be
+/// blocked.
 const CLOSE_TIMEOUT: Nanos = Nanos(Consensus::CLOSING_TIMEOUT.0 + Nanos::from_secs(1).0);
 
 /// Why a node could not be started.
@@ -70,7 +71,8 @@ pub struct Node {
     threads: Vec<(NodePart, AgentThread)>,
     /// Steps the other parts while a service keeps the node's thread busy.
     _relief: ReliefThread,
-    /// `None` for a standby, which can end at any time.
+    /// Prepares the consensus module for the shutdown. `None` for a standby, which is not a member
+    /// and so can end at any time.
     close_handle: Option<CloseHandle>,
     pub(crate) monitor: Option<Monitor>,
 }
@@ -262,7 +264,8 @@ fn threads_of(
         (NodePart::Archive, Box::new(parts.archive), run.archive_idle.unwrap_or(without_sockets)),
     ];
     for (agent, configured) in layout.distribute(parts.driver) {
-        // `Wait` is the default. With it, the idle strategies in the driver's own options apply.
+        // If the node has the default `Idle::Wait`, the idle strategies in the driver's own options
+        // apply.
         let strategy = if idle == Idle::Wait { configured } else { idle.strategy(true) };
         planned.push((NodePart::Driver, agent, strategy));
     }
@@ -305,7 +308,8 @@ pub(crate) fn run_node<const COUNT: usize>(
     if std::env::args_os().len() <= 1 && merged.given.last(MEMBERS).is_none() {
         return Err(USAGE.into());
     }
-    // The number of names is the number of services. A service without a name has an empty one.
+    // The node takes its number of services from the list of names. So if no names are configured,
+    // each service gets an empty name.
     if merged.options.service.is_none() {
         merged.options.services.get_or_insert_with(|| vec![String::new(); COUNT]);
     }

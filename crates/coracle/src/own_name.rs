@@ -47,9 +47,9 @@ pub(crate) fn with_reachable_names(ports: &Ports, config: &Config, followed: &st
 /// Host names, each with its loopback address.
 type Names = BTreeSet<(String, IpAddr)>;
 
-/// Returns the names of this member that have a loopback address. Returns none if all other members
-/// have loopback addresses too: then the whole cluster is on this host, and its members can reach
-/// each other. A member whose name cannot be resolved counts as being on another host.
+/// Returns the names of this member that have a loopback address. Returns an empty set if all other
+/// members have loopback addresses too: then the whole cluster is on this host, and its members can
+/// reach each other. A member whose name cannot be resolved counts as being on another host.
 fn loopback_names(config: &Config, followed: &str, resolve: impl Fn(&str) -> Vec<IpAddr>) -> Names {
     let member = &config.cluster.member;
     // An invalid list counts as empty here. The consensus module refuses it when the node starts.

@@ -126,8 +126,9 @@ pub(crate) fn exit_code(
 fn execute_again() -> io::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
-    // The path keeps the name that `ps` shows. If an upgrade has replaced the file, Linux appends
-    // " (deleted)" to the path, and only its link in /proc still leads to the running program.
+    // Prefers the real path, so that `ps` keeps showing the program's name. If an upgrade has
+    // replaced the file, Linux appends " (deleted)" to that path, and only `/proc/self/exe` still
+    // leads to the running program.
     let path = std::env::current_exe().ok().filter(|path| path.exists());
     Command::new(path.unwrap_or_else(|| "/proc/self/exe".into())).arg0(name).args(arguments).exec()
 }

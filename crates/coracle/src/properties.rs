@@ -2,8 +2,8 @@
 //! line. All programs read their options with this module: see docs/options.md.
 //!
 //! [`Sources`] says where a program looks. [`GivenOptions`] is what the program has found there,
-//! with the origin of each value. [`aeron`] defines how a program treats the options of Aeron that
-//! it does not have.
+//! with the origin of each value. [`aeron`] defines how a program treats an option that Aeron has
+//! and the program lacks.
 
 pub mod aeron;
 mod file;
@@ -133,7 +133,8 @@ impl GivenOption {
     }
 }
 
-/// For options that a program computes from others: the value and its origin, by property name.
+/// The options that a program computes from other options. Maps each property name to its value and
+/// origin.
 pub(crate) type DerivedValues = BTreeMap<&'static str, (String, String)>;
 
 /// The options that a program was given, and the warnings for its user.
@@ -219,8 +220,8 @@ impl GivenOptions {
                 Err(SettingError::Unknown(_)) => {
                     others.insert(name, option);
                 }
-                // Only a warning, because the value may be valid for Aeron's driver, which can load
-                // interceptors from a library.
+                // An invalid list of interceptors causes only a warning, because the value may be
+                // valid for Aeron's driver, which can load interceptors from a library.
                 Err(error) if name == INTERCEPTORS => {
                     warnings.push(option.locate(&format!("ignored: {error}")));
                 }
@@ -246,9 +247,9 @@ impl GivenOptions {
         }
     }
 
-    /// Checks the options of a driver, and adds the warning of `aeron.dir.warn.if.exists`. Replaces
-    /// the threading mode `INVOKER`, which Coracle's driver does not have, by `SHARED`, also with a
-    /// warning.
+    /// Checks the options of a driver, and adds the warning of `aeron.dir.warn.if.exists`.
+    /// Coracle's driver has no threading mode `INVOKER`, so this replaces that mode by `SHARED` and
+    /// adds a warning.
     ///
     /// # Errors
     /// The value of an option is not allowed.
@@ -283,9 +284,10 @@ impl GivenOptions {
         option.is_some_and(|option| parse(PRINT_CONFIGURATION, &option.value) == Ok(true))
     }
 
-    /// Each option of the program on a line, with its value and its origin. Given options that the
-    /// program does not use follow, if Aeron or Coracle knows their names. Other properties are
-    /// left out, because those of an application may be passwords.
+    /// Returns one line for each option of the program, with its value and its origin. After these
+    /// come the options that were given but that the program does not use, if Aeron or Coracle
+    /// knows their names. Other properties are left out, because those of an application may be
+    /// passwords.
     #[must_use]
     pub fn configuration(&self) -> String {
         self.configuration_with(&DerivedValues::new())

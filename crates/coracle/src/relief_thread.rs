@@ -3,8 +3,8 @@
 //! Without this thread, a leader with a busy service would send no heartbeats. It would be
 //! replaced, and clients would lose their connections. The other parts are the driver, the archive,
 //! the consensus module, and the Aeron clients through which the services use the driver. If driver
-//! and archive have threads of their own, only the consensus module and these Aeron clients need
-//! relief.
+//! and archive have threads of their own, only the consensus module and these Aeron clients are run
+//! by this thread.
 
 use std::io;
 use std::sync::Arc;

@@ -45,12 +45,12 @@ pub enum ServiceStartError {
     MarkFile(#[from] MarkFileError),
 }
 
-/// A service on threads of its own, as Aeron's `ClusteredServiceContainer`. It connects to a node,
-/// of Coracle or Aeron, that runs in another process on the same host.
+/// A service on threads of its own, as Aeron's `ClusteredServiceContainer`. It connects to a
+/// Coracle or Aeron node that runs in another process on the same host.
 ///
-/// It ends when the cluster is shut down, when the consensus module or the service ends, or when it
-/// is closed or dropped. As in Aeron, the consensus module ends when one of its services ends. A
-/// node of Coracle that runs no services itself then starts its module again.
+/// The container ends when the cluster is shut down, when the consensus module or the service ends,
+/// or when it is closed or dropped. As in Aeron, the consensus module ends when one of its services
+/// ends. A node of Coracle that runs no services itself then restarts its consensus module.
 pub struct ServiceContainer {
     thread: Option<AgentThread>,
     /// Keeps the client of the driver alive while a call of the service takes long.

@@ -55,7 +55,7 @@ pub(crate) enum ControlMode {
     Manual,
     /// By status messages: each receiver that sends them is a destination.
     Dynamic,
-    /// The requester of a response channel is the only destination.
+    /// A response channel: its only destination is the sender of the requests.
     Response,
 }
 

@@ -158,10 +158,10 @@ pub(crate) struct Conductor {
     space_retry_at: Option<Nanos>,
     /// Whether a client has terminated the driver.
     is_terminated: bool,
-    /// Decides which passes are *full*. The others do nothing, because each pass of the conductor
-    /// takes time from sender and receiver if they share its thread. Clients do not notice: a
-    /// publisher has a window of half a term by default, and no client needs an answer within
-    /// microseconds.
+    /// Decides which passes are *full*. Only full passes do work; the others return at once. That
+    /// leaves more time to sender and receiver if they share the conductor's thread. Clients do not
+    /// notice the delay: a publisher has a window of half a term by default, and no client needs an
+    /// answer within microseconds.
     pass_timer: FullPassTimer,
     /// Whether the last full pass found no work.
     was_idle: bool,
@@ -265,9 +265,10 @@ impl Conductor {
         self.commands.set_heartbeat_ms(now.epoch_millis());
         self.check_clients(now);
         self.check_publications(now.mono);
-        // Other passes leave out publications without subscribers and receivers. But a publisher
-        // may have completed a message after the last subscriber left, so its position counter must
-        // be updated. Relaxed: the conductor itself reads this value.
+        // Requests an update of all publications, including those without subscribers and
+        // receivers, which other passes skip. A publisher may have completed a message after the
+        // last subscriber left, so its position counter must be updated. Relaxed: the conductor
+        // itself reads this value.
         self.must_update_all.store(true, Ordering::Relaxed);
         self.end_cool_downs(now);
         self.check_images(now.mono);
@@ -329,7 +330,7 @@ impl Conductor {
     /// Checks whether space is scarce, and allows another attempt for logs without space.
     fn check_space(&mut self) {
         self.space_retry_at = None;
-        // Also updates `is_scarce`, which is all that is needed here.
+        // Called only for its side effect: it updates `is_scarce`.
         let _usable = self.logs.measure_free_space();
         self.publications.values_mut().for_each(|record| record.space.retry());
         self.images.values_mut().for_each(|image| image.space.retry());

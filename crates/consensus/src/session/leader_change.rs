@@ -60,8 +60,9 @@ impl Sessions {
         self.next_id = self.next_committed_id;
     }
 
-    /// Called when this member has become leader. Notifies the clients of open sessions. After the
-    /// first election since the start of the node it closes these sessions instead, as Aeron does.
+    /// Called when this member has become leader. Notifies the clients of open sessions. If this
+    /// was the first election since the start of the node (`is_first`), closes these sessions
+    /// instead, as Aeron does.
     pub(crate) fn begin_leadership(&mut self, is_first: bool, info: ClusterInfo<'_>, now: Nanos) {
         self.next_id = self.next_committed_id;
         // A leader has read its whole log, so it cannot find the rest of an uncommitted open event
@@ -72,8 +73,9 @@ impl Sessions {
         for id in ids {
             let Some(session) = self.sessions.get_mut(&id) else { continue };
             session.last_activity = now;
-            // The session may have timed out when this member led before, but its close event was
-            // not committed. The client may have been active under another leader since.
+            // A session may have timed out when this member led before, without a committed close
+            // event. Such a session is treated as open, because its client may have been active
+            // under another leader since.
             if matches!(session.stage, Stage::Open | Stage::Closing(CloseReason::Timeout)) {
                 session.stage = if session.is_closed_by_service {
                     Stage::Closing(CloseReason::ServiceAction)
@@ -101,7 +103,8 @@ impl Sessions {
     /// Disconnects the clients of ended sessions that have not taken their last event.
     ///
     /// If the open event of a session was not committed, a new session may get the same id. The
-    /// deadline of the earlier client would then disconnect the client of the new session.
+    /// deadline for the earlier client's last event would then disconnect the client of the new
+    /// session.
     fn disconnect_leaving(&mut self) {
         // Negative ids belong to clients without a session, and are not used again.
         let ids: Vec<ClusterSessionId> =

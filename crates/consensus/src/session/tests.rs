@@ -210,8 +210,9 @@ fn a_session_opens_again_once_the_rest_of_its_event_is_read() {
     assert_eq!(sessions.session(id).unwrap().principal, b"p");
 }
 
-/// A new leader has read its whole log, so no rest of an earlier event can follow. What is read
-/// later at the same position belongs to another event.
+/// A "rest" is the remaining fragments of an open event that was only partly committed. A new
+/// leader has read its whole log, so no rest of an earlier event can follow. What is read later at
+/// the same position belongs to another event.
 #[test]
 fn a_rest_does_not_open_a_session_from_before_the_last_leadership() {
     let mut sessions = Sessions::new(10, TIMEOUT);
@@ -223,7 +224,8 @@ fn a_rest_does_not_open_a_session_from_before_the_last_leadership() {
     assert!(sessions.session(id).is_none());
 }
 
-/// Another leader may have heard from the clients before this member leads again.
+/// The sessions must stay open, because their clients may have been active under another leader
+/// before this member leads again.
 #[test]
 fn a_timeout_that_was_not_committed_does_not_close_the_session_in_a_later_leadership() {
     let mut sessions = Sessions::new(10, TIMEOUT);

@@ -3,9 +3,9 @@
 //! A client acknowledges a notice on its ingress stream, after its last message. So the leader has
 //! appended all messages of the client when the acknowledgement of the pause arrives.
 //!
-//! Clients of Aeron and of earlier versions ignore notices. The leader can *divert* them instead:
-//! it announces itself as a new leader, with an endpoint that accepts no ingress. Such a client
-//! closes its publication, and its offers fail until the next leader announces itself.
+//! Clients of Aeron and of earlier Coracle versions ignore notices. The leader can *divert* them
+//! instead: it announces itself as a new leader, with an endpoint that accepts no ingress. Such a
+//! client closes its publication, and its offers fail until the next leader announces itself.
 
 use alloc::collections::BTreeMap;
 
@@ -19,8 +19,8 @@ use crate::id::{ClusterSessionId, LeadershipTermId};
 use crate::session::{Sessions, Stage};
 
 /// How long the leader waits for further messages if some clients stop sending without an
-/// acknowledgement. For clients that connected after the announcement, the wait begins with the
-/// pause. For diverted clients it begins again with each message.
+/// acknowledgement. For clients that connected after the leader announced the transfer, the wait
+/// begins with the pause. For diverted clients, the wait restarts with each message.
 const UNACKNOWLEDGED_WAIT: Nanos = Nanos::from_millis(10);
 
 /// A message that the agent has to send to a client during a transfer of leadership.
@@ -29,9 +29,11 @@ const UNACKNOWLEDGED_WAIT: Nanos = Nanos::from_millis(10);
 pub enum ClientNotice {
     /// A notice that only clients of Coracle read.
     Transfer(TransferNotice),
-    /// A `NewLeaderEvent` of this term that names this member with an endpoint without ingress.
+    /// A `NewLeaderEvent` of this term that names this member as the leader, but with an endpoint
+    /// that accepts no ingress.
     Divert(LeadershipTermId),
-    /// A `NewLeaderEvent` of this term that names this member with its true endpoint.
+    /// A `NewLeaderEvent` of this term that names this member as the leader, with its real ingress
+    /// endpoint. It ends a diversion.
     Recall(LeadershipTermId),
 }
 
@@ -74,8 +76,9 @@ fn open_sessions(sessions: &Sessions) -> impl Iterator<Item = ClusterSessionId> 
 }
 
 impl Clients {
-    /// Asks all clients for an acknowledgement. If the `Resume` notice of an earlier pause is still
-    /// unsent, the client gets that notice instead of the announcement.
+    /// Announces the transfer to all clients, and asks them for an acknowledgement. If the `Resume`
+    /// notice of an earlier pause is still unsent, the client gets that notice instead of the
+    /// announcement.
     pub(super) fn announce(&mut self, sessions: &Sessions) {
         self.notice_id += 1;
         self.clients.retain(|&id, _| sessions.is_open(id));

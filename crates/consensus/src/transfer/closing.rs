@@ -1,7 +1,8 @@
-//! Prepares the orderly end of a member, so that the cluster continues without a pause.
+//! Prepares the orderly shutdown of a member, so that the cluster continues without a pause.
 //!
-//! A leader first hands over. Then each member, whether it led or followed, continues to follow
-//! until the other members are a quorum without it. It does not wait for members that are down.
+//! A leader first hands over its leadership. Then the member that shuts down, whether it led or
+//! followed, keeps running as a follower until the other members are a quorum without it. It does
+//! not wait for members that are down.
 
 use wire::time::{Nanos, Now};
 
@@ -29,7 +30,7 @@ impl Consensus {
     /// Longest time from [`Self::prepare_to_close`] until [`Self::may_close`] returns true.
     pub const CLOSING_TIMEOUT: Nanos = CLOSING_TIMEOUT;
 
-    /// Begins to prepare an orderly end of this member. Further calls have no effect.
+    /// Begins to prepare an orderly shutdown of this member. Further calls have no effect.
     pub fn prepare_to_close(&mut self, now: Now) {
         let transfers = &mut self.transfers;
         if !transfers.is_active() {
@@ -61,8 +62,9 @@ impl Consensus {
         self.transfers.closing = Some(closing);
     }
 
-    /// Whether the other members are not a quorum in service yet, but may soon be one. False for a
-    /// leader that could not hand over, because its end interrupts the cluster in any case.
+    /// Whether this member should keep running: the other members that have caught up are not a
+    /// quorum yet, but may soon be one. False for a leader that could not hand over, because its
+    /// shutdown interrupts the cluster in any case.
     fn is_needed_for_quorum(&self) -> bool {
         let (ctx, survey) = (&self.ctx, &self.transfers.survey);
         !self.leads()

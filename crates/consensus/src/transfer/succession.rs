@@ -1,8 +1,8 @@
 //! The election after a leader has named its successor.
 //!
 //! The rules of the election stay the same; only waits change. The successor becomes candidate as
-//! soon as a quorum has reported, and wins as soon as a quorum has voted, as if its timeouts had
-//! expired. The other members wait longer before they become candidates.
+//! soon as a quorum has sent canvass positions, and wins as soon as a quorum has voted, as if its
+//! timeouts had expired. The other members wait longer before they become candidates.
 
 use wire::time::Nanos;
 
@@ -36,13 +36,14 @@ impl Context {
         is_valid.then_some(succession.successor)
     }
 
-    /// Whether the last leader has named this member.
+    /// Whether the last leader has named this member as its successor.
     pub(crate) fn is_successor(&self) -> bool {
         self.successor() == Some(self.id())
     }
 
-    /// Reports this member's log at once if `sender`, which has reported its own, is the successor.
-    /// The successor has missed earlier reports if they arrived before it had left the old log.
+    /// Called when `sender` has sent its canvass position. If `sender` is the successor, replies at
+    /// once with this member's canvass position. The successor has missed earlier canvass positions
+    /// if they arrived while it still followed the old leader.
     pub(crate) fn answer_successor(&mut self, sender: MemberId) {
         if self.successor() == Some(sender) {
             let message = self.canvass_position();
@@ -50,7 +51,7 @@ impl Context {
         }
     }
 
-    /// Whether the last leader has named another member.
+    /// Whether the last leader has named another member as its successor.
     pub(crate) fn awaits_successor(&self) -> bool {
         self.successor().is_some_and(|successor| successor != self.id())
     }

@@ -1,7 +1,8 @@
-//! Finds out which other members are in service and have caught up.
+//! Finds out which other members are ready: they have completed the election, and have caught up.
 //!
 //! Append positions do not show that. A follower may have recorded the whole log while it still
-//! replays it, or while its services are far behind. As the leader it would make clients wait.
+//! replays it, or while its services are far behind. If such a follower became leader, clients
+//! would have to wait.
 
 use alloc::collections::BTreeMap;
 
@@ -110,7 +111,7 @@ impl Survey {
         self.reports.insert(member, LastReport { received_at: now, is_closing, ready });
     }
 
-    /// Whether a member has recently reported that it is in service and has caught up.
+    /// Whether a member has recently reported that it has completed the election and has caught up.
     pub(super) fn is_ready(&self, ctx: &Context, member: MemberId) -> bool {
         let ready = self.reports.get(&member).and_then(|report| report.ready);
         ready.is_some_and(|(at, _)| at + READY_SPAN > ctx.mono())
@@ -122,15 +123,17 @@ impl Survey {
         ready.is_some_and(|(_, applied)| applied >= position)
     }
 
-    /// Whether a member answers queries and does not close, or may still send its first answer.
+    /// Whether a member answers queries and is not shutting down. Also true while there is still
+    /// time for its first answer.
     pub(super) fn may_become_ready(&self, ctx: &Context, member: MemberId) -> bool {
         let report = self.reports.get(&member);
         let last_heard = report.map_or(self.began, |report| report.received_at);
         !report.is_some_and(|report| report.is_closing) && last_heard + SILENCE_TIMEOUT > ctx.mono()
     }
 
-    /// As the leader: whether a member that answers no queries follows, and has caught up. Such a
-    /// member runs Aeron or an earlier version. It counts for a quorum, but cannot take over.
+    /// As the leader: whether a member answers no queries, but is a follower that has caught up.
+    /// Such a member runs Aeron or an earlier version of Coracle. It counts for a quorum, but
+    /// cannot take over.
     fn follows_silently(&self, ctx: &Context, id: MemberId) -> bool {
         let is_silent =
             !self.reports.contains_key(&id) && self.began + SILENCE_TIMEOUT <= ctx.mono();
@@ -140,7 +143,7 @@ impl Survey {
         is_silent && is_following && ctx.leadership.role == Role::Leader
     }
 
-    /// Number of other members that are in service and have caught up.
+    /// Number of other members that have completed the election and have caught up.
     pub(super) fn serving_count(&self, ctx: &Context) -> usize {
         let is_serving = |&id: &MemberId| self.is_ready(ctx, id) || self.follows_silently(ctx, id);
         ctx.members.others().filter(is_serving).count()

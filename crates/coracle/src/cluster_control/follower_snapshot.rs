@@ -24,7 +24,7 @@ pub enum FollowerSnapshotError {
     /// The member has ended, or has lost its leadership.
     #[error("this member is no longer the leader: repeat the request on the new leader's host")]
     Deposed,
-    /// No quorum has the snapshot.
+    /// The snapshot was not stored by a quorum of members.
     #[error("the snapshot failed: `coracle errors` prints the causes on each member's host")]
     Failed,
     /// There was no result in this time.
@@ -40,8 +40,9 @@ impl ClusterControl {
     }
 
     /// Asks this member, which must be the leader, for a snapshot that one follower takes while the
-    /// others serve. If no follower can, all members take it: see docs/snapshots.md. Blocks until a
-    /// quorum has the snapshot, and returns its position in the log.
+    /// other members keep serving clients. If no follower is able to take it, all members take it:
+    /// see docs/snapshots.md. Blocks until a quorum has the snapshot, and returns its position in
+    /// the log.
     ///
     /// # Errors
     /// See [`FollowerSnapshotError`].

@@ -61,7 +61,8 @@ impl ClusterControl {
         }
         loop {
             os::thread::sleep(INTERVAL);
-            // The value is read first, because the counter may be freed and reused at any time.
+            // Reads the value before checking the registration, because the counter may be freed
+            // and reused at any time.
             let (result, now) = (decode_result(control.get()), os::clock::now());
             let is_registered = counters.is_registered(record.id, record.registration_id);
             if let Some(result) = result.filter(|_| is_registered) {

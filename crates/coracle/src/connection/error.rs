@@ -19,13 +19,14 @@ pub enum ConnectionError {
     /// The cluster requires a secret, and the client has none or a different one.
     #[error("the cluster refused the credentials ({detail}): set the option secret or secret_file")]
     Rejected { detail: String },
-    /// A session was opened, but the service does not answer as `Deduplication` does.
+    /// A session was opened, but the service does not use `Deduplication`, which handles the
+    /// numbers that the client puts on its messages.
     #[error(
         "the service does not use numbered messages ({evidence}): add Deduplication to the \
          service, or connect with the option numbered set to false"
     )]
     ServiceNotNumbered { evidence: &'static str },
-    /// The service has refused a message of a connection without numbered messages.
+    /// The service has refused a message, because this connection does not number its messages.
     #[error(
         "the service accepts only numbered messages, and has not executed those of this client: \
          connect with the option numbered set to true"

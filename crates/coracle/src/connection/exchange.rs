@@ -16,12 +16,15 @@ use super::{ConnectionError, Received};
 const RESEND_AFTER: Nanos = Nanos::from_secs(1);
 /// Time until a message is offered again after back pressure.
 const BACK_PRESSURE_INTERVAL: Nanos = Nanos::from_millis(1);
-/// A service does not use numbered messages if it replies with something else to this many requests
-/// for an epoch. One reply is no proof: the service may greet each new session.
+/// Before it sends numbered messages, the client asks the service to open an epoch (`OpenEpoch`).
+/// If this many of these requests get an unrelated ("foreign") reply, the client concludes that the
+/// service does not use numbered messages. One such reply is no proof: the service may greet each
+/// new session.
 const FOREIGN_REPLIES_MAX: u32 = 3;
 
 pub(super) struct Exchange {
-    /// Accepted messages that are neither offered nor in the window of `numbering`.
+    /// Messages accepted from callers that have not yet been offered to the cluster or put into the
+    /// window of `numbering`.
     pub(super) unsent: VecDeque<Vec<u8>>,
     /// Events for the mailbox, in the order in which they occurred.
     pub(super) reports: Vec<Report>,
@@ -206,7 +209,8 @@ impl Numbering {
     }
 
     /// Gives up the messages in the window, because the service no longer knows which of them it
-    /// has executed. Under a new name, late refusals of those messages cannot affect later ones.
+    /// has executed. Then gives this client a new name, so that late refusals of those messages
+    /// cannot affect later ones.
     fn continue_under_new_name(&mut self, reports: &mut Vec<Report>) {
         reports.extend(self.numbered.unanswered().map(|(number, _)| {
             let number = self.number_offset + number.cast_unsigned();

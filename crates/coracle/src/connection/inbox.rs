@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-/// The inbox holds about this many bytes of answers, and as many of other messages.
+/// The inbox holds about this many bytes of answers. The same limit applies separately to all other
+/// messages.
 const LENGTH_MAX: usize = 16 << 20;
 
 /// What [`ClusterConnection::receive`](super::ClusterConnection::receive) returns.
@@ -15,8 +16,9 @@ pub enum Received {
     /// Any other message of the service. `timestamp` is the cluster's time when the service sent
     /// it, by default in milliseconds since 1970.
     Message { timestamp: i64, payload: Vec<u8> },
-    /// The next report for the connection's [recipient](super::ConnectOptions::recipient). The next
-    /// call of `receive` or `close` acknowledges it. Reports are never dropped.
+    /// The next report: a numbered message that the service's `Outbox` keeps until the connection's
+    /// [recipient](super::ConnectOptions::recipient) acknowledges it. The next call of `receive` or
+    /// `close` does that. The connection never drops a report.
     Report { number: u64, payload: Vec<u8> },
     /// The service has discarded the next `count` reports, which end with the number `last`.
     ReportsLost { count: u64, last: u64 },
@@ -29,8 +31,8 @@ pub enum Received {
     /// The message with this number gets no answer, because the service has forgotten the client.
     /// It may or may not have been executed.
     Unanswered { number: u64 },
-    /// At this place, `count` messages and events were dropped, because 16 MiB of them waited for
-    /// `receive`. Answers are never dropped.
+    /// At this point in the sequence, `count` messages and events were dropped, because 16 MiB of
+    /// them waited for `receive`. Answers are never dropped.
     Dropped { count: u64 },
 }
 
@@ -39,7 +41,8 @@ impl Received {
         matches!(self, Self::Answer { .. } | Self::Unanswered { .. })
     }
 
-    /// Reports are kept too: the service's window limits how many of them wait here.
+    /// Results of `send` and reports are never dropped. Reports cannot fill the memory, because the
+    /// service sends only a limited number of unacknowledged ones.
     const fn may_be_dropped(&self) -> bool {
         !self.is_result_of_send() && !matches!(self, Self::Report { .. } | Self::ReportsLost { .. })
     }

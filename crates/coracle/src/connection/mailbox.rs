@@ -1,9 +1,10 @@
 //! [`Mailbox`]: the state that the callers of a connection share with its worker thread.
 //!
-//! A message needs a *slot* of the window from the moment it is accepted until it is finished:
-//! answered, or without numbers, passed to the driver. Callers get free slots in the order in which
-//! they asked. A message is accepted within one poll of its future, so dropping a future never
-//! leaves half an operation behind.
+//! The *window* limits the number of unfinished messages. Each message occupies one *slot* of the
+//! window from the moment it is accepted until it is finished. A message is finished when it is
+//! answered. If the connection does not number its messages, it is finished when the driver has
+//! taken it. Callers get free slots in the order in which they asked. A message is accepted within
+//! one poll of its future, so dropping a future never leaves half an operation behind.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -120,7 +121,8 @@ impl Mailbox {
 
     /// Lets the worker acknowledge the service's reports that `receive` has returned.
     pub(super) fn confirm_reports(&self) {
-        // One system call is enough for all reports that waited together.
+        // Wakes the worker only once the inbox is empty, so that a batch of reports costs one
+        // system call.
         if self.with_state(|state| state.report_progress.confirm() && state.inbox.is_empty()) {
             self.wake_worker();
         }
@@ -177,7 +179,7 @@ impl State {
         if let Received::Answer { number, .. } | Received::Unanswered { number } = received {
             self.finish_message();
             if let Some(id) = self.requests.remove(&number) {
-                // If the call was dropped, so is its answer.
+                // If the call was dropped, its answer is discarded.
                 let Some(call) = self.calls.get_mut(&id) else { return };
                 call.answer = Some(match received {
                     Received::Answer { payload, .. } => Ok(payload),
@@ -304,7 +306,8 @@ impl Call {
             Some(result)
         });
         let number = accepted.await?;
-        // One system call is enough for all messages that the worker takes together.
+        // Wakes the worker only for the first queued message, so that a batch costs one system
+        // call.
         if is_first_outgoing {
             self.mailbox.wake_worker();
         }

@@ -15,13 +15,14 @@ use crate::directory::DriverDirectory;
 
 /// The directory of each embedded driver has this prefix, and then a random number.
 const DIRECTORY_PREFIX: &str = "coracle-embedded-";
-/// With less free shared memory, the files go to the temporary directory. With the default length
-/// of term buffers, each direction takes up to 48 MiB, and twice that for some seconds after an
-/// election.
+/// If `/dev/shm` has fewer free bytes than this, an embedded driver puts its files into the
+/// temporary directory. With the default length of term buffers, ingress and egress each take up to
+/// 48 MiB, and twice that for some seconds after an election.
 const SHARED_MEMORY_BYTES_MIN: u64 = 256 << 20;
 /// A driver whose heartbeat is older counts as dead, as in Aeron.
 const HEARTBEAT_AGE_MAX_MS: i64 = 10_000;
-/// No driver needs this long to create its `cnc.dat`.
+/// A directory that is older than this and has no `cnc.dat` counts as abandoned: no driver needs
+/// this long to create that file.
 const START_DURATION_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct MediaDriver {
@@ -132,8 +133,8 @@ fn default_parent(ports: &Ports) -> PathBuf {
     }
 }
 
-/// Removes the directories of embedded drivers whose processes were killed. The lock decides, not
-/// a process id, because containers may share the directory.
+/// Removes the directories of embedded drivers whose processes were killed. Detects these by their
+/// free lock files. Process ids would not work, because containers may share the parent directory.
 fn remove_leftovers(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let is_embedded = entry.file_name().to_string_lossy().starts_with(DIRECTORY_PREFIX)

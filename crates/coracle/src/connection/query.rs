@@ -17,12 +17,12 @@ use super::{ClusterConnection, ConnectionError, block_on};
 
 impl ClusterConnection {
     /// Reads the state of the service with its method `ClusteredService::query`, without a message
-    /// in the log. The answer reflects every message that any client had an answer to before this
+    /// in the log. The answer reflects every message whose answer had reached a client before this
     /// call. A follower answers if possible; if a member fails, the query goes to another one.
     ///
     /// # Errors
-    /// The service refused the query or answers none, the query exceeds 120 KiB, no member answered
-    /// in time, or the connection has ended. It is always safe to repeat a query.
+    /// The service refused the query or does not support queries, the query exceeds 120 KiB, no
+    /// member answered in time, or the connection has ended. It is always safe to repeat a query.
     pub fn query(&self, query: &[u8]) -> Result<Vec<u8>, ConnectionError> {
         let answer = block_on(pin!(self.query_async(query)), self.timeout);
         answer.unwrap_or_else(|| Err(self.mailbox.queries.timeout_error(self.timeout)))
@@ -43,7 +43,7 @@ impl ClusterConnection {
     /// The query exceeds 120 KiB, or the connection has ended.
     pub fn start_query(&self, query: &[u8]) -> Result<PendingQuery, ConnectionError> {
         let (id, is_first_unsent) = self.mailbox.queries.insert(query)?;
-        // One system call is enough for all queries that the worker takes together.
+        // Wakes the worker only for the first unsent query, so that a batch costs one system call.
         if is_first_unsent {
             self.mailbox.wake_worker();
         }

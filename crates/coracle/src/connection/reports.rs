@@ -1,4 +1,6 @@
-//! Receives the reports of a service's `Outbox` for a connection (docs/reports.md).
+//! Receives the reports of a service's `Outbox` for a connection (docs/reports.md). A report is a
+//! numbered message that the service keeps until its recipient acknowledges it. The type
+//! `mailbox::Report` is something else: any event that the worker thread passes to the callers.
 
 use cluster_client::reports::{ReportEvent, ReportReceiver};
 

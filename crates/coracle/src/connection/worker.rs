@@ -31,8 +31,8 @@ use super::{ConnectOptions, ConnectionError, ConnectionStatus, Received};
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(100);
 /// Maximum number of fragments read in one pass.
 const FRAGMENT_LIMIT: usize = 256;
-/// Term buffers of this length in bytes allow the longest message of a cluster with the default
-/// profile.
+/// Term buffer length in bytes. It is enough for the longest message that a cluster accepts by
+/// default.
 const INGRESS_TERM_LENGTH: i32 = 16 << 20;
 /// Datagrams and callers wake the thread, so with an embedded driver it may sleep for long.
 const EMBEDDED_IDLE: IdleStrategy =
@@ -91,8 +91,9 @@ impl WorkerThread {
         self.mailbox.end(ConnectionError::Closed);
         self.mailbox.wake_worker();
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
-        // A name lookup cannot be interrupted and may take seconds, so it is not waited for. The
-        // worker itself gets here if a waker drops the last clone of the connection.
+        // Does not join the thread while it resolves names, because a lookup cannot be interrupted
+        // and may take seconds. The thread must not join itself either: it runs this code if a
+        // waker drops the last clone of the connection.
         if let Some(thread) = thread.take()
             && self.has_resolved.load(Ordering::Relaxed)
             && thread.thread().id() != thread::current().id()
@@ -153,8 +154,9 @@ impl Worker {
         mut options: ConnectOptions,
         mut ports: Ports,
     ) -> Result<Self, ConnectionError> {
-        // A new thread gets new random keys from the system. Those of the caller's thread are the
-        // same in all forks of a process, which would then choose the same client name.
+        // Chooses the seed on this new thread, for which `RandomState` gets new keys from the
+        // system. The caller's thread has the same keys in all forks of a process, so with its keys
+        // all forks would choose the same client name.
         ports.seed = RandomState::new().hash_one(0);
         let connect_deadline = Some(os::clock::now_mono() + to_nanos(options.connect_timeout));
         let secret = options.secret.read(&os::read_only::read);
@@ -344,13 +346,14 @@ impl Worker {
     }
 
     /// Closes the session, so that it does not count towards the cluster's limit until it times
-    /// out, and lets an embedded driver send the request.
+    /// out, and lets an embedded driver send the close request.
     fn close(&mut self) {
         if let (Phase::Session(session), Some(receiver)) =
             (&mut self.phase, &self.exchange.receiver)
             && let Some(message) = receiver.last_acknowledgement()
         {
-            // If this is lost, the next client of the recipient gets the last reports again.
+            // If this acknowledgement is lost, the service sends its last reports again to the next
+            // client that connects as the same recipient.
             let _ = session.offer(&message);
         }
         let had_session = self.has_session;

@@ -26,7 +26,8 @@ pub(crate) struct ThreadLayout {
     mode: ThreadingMode,
     directory: PathBuf,
     agents: AgentConfig,
-    /// Holds the host's CPU numbers: [`ThreadLayout::new`] has already translated any indices.
+    /// Holds the host's CPU numbers: [`ThreadLayout::new`] has already translated options that were
+    /// indices into the CPU set of the process.
     threads: ThreadConfig,
 }
 
@@ -96,7 +97,8 @@ impl ThreadLayout {
         parameters: Option<IdleParameters>,
     ) -> ThreadPlan {
         if idle == IdleStrategy::CONTROLLABLE {
-            // The agent itself idles, so its thread must start each pass at once.
+            // With this strategy `TunedAgent` idles inside each pass, so the thread must not idle
+            // between passes.
             return (TunedAgent::wrap(agent, cpu, Some(&self.directory)), IdleStrategy::Spin);
         }
         let idle = parameters.map_or(idle, |parameters| parameters.apply_to(idle));

@@ -64,9 +64,9 @@ impl Agent for TunedAgent {
         Ok(work)
     }
 
-    /// Returns `None` with the idle strategy `controllable`, because the thread may skip passes if
-    /// the number of clients is 0. With this strategy it must skip none: the idling happens in
-    /// `do_work`.
+    /// The thread may skip passes while the agent reports 0 clients. With the idle strategy
+    /// `controllable` no pass may be skipped, because the idling happens in `do_work`. So with that
+    /// strategy this returns `None`.
     fn clients(&self) -> Option<usize> {
         self.agent.clients().filter(|_| self.control.is_none())
     }

@@ -37,8 +37,8 @@ impl Counters {
     ) -> impl Iterator<Item = (StreamKey<'static>, &CounterRecord)> {
         self.of_type(type_id).filter_map(|record| {
             // The ids are the first 16 bytes. The next 4 bytes, the length of the channel, stay 0,
-            // so that no channel is decoded: the key has only the beginning of the channel, which
-            // may end within a character.
+            // so that no channel is decoded. Decoding it could fail, because the channel in the key
+            // may be cut off in the middle of a UTF-8 character.
             let mut ids = [0; 20];
             ids[..16].copy_from_slice(&record.key[..16]);
             let StreamKey { registration_id, session_id, stream_id, .. } = StreamKey::decode(&ids)?;

@@ -1,4 +1,5 @@
-//! [`EventWriter`]: the thread that watches a place, and writes a line for each event.
+//! [`EventWriter`]: the thread that watches a driver, an archive and a cluster member (the
+//! "parts"), and writes a line for each event.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::OpenOptions;
@@ -27,8 +28,8 @@ const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const STATUS_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Replaces [`STATUS_INTERVAL`] while a part does not run, or the member knows no leader.
 const SHORT_STATUS_INTERVAL: Nanos = Nanos::from_millis(100);
-/// How long the process waits for the thread when it ends. The thread may be blocked, for example
-/// if the reader of a pipe has stopped.
+/// How long dropping the `EventWriter` waits for the thread to end. The thread may be blocked, for
+/// example if the reader of a pipe has stopped.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 /// An error that occurs again and again is written only once in this time, in milliseconds.
 const ERROR_REPEAT_MS: i64 = 60_000;

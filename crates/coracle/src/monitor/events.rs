@@ -283,7 +283,7 @@ mod tests {
     use super::super::status::{Follower, MemberStatus};
     use super::*;
 
-    /// A detector that has seen a follower in service.
+    /// A detector that has seen a follower whose election is complete.
     struct Fixture {
         detector: EventDetector,
         status: Status,

@@ -37,7 +37,7 @@ pub(super) struct Mark {
     lock_path: PathBuf,
 }
 
-/// The part that has written a mark file.
+/// The component that has written a mark file.
 pub(super) enum Owner {
     Member { cluster_id: i32, member_id: i32, services_directory: PathBuf },
     Backup,

@@ -29,8 +29,9 @@ const CORACLE_TYPES: [i32; 2] = [1140, 1141];
 /// The names and values of the labels of a series.
 type Labels<'a> = &'a [(&'a str, &'a dyn Display)];
 
-/// The metrics of a place. A part that does not run has only its metric `up`. The exception is the
-/// free space of an archive, which is reported even then.
+/// The metrics of a driver, an archive and a cluster member (the "parts"). A part that does not run
+/// has only its `_up` metric. The exception is the free space of an archive, which is reported even
+/// then.
 pub(super) fn render(sample: &Sample, losses: &[LossRecord]) -> String {
     let (Sample { status, counters }, mut metrics) = (sample, Metrics::default());
     metrics.add("healthy", "1 if all parts run.", &[], u8::from(status.is_healthy));
@@ -256,7 +257,7 @@ mod tests {
         render(&Sample { status, counters: Counters(records) }, &[])
     }
 
-    /// The names of all metrics that a place can have.
+    /// The names of all metrics that `render` can write.
     fn all_names() -> BTreeSet<String> {
         let consensus = ConsensusStatus {
             leader_member_id: Some(0),

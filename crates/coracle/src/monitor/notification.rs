@@ -15,8 +15,9 @@ pub(super) fn assignments(status: &Status) -> String {
     let mut text = format!("STATUS={state}\n");
     if status.is_healthy {
         text += "WATCHDOG=1\n";
-        // Unlike `Status::is_ready`, this also holds in a suspended cluster. Otherwise the restart
-        // of a member would not complete until the cluster is resumed.
+        // A member that knows its leader reports readiness even in a suspended cluster, where
+        // `Status::is_ready` is false. Otherwise the restart of a member would not complete until
+        // the cluster is resumed.
         if status.is_ready || consensus.is_some_and(|it| it.leader_member_id.is_some()) {
             text += "READY=1\n";
         }

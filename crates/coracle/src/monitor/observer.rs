@@ -35,7 +35,8 @@ const ARCHIVE_CORRUPT_RECORDING: CounterTypeId = CounterTypeId(1140);
 /// Type of a counter that each running backup has.
 const BACKUP_STATE: CounterTypeId = CounterTypeId(208);
 
-/// Reads the state of a place. Keeps working when the parts of the place stop and start again.
+/// Reads the state of a place. Keeps working when its driver, archive or member stop and start
+/// again.
 #[derive(Clone)]
 pub struct Observer {
     /// The path from which the place is found; `None` if the place is fixed.
@@ -116,8 +117,8 @@ impl Observer {
     }
 
     /// Whether `path` is the directory of a node or a backup: both have the subdirectory `archive`.
-    /// Does not look for the cluster directory, which may have no mark file yet: at the first
-    /// start, the archive writes its mark file before the consensus module does.
+    /// Checks for the archive and not for the cluster directory, which may have no mark file yet:
+    /// at the first start, the archive writes its mark file before the consensus module does.
     fn is_node(&self) -> bool {
         let archive = self.path.as_ref().map(|path| path.join("archive"));
         archive.is_some() && archive == self.place.archive_directory

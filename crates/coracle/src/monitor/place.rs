@@ -24,8 +24,8 @@ pub struct Place {
     pub archive_directory: Option<PathBuf>,
     /// Directory of the consensus module, if it is known.
     pub cluster_directory: Option<PathBuf>,
-    /// Selects a member if the driver has several. Without it, the mark file in the cluster
-    /// directory decides, or else the member that has started last is used.
+    /// Selects a member if the driver has several. If it is `None`, the cluster id in the cluster
+    /// directory's mark file is used. Without that file, the member that started last is selected.
     pub cluster_id: Option<i32>,
 }
 
@@ -101,8 +101,8 @@ impl Place {
     }
 
     /// The errors that the consensus module, the services, the archive and the driver have
-    /// recorded, each with the name of its part. Leaves out a driver whose directory cannot be
-    /// opened, because drivers may remove their directory when they end.
+    /// recorded, each with the name of the component that recorded it. Leaves out a driver whose
+    /// directory cannot be opened, because drivers may remove their directory when they end.
     ///
     /// # Errors
     /// A mark file cannot be read.
@@ -161,7 +161,7 @@ fn first_with_mark(directories: [PathBuf; 2], name: &str) -> io::Result<Option<P
     Ok(None)
 }
 
-/// The name of the part that owns a mark file.
+/// The name of the component that owns a mark file.
 fn part_name(mark_file: &Path) -> String {
     let stem = mark_file.file_stem().unwrap_or_default().to_string_lossy();
     match stem.strip_prefix("cluster-mark-service-") {

@@ -29,7 +29,8 @@ pub(super) struct Routes {
     point_deadline: Nanos,
 }
 
-/// The values of one moment that the status page plots. A value is `None` if its part does not run.
+/// The values of one moment that the status page plots. A value is `None` if its source (the
+/// driver, the archive or the member) does not run.
 #[derive(Serialize)]
 struct Point {
     time_ms: i64,

@@ -1,7 +1,8 @@
 //! [`Status`]: the state of a driver, an archive and a member at one moment. Its JSON form is an
 //! interface for scripts, so fields can be added, but not renamed.
 //!
-//! Positions are in bytes. Each count begins at 0 when the part that it belongs to starts.
+//! Positions are in bytes. The driver, the archive and the member are called "parts". Each count
+//! begins at 0 when its part starts.
 
 #![allow(missing_docs)] // Fields without a comment are explained in docs/counters.md.
 
@@ -149,7 +150,8 @@ pub struct ConsensusStatus {
     /// How often this member has transferred its leadership to another one.
     #[serde(default)]
     pub transfer_count: i64,
-    /// The last join from a snapshot; `None` if there was none since the member started.
+    /// The last attempt to join the cluster from another member's snapshot; `None` if there was no
+    /// attempt since the member started.
     pub join: Option<Join>,
     pub error_count: i64,
     pub services: Vec<ServiceStatus>,

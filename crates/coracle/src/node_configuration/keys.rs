@@ -1,4 +1,5 @@
-//! Which properties follow from each key of a node, and which environment variables a node ignores.
+//! Lists the properties that are derived from each key of a node's configuration file, and the
+//! environment variables that a node ignores.
 
 use cluster::retention::config as retention;
 
@@ -106,7 +107,8 @@ pub(super) static KEYS: [Key; 17] = [
 ];
 
 /// Substrings of property names. The matching properties determine where a member is, how it keeps
-/// its data, and which clients may use it. `coracle.` matches all of Coracle's own properties.
+/// its data, and which clients may use it. `is_variable_ignored` selects by this list. `coracle.`
+/// matches all of Coracle's own properties.
 const IDENTITY_AND_SAFETY: [&str; 15] = [
     ".dir",
     ".channel",
@@ -125,16 +127,17 @@ const IDENTITY_AND_SAFETY: [&str; 15] = [
     "coracle.",
 ];
 
-/// Whether a node ignores the environment variable for this property. The node ignores variables
-/// only if its keys give its directory, its member id and the members. It ignores them because they
-/// are often set for other programs on the host. With `AERON_DIR`, for example, all nodes on the
-/// host would try to use the same directory.
+/// Whether a node ignores the environment variable for this property. This applies only to a node
+/// whose keys give its directory, its member id and the member list. Such variables are ignored
+/// because they are often set for other programs on the host. With `AERON_DIR`, for example, all
+/// nodes on the host would try to use the same directory.
 pub(crate) fn is_variable_ignored(property: &str) -> bool {
     let is_contained = |part: &&str| {
         // `.id` must not match `.idle`.
         if *part == ".id" { property.ends_with(part) } else { property.contains(part) }
     };
-    // Services that share the configuration file of their node each need their own id.
+    // The variable for the service id is not ignored, because services that share their node's
+    // configuration file each need their own id.
     let is_exempt =
         property == "aeron.cluster.service.id" || property.starts_with("coracle.monitor.");
     !is_exempt && IDENTITY_AND_SAFETY.iter().any(is_contained)

@@ -24,7 +24,8 @@ const THREADING_MODE: &str = "aeron.threading.mode";
 /// The keys and properties of a node, without those that another source overrides.
 #[derive(Debug)]
 pub(crate) struct MergedOptions {
-    /// The values of the keys. [`MergedOptions::apply`] adds the properties for the node's parts.
+    /// The values of the keys. [`MergedOptions::apply`] adds the properties for the node's parts:
+    /// driver, archive, consensus module and services.
     pub(crate) options: NodeOptions,
     pub(crate) given: GivenOptions,
     /// The keys that are given, in the order of [`KEYS`].
@@ -97,7 +98,8 @@ impl MergedOptions {
         }
     }
 
-    /// The key that determines this property and comes from a later source.
+    /// The key that overrides this property: it determines the same property, and its source has a
+    /// higher priority.
     fn overriding_key(&self, option: &GivenOption) -> Option<&(&'static Key, Origin)> {
         let mut keys = self.keys.iter().rev();
         keys.find(|(key, origin)| {

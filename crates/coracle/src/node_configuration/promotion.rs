@@ -1,4 +1,6 @@
-//! Prepares the directory of a standby or a backup for the start of a member (docs/backup.md).
+//! Prepares the directory of a standby or a backup for the start of a member (docs/backup.md). Both
+//! copy a cluster's log without being members. A promotion begins a new cluster from that copy. A
+//! replacement uses the copy to take the place of one lost member.
 //!
 //! Nothing is changed until the checks have passed, so a refused promotion leaves the standby
 //! running. The member's own start then turns the directory into that of a member.
@@ -60,10 +62,10 @@ impl Setting for Promotion {
     }
 }
 
-/// If the node is to be promoted or to replace a member, and its directory is that of a standby:
-/// checks that the old cluster or the replaced member does not answer, and ends the standby. Blocks
-/// for a few seconds. Otherwise checks that the node would not begin a second cluster from a copy
-/// by mistake.
+/// Checks that the node may start as a member. Before a standby is promoted or replaces a member,
+/// checks that the old cluster or the replaced member does not answer, and ends the standby. That
+/// blocks for a few seconds. For an ordinary start, checks that the node would not begin a second
+/// cluster from a copy by mistake.
 ///
 /// # Errors
 /// An I/O error, or the reason why the promotion is refused.

@@ -1,5 +1,5 @@
-//! [`RunOptions`]: options that no part of a node reads. The code that starts the node's threads
-//! applies them.
+//! [`RunOptions`]: options for the code that starts a node's threads. The driver, the archive, the
+//! consensus module and the services do not read them.
 
 use cluster::authentication::{Authenticator, MemberAccess, Verdict};
 use consensus::ClusterSessionId;
@@ -75,7 +75,8 @@ impl Setting for Authorisation {
     }
 }
 
-/// Lets `inner` decide which clients get a session, and authorises all of them or none.
+/// Lets `inner` decide which clients get a session, and then either allows or denies all requests
+/// that need authorisation.
 struct FixedAuthorisation {
     inner: Box<dyn Authenticator>,
     authorisation: Authorisation,

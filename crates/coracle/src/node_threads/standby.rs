@@ -1,4 +1,5 @@
-//! Runs a standby on a thread of its own, as a [`Node`].
+//! Runs a standby on a thread of its own, as a [`Node`]. A standby copies the log of a cluster and
+//! runs the services over it, without being a member.
 
 use std::io::{self, Write as _};
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use crate::node_configuration::run_options::RunOptions;
 use crate::own_name::with_reachable_names;
 use crate::relief_thread::ReliefThread;
 
-/// The most by which the clock of the agents advances during a pause of the whole process.
+/// However long the whole process is paused, the clock of the agents advances by at most this much
+/// during the pause.
 const CLOCK_STEP_MAX: Nanos = Nanos::from_secs(1);
 
 impl Node {

@@ -74,7 +74,8 @@ pub static DRIVER: Program = Program {
             &[
                 "io.aeron.driver.DefaultSendChannelEndpointSupplier",
                 "io.aeron.driver.DefaultReceiveChannelEndpointSupplier",
-                // These only add the artificial loss of the options below.
+                // These classes differ from the defaults only by the packet loss that the
+                // `aeron.debug.*.loss.rate` options below configure.
                 "io.aeron.driver.ext.DebugSendChannelEndpointSupplier",
                 "io.aeron.driver.ext.DebugReceiveChannelEndpointSupplier",
             ],
@@ -173,7 +174,7 @@ pub static NODE: Program = Program {
         ),
         (&["aeron.cluster.consensus.module.extension"], &[], NO_EXTENSIONS),
         (
-            // Both of Aeron's timer services fire the same timers.
+            // Both of Aeron's timer services are accepted, because they fire the same timers.
             &["aeron.cluster.timer.service.supplier"],
             &[
                 "io.aeron.cluster.WheelTimerServiceSupplier",
@@ -289,8 +290,9 @@ impl Treatment {
 }
 
 impl Program {
-    /// Like [`Program::treatment`], but for a place that has no properties of applications. There,
-    /// every name that neither Aeron nor Coracle has is unknown, whatever it begins with.
+    /// Like [`Program::treatment`], but for a source that cannot contain properties of
+    /// applications, such as a node's TOML file. There, every name that neither Aeron nor Coracle
+    /// has is unknown, whatever it begins with.
     pub(crate) fn strict_treatment(&self, name: &str, value: &str) -> Treatment {
         if is_known(name) { self.treatment(name, value) } else { Treatment::Unknown(nearest(name)) }
     }
@@ -362,8 +364,8 @@ pub(super) fn known_names() -> Vec<&'static str> {
     all
 }
 
-/// The variable of an option, if `variable` differs from it in one or two letters. Other variables
-/// with the same prefix belong to scripts, such as `AERON_HOME`.
+/// Returns the environment variable of a known option, if `variable` differs from it in one or two
+/// letters. A name that differs more, such as `AERON_HOME`, is assumed to belong to a script.
 pub(super) fn misspelled_variable(variable: &str) -> Option<String> {
     let known = known_names().into_iter().map(variable_name);
     let (letters, nearest) = known.map(|known| (distance(variable, &known), known)).min()?;

@@ -1,5 +1,6 @@
-//! The messages between `coracle replay` and a program. Both may be built from different versions
-//! of Coracle, so an incompatible change needs a new [`GREETING`].
+//! The messages between `coracle replay` and the program whose service it runs over a recorded log.
+//! The two may be built from different versions of Coracle, so an incompatible change needs a new
+//! [`GREETING`].
 //!
 //! The program first writes the greeting. Each request is a byte for its kind, the length of its
 //! body (u32, little-endian), and the body. Each reply is a line of JSON.
@@ -91,7 +92,8 @@ pub(super) fn read_request(source: &mut impl Read, body: &mut Vec<u8>) -> io::Re
     Ok(Some(kind))
 }
 
-/// FNV-1a, because the hashers of the standard library may change between versions of Rust.
+/// Hashes with FNV-1a, because the hashers of the standard library may change between versions of
+/// Rust.
 pub(super) fn hash(seed: u64, bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     let length = (bytes.len() as u64).to_le_bytes();
@@ -111,7 +113,7 @@ pub(super) fn hash_outputs(outputs: &[Output]) -> u64 {
             Output::CancelTimer(timer) => ([3, timer.0, 0], &[]),
             Output::CloseSession(session) => ([4, session.0, 0], &[]),
             Output::Offer(bytes) => ([5, 0, 0], bytes),
-            // Two builds may word the same failure differently.
+            // The text is not hashed, because two builds may word the same failure differently.
             Output::Fail(_) => ([6, 0, 0], &[]),
             _ => {
                 other = format!("{output:?}");

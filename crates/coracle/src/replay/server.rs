@@ -104,7 +104,8 @@ impl Server {
             request::END_BATCH => reply(socket, &self.end_batch())?,
             request::EXPLAIN => reply(socket, &Ok(self.explain()))?,
             request::STATE_HASH => {
-                // A sum, so that the order of the records does not matter.
+                // Adds up the hashes of the snapshot's records, so that the order of the records
+                // does not matter.
                 let mut sum = 0_u64;
                 let add = |record: &[u8]| sum = sum.wrapping_add(protocol::hash(0, record));
                 let result = self.replayer.state(add);

@@ -74,7 +74,7 @@ impl Worker {
         Ok(worker)
     }
 
-    /// Passes a message of the recording of a snapshot.
+    /// Passes one message of a recorded snapshot to the program.
     pub fn on_snapshot(&mut self, message: &[u8]) -> Result<(), WorkerError> {
         Ok(protocol::write_request(&mut self.requests, request::SNAPSHOT, &[message])?)
     }

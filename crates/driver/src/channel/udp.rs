@@ -170,8 +170,8 @@ impl UdpChannel {
         self.is_tag_only() || options(self) == options(other)
     }
 
-    /// Whether this channel can share the sockets of another one with the same tag. One of these
-    /// must be true:
+    /// Whether this channel can share the sockets of another one with the same tag. That is so in
+    /// each of these cases:
     ///
     /// - Endpoint and control address are the same. Each may also be missing in both channels.
     /// - This channel has no endpoint, no control address and no control mode.
@@ -187,8 +187,9 @@ impl UdpChannel {
         self.is_tag_only() || (is_same_endpoint && (is_same_control || !has_address))
     }
 
-    /// The error for a channel that has the tag of another one, but not its addresses. Programs may
-    /// search it for the words that Aeron uses: "has mismatched endpoint or control".
+    /// The error for a channel that has the tag of another one, but not its addresses. Its text
+    /// keeps Aeron's words, because programs may search for them: "has mismatched endpoint or
+    /// control".
     pub(crate) fn tag_mismatch(&self, other: &Self) -> Refusal {
         let tag = self.tag.unwrap_or_default();
         Refusal::channel(format!(
@@ -198,7 +199,7 @@ impl UdpChannel {
     }
 
     /// Checks that a channel with the tag of `other` has the control mode of `other`. As in Aeron,
-    /// it may also have none.
+    /// the channel may also give no control mode.
     pub(crate) fn check_control_mode(&self, other: &Self) -> Result<(), Refusal> {
         let mode = self.control_mode();
         match self.tag.filter(|_| self.tag == other.tag) {
@@ -309,10 +310,10 @@ impl AddressResolver<'_> {
         Ok(self.local_address(matching.ok_or_else(unmatched)?, port))
     }
 
-    /// The local address of a multicast channel without `interface=`. As in Aeron, it is that of
-    /// the interface with the longest network prefix, and loopback only if no other interface
-    /// supports multicast. Link-local IPv6 addresses come after others, because routers do not
-    /// forward them.
+    /// The local address of a multicast channel without `interface=`. As in Aeron, it is the
+    /// address of the interface with the longest network prefix. Loopback is used only if no other
+    /// interface supports multicast. Link-local IPv6 addresses come after others, because routers
+    /// do not forward them.
     fn multicast_interface(&self, is_v6: bool) -> SocketAddr {
         let usable = self.interfaces.iter().filter(|interface| {
             interface.address.is_ipv6() == is_v6
@@ -336,8 +337,9 @@ impl AddressResolver<'_> {
 /// Selects the address that channels use for a host name with these addresses. As in Aeron, this is
 /// the first IPv4 address or, if there is none, the first address.
 ///
-/// IPv4 loopback addresses are skipped, unless the first address is a loopback address too. Debian
-/// gives such an address to a machine's own name, but other hosts cannot reach it.
+/// IPv4 loopback addresses are skipped, unless the first address is a loopback address too. They
+/// are skipped because Debian gives such an address to a machine's own name, and other hosts cannot
+/// reach it.
 pub(crate) fn preferred_address(addresses: &[IpAddr]) -> Option<IpAddr> {
     let first = addresses.first().copied()?;
     let is_preferred =

@@ -111,10 +111,11 @@ impl PublicationPlan {
             switches: LogSwitches {
                 group: is_group,
                 is_response: parameters.is_response,
-                // In the log of a publication, this flag tells clients that subscriptions are
-                // untethered by default. Clients read it for IPC and spy subscriptions whose
-                // channel has no `tether`. If it is set, they copy frames before they use them,
-                // because a publisher may overwrite the log while they read it.
+                // The log of a publication reuses the field `rejoin` for another purpose: it tells
+                // clients that subscriptions are untethered by default. Clients read it for IPC and
+                // spy subscriptions whose channel has no `tether`. If the flag is set, they copy
+                // frames before they use them, because a publisher may overwrite the log while they
+                // read it.
                 rejoin: !config.subscriptions.tether,
                 // As in Aeron, only the logs of images have this flag.
                 reliable: false,
@@ -242,7 +243,7 @@ impl Conductor {
 
     /// Checks that MTU, term length, session id and start position equal those of the existing
     /// publication, if the channel gives them. A network publication must also have the same `ssc`.
-    /// If the channel does not give `ssc`, the driver's default counts.
+    /// If the channel does not give `ssc`, the driver's default is compared.
     fn check_same(
         &self,
         original: i64,
@@ -440,8 +441,8 @@ impl Conductor {
         finished
     }
 
-    /// Completes a publication whose log exists: allocates counters, answers the client and joins
-    /// the subscribers.
+    /// Completes a publication whose log exists: allocates counters, answers the client, and links
+    /// the matching subscriptions to the publication.
     fn finish_publication(
         &mut self,
         plan: PublicationPlan,

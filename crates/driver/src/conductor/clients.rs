@@ -66,8 +66,8 @@ impl Conductor {
     }
 
     /// Handles the command with which a client closes. Its resources are removed at once, because
-    /// the client may be a cluster's consensus module: a service that starts now must not find the
-    /// counters of a module that has ended.
+    /// the client may be a cluster's consensus module: a clustered service that starts now must not
+    /// find the counters of a module that has ended.
     pub(super) fn on_client_close(&mut self, client_id: i64, now: Now) {
         if let Some(client) = self.clients.get_mut(&client_id) {
             client.is_closed = true;

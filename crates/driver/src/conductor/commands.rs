@@ -103,7 +103,8 @@ impl Conductor {
         }
     }
 
-    /// Logs a command on arrival, not in `run_command`: a command that waits runs several times.
+    /// Logs a command once, on arrival. `run_command` cannot do that, because it runs several times
+    /// for a command that waits.
     fn log_command(&self) {
         let CurrentCommand { type_id, body, .. } = &self.current_command;
         self.proxy.event_log.log_all(|| {
@@ -124,8 +125,9 @@ impl Conductor {
                     Some(WaitReason::Socket)
                 }
                 Err(refusal) => {
-                    // The command may have bound a socket to a reserved port, and closed it again.
-                    // A placeholder socket then has to be bound, so that the port stays reserved.
+                    // The driver holds each unused port of `coracle.reserved.ports` with a
+                    // placeholder socket. The refused command may have used such a port and
+                    // released it, so the placeholder is bound again.
                     self.hold_reserved_ports();
                     let refusal = with_channel(refusal, &command.request);
                     self.proxy.refuse(command.correlation_id.0, &refusal);
@@ -310,7 +312,7 @@ impl Conductor {
             self.current_command.wait_reason = None;
             self.run_command(now);
         }
-        // The closed socket may have used a reserved port.
+        // If the closed socket used a reserved port, binds a placeholder socket to keep that port.
         self.hold_reserved_ports();
     }
 
@@ -319,7 +321,7 @@ impl Conductor {
             Outcome::Resolved(addresses) => preferred_address(&addresses),
             _ => None,
         };
-        // The command also runs again after a failure. Most commands are then refused, but a
+        // The command also runs again after a failed lookup. Most commands are then refused, but a
         // destination can be added without an address.
         self.names.insert(name, address);
         self.run_command(now);

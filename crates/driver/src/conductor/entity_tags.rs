@@ -1,5 +1,5 @@
-//! Entity tags: the second number in `tags=1,2` names a publication. Other channels take its
-//! session id with `session-id=tag:2`.
+//! Entity tags: the second number in `tags=1,2` names a publication. Other channels can refer to
+//! that publication's session id with `session-id=tag:2`.
 
 use wire::position::SessionId;
 
@@ -46,8 +46,8 @@ impl Conductor {
     }
 
     /// Term length and MTU of a new publication. If its channel gives the session by the tag of
-    /// another publication, they must be those of the tagged publication. A receiver can then merge
-    /// both streams into one image.
+    /// another publication, both values must be those of the tagged publication. A receiver can
+    /// then merge both streams into one image.
     pub(super) fn term_length_and_mtu(
         &self,
         common: &CommonParameters,

@@ -5,8 +5,8 @@ use runtime::event_log::codes::driver as codes;
 use wire::control::{Command, Event, PublicationReady, Request};
 use wire::position::StreamId;
 
-/// The code and the values of a command; `None` if Aeron's agent has no code for it. The token of a
-/// request to terminate the driver is left out.
+/// The event code of a command, and its values as text; `None` if Aeron's logging agent has no code
+/// for the command. The token of a request to terminate the driver is left out.
 pub(super) fn command(command: &Command<'_>) -> Option<(EventCode, String)> {
     let (code, values) = match command.request {
         Request::AddPublication { stream_id, channel } => {
@@ -65,8 +65,8 @@ pub(super) fn command(command: &Command<'_>) -> Option<(EventCode, String)> {
     Some((code, format!("client {client}, command {id}{separator}{values}")))
 }
 
-/// The code and the values of an event that the driver sends to its clients; `None` if Aeron's
-/// agent has no code for it.
+/// The event code of an event that the driver sends to its clients, and its values as text; `None`
+/// if Aeron's logging agent has no code for the event.
 pub(super) fn event(event: &Event<'_>) -> Option<(EventCode, String)> {
     Some(match event {
         Event::Error { offending, code, text } => {

@@ -1,7 +1,7 @@
 //! Looks up the host names in channels, and measures how long that takes.
 //!
-//! For tests, an option can give a name two hosts. Clients select one of them with a counter:
-//! docs/udp.md, "Host names in tests".
+//! For tests, an option can redirect a host name to one of two other hosts. Clients select the host
+//! by writing a counter: see docs/udp.md, "Host names in tests".
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,8 @@ struct RedirectedName {
 }
 
 impl RedirectedName {
-    /// The host to look up; `None` if the name is to be unknown.
+    /// The host to look up; `None` if a client has set the counter to -1, which makes the name
+    /// unknown.
     fn host(&self) -> Option<&str> {
         match self.choice.get() {
             -1 => None,
@@ -88,8 +89,9 @@ impl HostNames {
         let Some(start) = self.running.remove(&ticket) else { return };
         let counters =
             (SystemCounter::NameResolverMaxTime, SystemCounter::NameResolverTimeThresholdExceeded);
-        // Each call ends a cycle and begins the next one. The first call only begins a cycle at
-        // `start`, because `was_idle` is true. The second call ends that cycle: the lookup.
+        // Measures the lookup as if it were a duty cycle. The first call passes `true` for
+        // `was_idle`, so it only begins a cycle at `start`. The second call ends that cycle, and
+        // records its duration.
         record_stall(&mut self.times, system, counters, true, start);
         record_stall(&mut self.times, system, counters, false, now);
     }
@@ -131,7 +133,8 @@ impl Conductor {
     }
 }
 
-/// Programs for Aeron search the error log for "Unable to resolve host" and for the parameter.
+/// The text keeps Aeron's words, because programs written for Aeron search the error log for
+/// "Unable to resolve host" and for the name of the parameter.
 fn failed_lookup_text(parameter: &str, name: &str, error: &str) -> String {
     let text = format!("Unable to resolve host of {parameter}={name}: {error}");
     log_text(ErrorCode::UNKNOWN_HOST, &text)

@@ -22,9 +22,9 @@ use crate::receiver::report::LossReporter;
 use crate::refusal::Refusal;
 use crate::shared::ImageShared;
 
-/// Shortest delay of the first NAK that the driver's options can set. `nak-delay` in a channel may
-/// be shorter, even 0. The delay of repeated NAKs is computed from at least this value, so that it
-/// is never 0.
+/// Lower limit for the delay of the first NAK, if that delay comes from the driver's options.
+/// `nak-delay` in a channel may be shorter, even 0. The delay of repeated NAKs is computed from at
+/// least this value, so that it is never 0.
 const NAK_DELAY_MIN: Nanos = Nanos(1000);
 
 impl Conductor {
@@ -177,8 +177,8 @@ impl Conductor {
                 sparse: subscription.is_sparse,
                 signal_eos: false,
                 spies_simulate_connection: false,
-                // Only subscribers whose channel has no `tether` read this. The driver's default
-                // applies to them.
+                // Stores the driver's default, because only subscribers whose channel has no
+                // `tether` read this flag.
                 tether: self.config.subscriptions.tether,
             },
             kind: LogKind::IMAGE,

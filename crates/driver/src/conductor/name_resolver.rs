@@ -1,5 +1,5 @@
-//! Exchanges names with other drivers, so that channels can have the name of a driver as host
-//! (`aeron.driver.resolver.interface`, docs/udp.md).
+//! Exchanges names with other drivers, so that a channel can use the name of a driver as a host
+//! name (`aeron.driver.resolver.interface`, docs/udp.md).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -129,8 +129,8 @@ impl Exchange {
             match self.socket.send(&[Outgoing { to: Some(to), datagrams: &[frame] }]) {
                 Ok(1..) => {}
                 Ok(0) => proxy.system.increment(SystemCounter::ShortSends),
-                // The text does not contain the address `to`. Other drivers can announce any number
-                // of addresses, and each different text takes space in the error log.
+                // The text leaves out the address `to`, because other drivers can announce any
+                // number of addresses, and each different text takes space in the error log.
                 Err(error) => proxy.error(&format!("cannot send names to a driver: {error}")),
             }
         }
@@ -162,7 +162,7 @@ pub(crate) struct NameResolver {
     bootstrap_neighbors: Vec<HostPort>,
     /// `None` until the address of `interface` is known.
     exchange: Option<Exchange>,
-    /// When the own name is sent next.
+    /// When this driver's name is sent next.
     own_name_due: Nanos,
     /// When the names of other drivers are sent next.
     names_due: Nanos,

@@ -13,9 +13,9 @@ use super::event_log;
 use crate::refusal::{Refusal, log_text};
 use crate::system::SystemCounters;
 
-/// Longest error text sent to a client, in bytes: a channel of the longest valid length, and the
-/// reason for the error. A longer text is cut off, because an event may take only an eighth of the
-/// broadcast buffer.
+/// Longest error text sent to a client, in bytes. It has room for a channel of the longest valid
+/// length and for the reason for the error. A longer text is cut off, because an event may take
+/// only an eighth of the broadcast buffer.
 const ERROR_TEXT_LENGTH_MAX: usize = URI_LENGTH_MAX + 1024;
 
 /// The ids in the metadata of a counter, which link the counter to a client and a resource.

@@ -62,7 +62,7 @@ impl ReceiveEndpointRecord {
 
 impl Conductor {
     /// Finds the endpoint that a subscription can share. An endpoint that has no subscriptions any
-    /// more, only draining images, is shared only if it has the options of the new channel.
+    /// more, only draining images, is shared only if its options equal those of the new channel.
     /// Otherwise the subscription gets a new endpoint.
     fn find_receive_endpoint(
         &self,
@@ -241,7 +241,7 @@ impl Conductor {
         )?;
         let id = self.next_endpoint_id();
         self.next_receiver_id = self.next_receiver_id.wrapping_add(1);
-        // In round-trip frames, 0 stands for any receiver.
+        // Skips the id 0, because in RTT measurement frames 0 stands for any receiver.
         if self.next_receiver_id == 0 {
             self.next_receiver_id = 1;
         }
@@ -300,7 +300,8 @@ impl Conductor {
             && let Err(error) = socket.record_receive_times()
         {
             drop(socket);
-            // If the port is a reserved one, the driver holds it again until the next use.
+            // If the port is in `coracle.reserved.ports`, binds a placeholder socket to it again,
+            // so that no other process takes it.
             self.hold_reserved_ports();
             return Err(Refusal::channel(format!(
                 "media-rcv-ts-offset: the host does not record when datagrams arrive ({error}): \

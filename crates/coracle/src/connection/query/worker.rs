@@ -26,7 +26,7 @@ pub(in crate::connection) struct QueryWorker {
     ingress_endpoints: String,
     client_ids: Rng,
     phase: Phase,
-    /// For each id of the `QueryClient`, the id in the table.
+    /// Maps the id of a query in the `QueryClient` to its id in the `QueryTable`.
     table_ids: BTreeMap<i64, u64>,
     results: Vec<(u64, QueryResult)>,
     next_description: Nanos,
@@ -55,7 +55,7 @@ impl QueryWorker {
         }
     }
 
-    /// After a failure, connects again and repeats the queries that have no result.
+    /// Runs one pass. After a failure, connects again and repeats the queries that have no result.
     pub(in crate::connection) fn do_work(
         &mut self,
         table: &QueryTable,

@@ -58,16 +58,17 @@ impl PublicationRecord {
         Some(slowest)
     }
 
-    /// Returns the proposed limit. While disk space is scarce, returns at most the position that
-    /// the reserved space allows. Also lowers the current limit if it is above that position,
-    /// because it may have been set before disk space became scarce.
+    /// Returns the proposed limit, capped while disk space is scarce: then publishers may write
+    /// only up to the position for which disk space is reserved. Also lowers the current limit if
+    /// it is above that position, because it may have been set before disk space became scarce.
     fn cap_limit(&mut self, proposed: i64, is_scarce: bool) -> i64 {
         let reserved = if is_scarce { self.space.limit(self.position.get()) } else { i64::MAX };
         self.waits_for_space = proposed > reserved;
         if self.waits_for_space && self.limit.get() > reserved {
             self.limit.set_release(reserved);
-            // An IPC limit is raised only to `trip_limit` or higher. With the old `trip_limit`,
-            // publishers would still wait when there is space again.
+            // Lowers `trip_limit` too, because an IPC limit is raised only once it can reach
+            // `trip_limit`. With the old `trip_limit`, publishers would still wait when there is
+            // space again.
             self.trip_limit = reserved;
         }
         proposed.min(reserved)
