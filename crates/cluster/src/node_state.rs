@@ -43,8 +43,8 @@ pub enum NodeStateError {
 /// Name of a new file while it is written, so that a crash cannot leave an incomplete
 /// `node-state.dat`.
 const NEW_FILE_NAME: &str = "node-state.dat.new";
-/// The highest number of terms that a member can miss while other software uses its directory. With
-/// a ballot each second, so many terms take more than a century.
+/// The highest plausible increase of the term while other software, such as Aeron, uses this
+/// member's directory. With a ballot each second, so many terms take more than a century.
 const TERMS_MISSED_MAX: i64 = 1 << 32;
 
 impl NodeState {
@@ -63,8 +63,8 @@ impl NodeState {
     ) -> Result<(Self, Vec<String>), NodeStateError> {
         let path = directory.join(FILE_NAME);
         let mut findings = Vec::new();
-        // Checked without `has_wal` too, because an earlier start may have written a write-ahead
-        // log. If only that log exists, the file with the vote was lost.
+        // This check also runs if `has_wal` is false, because an earlier start may have written a
+        // write-ahead log. If only that log exists, the file with the vote was lost.
         WalFile::expect_not_lost(&**files, &path)?;
         if !has_wal {
             findings = WalFile::restore_and_remove_log_with(files, &path, review)?;
@@ -124,7 +124,8 @@ impl NodeState {
         log_position: Position,
         epoch_millis: i64,
     ) -> io::Result<()> {
-        // The term comes last: processes that map the file then see a complete record.
+        // The term is written last. So a process that maps the file and sees the new term also sees
+        // the other new fields.
         for (value, offset) in [
             (log_position.0, LOG_POSITION_OFFSET),
             (epoch_millis, TIMESTAMP_OFFSET),
@@ -247,8 +248,9 @@ mod tests {
         state.store(LeadershipTermId(7), Position(96), 5).unwrap();
         state.settle().unwrap();
         drop(state);
-        // The write-ahead log has the modification time of the file. Only a file that was modified
-        // later counts as changed by other software. Otherwise it would count as corrupt.
+        // Advances the clock. The write-ahead log stores the modification time of the file, and
+        // only a file that was modified later counts as changed by other software. With the same
+        // time, the file would count as corrupt.
         world.run_for(Nanos::from_secs(60));
         let file = ports.files.open(&path.join(FILE_NAME)).unwrap();
         write_all_at(&*file, bytes, offset as u64).unwrap();

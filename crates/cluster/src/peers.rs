@@ -1,12 +1,15 @@
-//! Exchanges messages with the other members: one subscription for all, one publication to each.
+//! Exchanges messages with the other members: one subscription receives from all of them, and there
+//! is one publication to each.
 //!
 //! Backups and standbys send their requests on the same stream ([`crate::backups`]).
 //!
 //! Some messages carry an introduction: the incarnation of the sender's directory, the memberships
 //! that the sender knows (docs/membership.md), its cluster id, and its list of members. The
-//! incarnation is a random number that a new directory gets.
+//! incarnation is a random number that a member chooses when it starts with an empty cluster
+//! directory, as after the loss of a disk.
 //!
-//! If the cluster has a secret, each message also carries a proof that its sender knows the secret.
+//! If the members are configured with a shared secret, each message also carries a proof: an HMAC
+//! of the message, with the secret as its key.
 
 pub mod codec;
 mod introduction;
@@ -44,7 +47,7 @@ pub(crate) use machines::MachineEvent;
 use machines::MachineState;
 use proofs::Proofs;
 
-/// Maximum number of fragments that one pass reads.
+/// Maximum number of fragments that one duty cycle reads.
 const FRAGMENT_LIMIT: usize = 10;
 /// Maximum number of attempts to offer a message. If all of them fail, the message is dropped.
 const SEND_ATTEMPTS: usize = 3;
@@ -220,7 +223,8 @@ impl Peers {
     ///
     /// Both methods drop a message if its introduction shows that the sender belongs to another
     /// cluster, or lists the same hosts with different member ids. They also drop messages that
-    /// lack a required proof of the secret, and those of a second machine with the same member id.
+    /// lack a valid proof (HMAC) although one is required, and those of a second machine with the
+    /// same member id.
     pub fn receive_introduced(
         &mut self,
         mut on_message: impl FnMut(Option<(MemberId, Introduction)>, PeerMessage),

@@ -23,10 +23,11 @@ use counters::QueryCounters;
 use services::QueryServices;
 use sessions::QuerySessions;
 
-/// Interval of passes while something waits for the driver, a client or a service.
+/// Interval of passes (duty cycles) while something waits for the driver, a client or a service.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(1);
 
-/// The queries of this member's clients, and this member's part in those of other members.
+/// Serves the queries of this member's clients, and helps other members to determine the read
+/// positions for theirs.
 pub(crate) struct Queries {
     read_index: ReadIndex,
     sessions: QuerySessions,

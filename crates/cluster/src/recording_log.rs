@@ -1,8 +1,8 @@
 //! `recording.log`: the leadership terms of the log, and its snapshots.
 //!
 //! Entries are appended, and single fields are changed in place. Changes are durable only after the
-//! file was synced. A crash before that has the effects below. A gap is a sequence of empty terms
-//! before a new term, such as those of failed ballots.
+//! file was synced. The table shows the effects of a crash before the sync. A gap is a sequence of
+//! empty terms before a new term, such as those of failed ballots.
 //!
 //! | crash during | content of the file | effect at the next start |
 //! |---|---|---|
@@ -12,7 +12,7 @@
 //! | removal of terms | some of the terms remain | those that begin beyond the end of the log recording are removed |
 //! | append of a snapshot | the entries of the consensus module or of some services are missing | the snapshot is ignored |
 //!
-//! With a write-ahead log (`recording.log.sum`) each record is written completely or not at all. A
+//! With a write-ahead log (`recording.log.sum`) each change is written completely or not at all. A
 //! `recording.log` that other software has changed is used only if its content is consistent with
 //! that of the write-ahead log.
 
@@ -242,8 +242,8 @@ impl RecordingLog {
     /// of the gap, or `term` if there is no gap. The entries are durable only after a sync.
     ///
     /// Only the first 4096 terms of a gap get an entry, while Aeron writes one for each. Returns
-    /// how many terms have none. They are empty, so nothing is lost: a term without an entry begins
-    /// where the next one does.
+    /// how many terms got no entry. These terms are empty, so nothing is lost: a term without an
+    /// entry begins where the next one does.
     ///
     /// `recording_id` is the recording of the log, or -1 if there is none yet.
     ///

@@ -58,7 +58,8 @@ pub(crate) struct Replacements {
     machines: Machines,
     /// `None` once the members have consented.
     request: Option<Request>,
-    /// For each other member, when it was last connected, or got its endpoints.
+    /// For each other member, the last time at which the publication to it was connected, or its
+    /// endpoints were set.
     alive_at: BTreeMap<MemberId, Nanos>,
     next_send: Nanos,
     actions: Vec<Action>,
@@ -108,7 +109,7 @@ impl Replacements {
         std::mem::take(&mut self.actions)
     }
 
-    /// Call this in each full pass, before [`Self::on_notice`]. `is_connected` returns whether the
+    /// Call this regularly, and before [`Self::on_notice`]. `is_connected` returns whether the
     /// publication to a member has a subscriber.
     pub(crate) fn on_tick(&mut self, now: Nanos, is_connected: impl Fn(MemberId) -> bool) {
         for member in self.members.iter().filter(|member| member.id != self.own.id) {
@@ -221,7 +222,8 @@ impl Replacements {
             return;
         }
         if machine.member.consensus == self.own.consensus {
-            // This machine has replaced another one earlier, and has lost its directory since.
+            // This machine has replaced another one earlier, and has lost the files in its cluster
+            // directory since.
             self.machines.insert(machine.clone(), None);
             return self.actions.push(Action::Apply);
         }

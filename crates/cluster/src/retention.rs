@@ -6,7 +6,8 @@
 //!
 //! - the leader's `schedule` decides when a snapshot is due, and which members take it;
 //! - a member that lacks the newest snapshot makes a `copy`;
-//! - each member computes the `limit` for its `removal` of snapshots and log.
+//! - each member computes a position (`limit`), and removes the snapshots and the log before it
+//!   (`removal`).
 //!
 //! None of this affects elections or commits, so it is outside the core (crate `consensus`). The
 //! core implements only the snapshot that a single follower takes.
@@ -71,7 +72,8 @@ pub(crate) struct Retention {
     session: Session,
     copier: Copier,
     removal: Removal,
-    /// The newest complete snapshots that are durable, newest first: as many as are kept, or one.
+    /// The newest complete snapshots that are durable, newest first. Their number is limited to the
+    /// option `keep`, or to 1 if that option is 0.
     snapshots: Vec<SnapshotSet>,
     next_step: Nanos,
     next_status: Nanos,
@@ -101,7 +103,8 @@ impl Retention {
         }
     }
 
-    /// Call this in each full pass of the module.
+    /// Call this in each full pass. A full pass is a duty cycle in which the consensus module also
+    /// does its less frequent work.
     ///
     /// # Errors
     /// recording.log cannot be written.
@@ -146,7 +149,8 @@ impl Retention {
         self.statuses.is_wanted(now) || self.session.archive().is_some()
     }
 
-    /// Shows in the toggle whether this member leads. Returns whether an operator's request waits.
+    /// Updates the toggle, the counter with which an operator requests a snapshot by a follower.
+    /// The toggle is active only while this member leads. Returns whether a request waits in it.
     fn update_toggle(&mut self, core: &Consensus) -> bool {
         let toggle = self.counters.get(SnapshotCounter::FollowerToggle);
         let elections = core.counters().elections;

@@ -22,7 +22,7 @@ use crate::config::ChannelsConfig;
 use crate::members::ClusterMember;
 use crate::peers::state_hash;
 
-/// Maximum number of fragments that one pass reads.
+/// Maximum number of fragments that one pass (duty cycle) reads.
 const FRAGMENT_LIMIT: usize = 25;
 /// Maximum number of attempts to offer a message in one pass.
 const SEND_ATTEMPTS: usize = 5;
@@ -172,7 +172,7 @@ impl Services {
     }
 
     /// Reports each container that has died: the heartbeat counter of its client is gone. Returns
-    /// the time of the next call; [`Nanos::MAX`] while there is no container.
+    /// the time at which the next call is due; [`Nanos::MAX`] while there is no container.
     pub fn watch(&mut self, now: Now, mut on_input: impl FnMut(ServiceInput<'_>)) -> Nanos {
         if self.containers.is_empty() {
             return Nanos::MAX;
@@ -197,7 +197,7 @@ impl Services {
         self.next_watch
     }
 
-    /// Sends a command about a snapshot that this member takes alone. Fails like
+    /// Sends a command about a snapshot that only this member takes, as a follower. Fails like
     /// [`Services::perform`].
     pub(crate) fn command_snapshot(
         &self,

@@ -42,7 +42,7 @@ pub enum LoadError {
     /// A record before the begin marker, or a second begin marker.
     #[error("the begin marker of the snapshot is missing or repeated")]
     Begin,
-    /// The snapshot of a service, or of another position or term.
+    /// The recording holds the snapshot of a service, or one of another position or term.
     #[error("expected a snapshot of the consensus module at {} in term {}", position.0, term.0)]
     Another {
         /// The position in recording.log.
@@ -155,7 +155,8 @@ impl Loader {
     }
 }
 
-/// Names the members that lack a snapshot, for the error log; `None` if there are none.
+/// A message for the error log that names the members that lack the snapshot; `None` if all members
+/// have it.
 #[must_use]
 pub fn describe(result: &SnapshotResult) -> Option<String> {
     if result.missing.is_empty() {

@@ -20,7 +20,7 @@ use crate::log_archive::environment::{Deadline, Environment, take_response};
 use crate::log_archive::recording::{PendingRecording, StartedRecording};
 use crate::snapshot::{LoadError, Loader, Provenance};
 
-/// Maximum number of fragments that one pass reads.
+/// Maximum number of fragments that one pass (duty cycle) reads.
 const FRAGMENT_LIMIT: usize = 50;
 
 /// A snapshot that is being recorded.
@@ -38,7 +38,7 @@ pub(crate) struct SnapshotRecording {
 enum RecordingState {
     Opening(Pending<ExclusivePublication>),
     Starting(ExclusivePublication, Box<PendingRecording>),
-    /// With the position up to which the archive has recorded the snapshot.
+    /// The `Position` is that up to which the archive has recorded the snapshot.
     Writing(ExclusivePublication, Box<StartedRecording>, Position),
     /// Only while `poll` replaces the state.
     Ended,
@@ -307,9 +307,9 @@ impl SnapshotLoad {
         self.deadline.at()
     }
 
-    /// Runs one pass, which also steps the archive's client. Passes the items of the module's
-    /// snapshot in order to `restore`, which is [`consensus::Consensus::restore`]. Returns true
-    /// once the snapshot is loaded, or checked.
+    /// Does the next step, and also polls `archive`. Passes the items of the module's snapshot in
+    /// order to `restore`, which is [`consensus::Consensus::restore`]. Returns true once the
+    /// snapshot is loaded, or checked.
     ///
     /// # Errors
     /// See [`SnapshotLoadError`]. After an error, do not poll again.

@@ -7,12 +7,12 @@
 //!           leader: where do the leadership terms up to that snapshot begin?
 //!           copy the snapshot, and create a log recording that ends at its position
 //! install:  replace recording.log, then delete the recordings that it named before
-//! ```
-//! A fetch uses only Aeron's messages, and changes nothing that the member uses. It runs before the
-//! services start (`launch/snapshot_join.rs`), or beside the running core
-//! (`module/snapshot_join.rs`). The installation always runs before the services start.
+//! ``` A fetch uses only Aeron's messages, and changes nothing that the member uses. It runs before
+//! the services start (`launch/snapshot_join.rs`), or while the member runs and takes part in
+//! elections (`module/snapshot_join.rs`). The installation always runs before the services start.
 //!
-//! The [`Journal`] connects both parts, and names the recordings to delete after a crash.
+//! The [`Journal`] is a file that passes the result of the fetch to the installation. It also names
+//! the recordings to delete after a crash.
 
 mod copy;
 mod fetch;

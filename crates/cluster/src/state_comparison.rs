@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use wire::cluster::state_hash::StateHash;
 
 /// How many hashes are kept for each member and service. A service computes at most one hash per
-/// second, so two members are compared while one is at most this many seconds behind the other.
+/// second, so two members can be compared as long as one is at most this many seconds behind the
+/// other.
 const HISTORY_MAX: usize = 256;
 /// Hashes of services with higher ids are ignored, which bounds the memory.
 const SERVICES_MAX: i32 = 256;

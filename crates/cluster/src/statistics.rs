@@ -71,7 +71,8 @@ impl Statistics {
         Self { counters: COUNTERS.map(request), latency: CommitLatency::default() }
     }
 
-    /// Call this in each pass in which the leader may have appended or committed messages.
+    /// Call this in each pass (duty cycle) in which the leader may have appended or committed
+    /// messages.
     pub(crate) fn measure(&mut self, core: &Consensus, now: Nanos) {
         if core.is_leading() {
             self.latency.on_positions(core.log_position(), core.commit_position(), now);

@@ -1,5 +1,5 @@
 //! Checks the free space on the disk of the archive. When space runs low, the member first warns,
-//! then opens no new sessions. At last it stops, with enough space left for an orderly shutdown.
+//! then opens no new sessions. Finally it stops, with enough space left for an orderly shutdown.
 
 use std::path::PathBuf;
 

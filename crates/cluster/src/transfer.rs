@@ -55,8 +55,9 @@ pub fn decode_result(value: i64) -> Option<Result<MemberId, TransferError>> {
     TransferError::from_code(-value).map(Err)
 }
 
-/// Lets another thread prepare the orderly end of a consensus module. A leader then hands over, and
-/// each member waits until the other members are a quorum without it.
+/// Lets another thread prepare the orderly end of a consensus module. If the member is the leader,
+/// it then hands over its leadership. Whatever its role, it also waits until the other members are
+/// a quorum without it.
 ///
 /// Call [`CloseHandle::prepare`], continue to step the module until [`CloseHandle::is_prepared`],
 /// then close it. That takes at most [`consensus::Consensus::CLOSING_TIMEOUT`].

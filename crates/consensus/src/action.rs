@@ -33,7 +33,8 @@ pub enum Outcome {
     BackPressured,
 }
 
-/// Records that must be durable, and messages to members, in one order.
+/// A record to make durable, or a message to a member. Both kinds share one queue, so that they
+/// keep their order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerAction {
     /// Make a record durable before any later action.
@@ -100,7 +101,7 @@ pub enum Persist {
     },
     /// log-loss.dat: the part of the log that this member lost (rule H3 in docs/election.md).
     Loss(Loss),
-    /// membership.dat: the memberships that may be in force.
+    /// membership.dat: the memberships (sets of voting members) that may be in force.
     Memberships(KnownMemberships),
     /// log-loss.dat: remove the file, because the lost part is recovered.
     Regained,
@@ -130,8 +131,8 @@ pub enum ArchiveAction {
     },
     /// Close the replay. No answer.
     StopReplay,
-    /// Copy from the leader's recording to that of this member. Answers: `Input::Recorded` as it
-    /// grows, then `Replicated`.
+    /// Copy the log from the leader's recording into this member's recording. Answers:
+    /// `Input::Recorded` as it grows, then `Replicated`.
     Replicate {
         /// The leader.
         from_member: MemberId,
@@ -369,8 +370,8 @@ impl ActionQueues {
     }
 
     /// Whether a message that waits to be sent needs an [`Introduction`](crate::Introduction). The
-    /// introduction tells the receiver which directory this member has (its incarnation), and which
-    /// memberships it knows.
+    /// introduction tells the receiver the random id of this member's cluster directory (its
+    /// incarnation), and which memberships it knows.
     pub(crate) fn has_introducing_message(&self) -> bool {
         let is_introducing = |action: &PeerAction| match action {
             PeerAction::Send { message, .. } => message.is_introducing(),
@@ -392,8 +393,9 @@ impl ActionQueues {
         self.services.push_back(Queued { persists_before: self.persist_queued, action });
     }
 
-    /// Removes the queued actions that concern the log, because this member leaves it. Returns true
-    /// if a [`ServiceAction::JoinLog`] was among them: then the services never receive it.
+    /// Removes the queued actions that concern the log. Called when this member stops publishing or
+    /// receiving the log, as at the start of an election. Returns true if a
+    /// [`ServiceAction::JoinLog`] was among them: then the services never receive it.
     pub(crate) fn discard_log_actions(&mut self) -> bool {
         self.archive.retain(|queued| matches!(queued.action, ArchiveAction::TakeSnapshot { .. }));
         let before = self.services.len();

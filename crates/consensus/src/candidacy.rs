@@ -1,10 +1,12 @@
 //! The votes that a candidate needs: as a rule, a majority in every membership that may be in
 //! force.
 //!
-//! A membership is a list of seats. A seat is a member with the incarnation that identifies its
-//! directory. A candidate proposes a membership. If the candidate becomes leader, its membership is
-//! settled once an entry of its term is committed. [`crate::membership`] explains the rules, and
-//! when fewer votes are enough.
+//! A membership is a list of seats. A seat is a member together with its incarnation, a random id
+//! of its cluster directory. A member that starts with an empty directory, as after the loss of a
+//! disk, gets a new incarnation: it then has a "new directory". A candidate proposes a membership.
+//! If the candidate becomes leader, its membership is settled (it replaces all older ones) once an
+//! entry of its term is committed. [`crate::membership`] explains the rules, and when fewer votes
+//! are enough.
 
 use alloc::vec::Vec;
 
@@ -48,7 +50,8 @@ pub(crate) struct Electorate {
 }
 
 impl Context {
-    /// The introduction that this member adds to some of its messages.
+    /// The introduction that this member adds to some of its messages. It has this member's
+    /// incarnation, and the memberships that it knows.
     pub(crate) fn introduction(&self) -> Introduction {
         Introduction {
             incarnation: self.electorate.incarnation,
@@ -162,7 +165,7 @@ impl Context {
         let membership = if leader == self.id() {
             self.electorate.membership.clone()
         } else if introduction == Some(&Introduction::SILENT) {
-            // A member of Aeron, which sends no introductions.
+            // The leader runs Aeron, which sends no introductions.
             Some(Membership::unreported(&self.config.members))
         } else {
             introduction.and_then(|it| it.membership.clone())
@@ -221,7 +224,7 @@ impl Context {
     }
 
     /// The seats in `membership` of this member, and of the members for which `holds` is true.
-    /// Leaves out a member whose directory is not the one in the membership.
+    /// Omits a member whose directory is not the one in the membership.
     fn seats(&self, membership: &Membership, holds: impl Fn(&Member) -> bool) -> Vec<Seat> {
         let held_seat = |&seat: &Seat| {
             let member = self.members.get(seat.member)?;
@@ -237,11 +240,11 @@ impl Context {
     }
 
     /// Whether the membership of a leader or candidate includes this member with its present
-    /// directory. Also true if the leader is a member of Aeron, which sends no introductions.
+    /// directory. Also true if the leader runs Aeron, which sends no introductions.
     pub(crate) fn is_seated_by(&self, leader: MemberId) -> bool {
         let introduction = self.members.get(leader).and_then(|leader| leader.introduction.as_ref());
-        // If the introduction of a member of Coracle has no membership, the member is neither
-        // candidate nor leader any more.
+        // If the introduction of a member that runs Coracle has no membership, the member is
+        // neither candidate nor leader any more.
         introduction.is_none_or(|introduction| match &introduction.membership {
             Some(membership) => membership
                 .incarnation_of(self.id())

@@ -129,7 +129,7 @@ impl Timeouts {
     }
 }
 
-/// The rules of consensus, with a switch for each. A test switches one off to show what fails
+/// The rules of consensus, with a switch for each. A test switches a rule off to show what fails
 /// without it. Ids such as P1 or H4 are rules of docs/election.md. docs/membership.md explains the
 /// rules about memberships.
 ///
@@ -175,11 +175,13 @@ pub struct Rules {
     pub h2_whole_before_regained: bool,
     /// H3: a record of the loss is on disk before the log is truncated.
     pub h3_loss_before_cut: bool,
-    /// H4: after a loss, a member follows no leader of a term below any term in which it took part.
+    /// H4: after a loss, a member follows no leader of a term below the highest term in which it
+    /// took part.
     pub h4_own_terms_bind: bool,
-    /// A candidate needs a majority of each membership that may be in force, not only of its own.
+    /// A candidate needs a majority of each membership (set of voting members) that may be in
+    /// force, not only of the one that it proposes.
     pub majority_of_known_memberships: bool,
-    /// A proposed membership is stored before the vote for it.
+    /// A member stores the membership that a candidate proposes before it votes for that candidate.
     pub store_proposed_membership: bool,
     /// The membership of a new leader replaces the earlier ones when an entry of the leader's term
     /// is committed, not already when the leader is elected.
@@ -194,7 +196,8 @@ pub struct Rules {
     pub copy_has_own_recording_ids: bool,
     /// A leader hands over its leadership only when its whole log is committed and applied.
     pub drain_before_hand_over: bool,
-    /// A leader grants a read position only after a majority has confirmed that it still leads.
+    /// A leader grants a read position (the log position at which a query may be answered) only
+    /// after a majority has confirmed that it still leads.
     pub confirm_leadership_for_reads: bool,
 }
 
@@ -243,7 +246,8 @@ pub struct Config {
     pub members: Vec<MemberId>,
     /// If set, only the named member becomes candidate. While it is down there is no leader.
     pub appointed_leader: Option<MemberId>,
-    /// Set by an operator if no member has a log yet: a majority then begins without the others.
+    /// Set by an operator if no member has a log yet. A majority of the members may then elect the
+    /// first leader without waiting for the others.
     pub is_new_cluster: bool,
     /// Number of services of this member: 0 to 10.
     pub service_count: usize,

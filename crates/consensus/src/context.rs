@@ -48,14 +48,14 @@ pub enum Halt {
         /// Up to where the log is committed or applied here.
         committed: Position,
     },
-    /// The configuration names only this member, but a membership that may be in force needs votes
-    /// of other members.
+    /// The configuration names only this member, but an earlier membership (set of voting members)
+    /// may still be in force, and requires votes of other members.
     Alone {
         /// The members of all memberships that may be in force.
         members: Vec<MemberId>,
     },
     /// The log is corrupt. The other members are too few to elect a leader from which it could be
-    /// copied, and this member may not vote after a loss (H1).
+    /// copied, and this member may not vote after it has lost a part of its log (rule H1).
     LogRotten {
         /// Where the corruption begins.
         position: Position,
@@ -83,7 +83,8 @@ pub enum Halt {
     Terminated,
 }
 
-/// Event counts since the start. The agent publishes them as counters.
+/// Event counts since the start. The agent, which does the I/O for this crate, publishes them as
+/// counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Elections entered.
@@ -209,7 +210,8 @@ impl Context {
 
     /// Called after the start with the position of the snapshot, up to which the log was committed.
     /// Halts this member if its recording ends before that position. An empty recording is allowed:
-    /// the log then begins at that position. After a loss, the missing part is copied again.
+    /// the log then begins at that position. A known loss of log data is allowed too: the missing
+    /// part is then copied from the leader again.
     pub(crate) fn expect_recorded(&mut self, committed: Position) {
         let recorded = self.log.recorded;
         if self.loss.is_some() {
@@ -256,12 +258,12 @@ impl Context {
         self.log.clock.time(now, self.config.time_unit, self.log.time)
     }
 
-    /// How long a wait lasts at present.
+    /// The present length of this timeout or interval.
     pub(crate) fn wait(&self, wait: Wait) -> Nanos {
         self.waits.length(wait)
     }
 
-    /// Copying the log of the leader of this term has failed.
+    /// Called when copying the log from the leader of `term` has failed.
     pub(crate) fn on_failed_copy(&mut self, term: LeadershipTermId) {
         let earlier = self.history.failed_copies;
         self.history.failed_copies = Some(FailedCopies::add(earlier, term, self.mono()));
@@ -343,8 +345,8 @@ impl Context {
     }
 
     /// Writes the record of `term` first, and then those of the empty terms from `gap_from` to the
-    /// one before `term` (P2). In the other order a crash could leave an empty term as the newest
-    /// one, although this member never followed a leader of that term.
+    /// one before `term` (P2). In the opposite order, a crash could leave an empty term as the
+    /// newest one, although this member never followed a leader of that term.
     fn persist_term(&mut self, term: LeadershipTermId, base: Position, gap_from: LeadershipTermId) {
         let mut gap_from = gap_from;
         // Only tests switch this rule off. The empty terms are then written first, one by one.

@@ -24,7 +24,8 @@ pub enum ModuleState {
     Closed = 6,
 }
 
-/// Value of the control toggle (counter type 202), as the agent has to publish it.
+/// Value of the control toggle (counter type 202), which the agent publishes. The agent is the code
+/// that does the I/O for this crate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // Aeron's names.
 pub enum Toggle {
@@ -76,7 +77,7 @@ impl Termination {
     }
 }
 
-/// State, toggle, and the snapshot and termination that are under way.
+/// The module's state, the control toggle, and any snapshot or termination that is under way.
 #[derive(Clone, Debug)]
 pub(crate) struct Control {
     pub(crate) state: ModuleState,
@@ -107,8 +108,8 @@ impl Control {
     }
 
     /// Accepts a request if no other one is under way and the state allows it: `Resume` while
-    /// SUSPENDED, all others while ACTIVE. Returns whether it was accepted. Called only for a
-    /// leader in service.
+    /// SUSPENDED, all others while ACTIVE. Returns whether it was accepted. Called only on a leader
+    /// whose election is complete.
     ///
     /// The toggle keeps the value `Suspend` until a `Resume` is accepted. While SUSPENDED, this
     /// value does not mean that a request is under way.

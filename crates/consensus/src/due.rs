@@ -1,4 +1,4 @@
-//! The time at which the core needs the next tick.
+//! The time at which the state machine (`Consensus`) needs the next tick (`Input::Tick`).
 
 use wire::time::Nanos;
 
@@ -7,15 +7,17 @@ use crate::election::Election;
 
 impl Consensus {
     /// When to pass in the next tick. At that time a leader sends a heartbeat or a new commit
-    /// position. A follower reports its position, or begins an election because the leader is
-    /// silent. `None` while this member is not in service: then pass in ticks at short intervals.
+    /// position, and a follower reports its position or begins an election because the leader is
+    /// silent. Returns `None` unless this member leads or follows and its election is complete. The
+    /// caller must then pass in ticks at short intervals.
     #[must_use]
     pub fn tick_due(&self) -> Option<Nanos> {
         self.election.tick_due(&self.ctx)
     }
 
-    /// When a tick sends a new commit position to the followers; `Nanos::MAX` if the newest one was
-    /// sent, or if this member does not lead. [`Consensus::tick_due`] takes this into account.
+    /// The time from which a tick makes the leader send a new commit position to the followers;
+    /// `Nanos::MAX` if the newest one was sent, or if this member does not lead.
+    /// [`Consensus::tick_due`] takes this into account.
     #[must_use]
     pub fn commit_due(&self) -> Nanos {
         match &self.election {

@@ -50,12 +50,12 @@ pub enum ElectionState {
     FollowerLogInit = 14,
     FollowerLogAwait = 15,
     FollowerReady = 16,
-    /// No election runs: the member leads or follows in service, or it has halted.
+    /// No election runs: the member leads or follows, or it has halted.
     Closed = 17,
 }
 
-/// The current phase. `Leader` and `Follower` begin in the election and last while the member is in
-/// service.
+/// The current phase. `Leader` and `Follower` begin during the election, and continue after it for
+/// as long as the member leads or follows.
 #[derive(Clone, Debug)]
 pub(crate) enum Election {
     /// Waits until all services have started.
@@ -219,11 +219,12 @@ fn begin(ctx: &mut Context) -> Election {
     let floor = ctx.leadership.term.max(ctx.log.terms.last());
     ctx.votes.raise(floor);
     if ctx.members.len() == 1 {
-        // `None` after the highest term number.
+        // `next` returns `None` if the term id would overflow.
         let Some(term) = ctx.votes.candidate().next() else { return Election::Halted };
         let membership = ctx.membership_in(term);
         // No other member can vote, so this member's own vote must be enough in every membership
-        // that may be in force. `propose` fails if too many proposals are stored already.
+        // (set of voting members) that may be in force. `propose` fails if too many proposals are
+        // stored already.
         if !ctx.is_electable(&membership, |_| false) || !ballot::propose(ctx, membership) {
             let seats = ctx.constraints().into_iter().flat_map(|constraint| &constraint.seats);
             let members: BTreeSet<_> = seats.map(|seat| seat.member).collect();

@@ -118,8 +118,9 @@ impl Consensus {
     /// elections (rule V2 in docs/election.md). Configure timeouts of at least 10 s: shorter ones
     /// grow with each failed election, and the fingerprint does not contain their growth.
     ///
-    /// Only for a core without sessions, services, timers and operator requests. Its queues must be
-    /// drained, its wall clock must stand still, and no two inputs may have the same time.
+    /// Call this only for a core that has no sessions, services, timers or operator requests. Its
+    /// queues must be drained, its wall clock must stand still, and no two inputs may have the same
+    /// time.
     #[doc(hidden)]
     pub fn fingerprint(&self, with_waits: bool, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
         let Self { ctx, election, is_log_back_pressured: _, transfers: _ } = self;
@@ -194,7 +195,8 @@ impl Context {
             commit_position,
             closed_leader,
             refused_term: _,
-            // Changes only when waits end. In the model, each wait may end at any time.
+            // `succession` affects only the time at which waits end. In the model, each wait may
+            // end at any time.
             succession: _,
             last_update,
             verified,
@@ -282,9 +284,9 @@ impl Membership {
 }
 
 impl Context {
-    /// Adds the memberships that depend on what other members have reported: the one that this
-    /// member would propose, and those in which it needs a majority. They are left out while this
-    /// member follows or leads.
+    /// Adds the memberships (sets of voting members) that depend on what other members have
+    /// reported: the one that this member would propose, and those in which it needs a majority.
+    /// They are left out while this member follows or leads.
     ///
     /// In every phase, also adds the membership of this member itself, if it is a candidate or the
     /// leader.

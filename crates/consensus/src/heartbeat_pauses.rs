@@ -6,8 +6,8 @@
 
 use wire::time::Nanos;
 
-/// Length of the periods for which the longest pause is kept. The current period and the one before
-/// count, so a pause affects the timeout for one to two periods.
+/// Time is divided into periods of this length. The timeout depends on the longest pause in the
+/// current period and in the one before, so a pause affects the timeout for one to two periods.
 const PERIOD: Nanos = Nanos::from_secs(30);
 /// The timeout grows to this multiple of the longest pause, because the next pause may be longer
 /// than all before it.

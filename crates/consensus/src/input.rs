@@ -181,7 +181,7 @@ pub enum LogEvent<'a> {
         timestamp: i64,
         /// `ClusterAction`: 0 SUSPEND, 1 RESUME, 2 SNAPSHOT.
         action: i32,
-        /// 1: for standby nodes only.
+        /// The value 1 means that the action is only for standby nodes.
         flags: i32,
     },
     /// Template 24.
@@ -190,7 +190,7 @@ pub enum LogEvent<'a> {
         log_position: Position,
         timestamp: i64,
         term_base_log_position: Position,
-        /// `ClusterTimeUnit`; absent is MILLIS.
+        /// A code of `ClusterTimeUnit`; `None` means MILLIS.
         time_unit: Option<i32>,
     },
 }
@@ -286,9 +286,9 @@ pub enum Control {
 /// Which position an input advances. Under load, each message causes inputs that only advance a
 /// position, so the core does less work for them.
 ///
-/// The variants refer to the state machine of the election. That state machine also runs while the
-/// member is in service, to begin a new election when one is needed, for example when the leader is
-/// silent. During an election, the core treats every input as [`PositionUpdate::None`].
+/// The variants refer to the state machine of the election. That state machine keeps running after
+/// the election is complete, to begin a new election when one is needed, for example when the
+/// leader is silent. During an election, the core treats every input as [`PositionUpdate::None`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PositionUpdate {
     /// The log was read or appended to. The state machine does not need this input.

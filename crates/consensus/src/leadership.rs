@@ -17,8 +17,8 @@ pub enum Role {
     Leader = 2,
 }
 
-/// A leader whose term table agrees with that of this member up to `log_term` (rule F1 in
-/// docs/election.md).
+/// A leader whose term table (the log position at which each term begins) agrees with that of this
+/// member up to `log_term` (rule F1 in docs/election.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VerifiedLeader {
     pub(crate) leader: MemberId,
@@ -40,15 +40,16 @@ pub(crate) struct Leadership {
     /// The last leader, if it closed its log in an orderly shutdown, or if its process has probably
     /// ended. Elections do not wait for its vote.
     pub(crate) closed_leader: Option<MemberId>,
-    /// The last term that this member left because the leader's host refused messages. Usually the
-    /// leader's process has then ended. But if this member follows the same term again, the process
-    /// was still running. So after further refusals in that term, this member waits longer before
-    /// it leaves the term again.
+    /// The last term in which this member began an election because the leader's host refused
+    /// messages (no socket was bound to the leader's port). Usually the leader's process has then
+    /// ended. But if this member follows the same term again, the process was still running. So
+    /// after further refusals in that term, this member waits longer before it begins another
+    /// election.
     pub(crate) refused_term: Option<LeadershipTermId>,
-    /// The successor that a leader named last when it stepped down.
+    /// The member that was named as successor in the most recent transfer of leadership.
     pub(crate) succession: Option<Succession>,
-    /// When this member last accepted a leader's message or came into service as the leader. If
-    /// neither has happened yet: when this member started.
+    /// When this member last accepted a leader's message, or completed an election as the leader.
+    /// If neither has happened yet, this is the time at which the member started.
     pub(crate) last_update: Nanos,
     pub(crate) verified: Option<VerifiedLeader>,
 }
@@ -97,7 +98,8 @@ impl Leadership {
         self.leader = None;
     }
 
-    /// Forgets the leader and all that it reported, because this member leaves the leader's log.
+    /// Forgets the leader and all that it reported, because this member closes the log to begin an
+    /// election.
     pub(crate) fn leave(&mut self) {
         self.end();
         self.commit_position = Position(0);

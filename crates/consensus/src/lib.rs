@@ -28,7 +28,8 @@
 //! start. Once all services have started, the module is ACTIVE and the first election begins.
 //!
 //! **Completion.** Answer `Appended` to a [`LogAction`] once the entry is in the log, and `Done` to
-//! all others except [`Persist`] as soon as they have begun. These inputs report the results:
+//! a [`Persist`] action once it is durable. Answer `Done` to all other actions as soon as they have
+//! begun. These inputs report the results:
 //!
 //! | action | answered by |
 //! |---|---|
@@ -51,8 +52,8 @@
 //! actions, pass in only `SnapshotTaken`.
 //!
 //! Each service numbers its acknowledgements: 0 is for its start. A service must acknowledge every
-//! `JoinLog`, even if the log was left before the service had an image of it. The core sends the
-//! next `JoinLog` only after that.
+//! `JoinLog`, even if the log was closed (`LeaveLog`) before the service had an image of it. The
+//! core sends the next `JoinLog` only after that.
 //!
 //! **Reading the log** (replay, catch-up, live): read only up to [`Consensus::log_limit`], and ask
 //! for the limit again after each event. Pass in each event as [`Input::Log`], and all else that is
@@ -200,9 +201,10 @@ impl Consensus {
         self.ctx.state.snapshot(write);
     }
 
-    /// Stores the introduction that a member sent with a message: its directory, and the
-    /// memberships that it knows. Call this before [`Self::handle`] for each message that
-    /// [may have an introduction](PeerMessage::is_introducing). If the message has none, pass in
+    /// Stores the introduction that a member sent with a message: the id of its cluster directory,
+    /// and the memberships (sets of voting members) that it knows. Call this before
+    /// [`Self::handle`] for each message that [may have an
+    /// introduction](PeerMessage::is_introducing). If the message has none, pass in
     /// [`Introduction::SILENT`].
     pub fn introduce(&mut self, from: MemberId, introduction: &Introduction) {
         self.ctx.introduce(from, introduction);
@@ -501,7 +503,8 @@ impl Consensus {
     /// Calls `perform` for the actions for clients. A slow client delays only its own actions.
     ///
     /// A client has a negative id if it is redirected, or if it is refused before its
-    /// authentication. Only this member uses that id: the message to the client has -1 instead.
+    /// authentication. That id is used only inside this member: the message to the client has -1
+    /// instead.
     pub fn drain_clients(
         &mut self,
         perform: impl FnMut(ClusterSessionId, &ClientAction) -> Outcome,

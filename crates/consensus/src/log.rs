@@ -1,6 +1,6 @@
 //! Applies the log to the consensus module's own state, and runs snapshots and terminations at
-//! their log positions. The module reads the log in a replay, in a catch-up, and as a follower in
-//! service.
+//! their log positions. The module reads the log in a replay, in a catch-up, and as a follower
+//! after its election.
 
 use alloc::string::String;
 
@@ -23,8 +23,8 @@ use crate::{Consensus, Now};
 pub(crate) const SUSPEND: i32 = 0;
 pub(crate) const RESUME: i32 = 1;
 pub(crate) const SNAPSHOT: i32 = 2;
-/// Flag of a cluster action that is not meant for all members: for standby nodes, or with other
-/// flags for one follower.
+/// Flag of a cluster action that is not meant for all members. If only this flag is set, the action
+/// is for standby nodes. Together with other flags, it addresses one follower.
 pub(crate) const STANDBY_FLAG: i32 = 1;
 
 /// Header of a session message in the log.
@@ -198,8 +198,9 @@ impl Context {
                     self.halt(Halt::TimeUnit);
                     return;
                 }
-                // Followers of Coracle record a term before they read its log (F3 in
-                // docs/election.md). A directory that Aeron used before may lack the record.
+                // Records the term if it is missing in recording.log. That can happen in a
+                // directory that Aeron used before. Coracle's followers record a term before they
+                // read its log (rule F3 in docs/election.md).
                 if leadership_term_id > self.log.terms.last()
                     && !self.record_term(leadership_term_id, term_base_log_position)
                 {

@@ -11,8 +11,8 @@ use wire::time::{Nanos, Now};
 use crate::Consensus;
 use crate::config::TimeUnit;
 
-/// While the wall clock is behind, log time runs slower than real time by one part in this many. So
-/// the wall clock catches up by one hour in eight hours.
+/// While the wall clock is behind, log time runs slower than real time by the fraction 1 /
+/// `SLOWDOWN`. So the wall clock catches up by one hour in eight hours.
 const SLOWDOWN: i64 = 8;
 
 /// A step of the wall clock, or its lag behind the log, is reported only if it is at least this

@@ -8,12 +8,12 @@
 //!   later leader have everything that they acknowledged. Each quorum that committed an entry
 //!   includes one of these voters, so the leader has all entries that were committed before its
 //!   term.
-//! - **H2** It has recovered once it is in service as a follower. By then it has the leader's log
-//!   up to the end that a message of the leader named. If the leader's term is the last term of the
-//!   lost log, that is not enough. The message may be a delayed one from before the loss. The
-//!   member may have acknowledged more between this message and the loss, and the leader may have
-//!   counted that. So the member then needs everything that it had acknowledged. Leaders of later
-//!   terms have not counted these acknowledgements.
+//! - **H2** It has recovered once it has completed an election as a follower. By then it has the
+//!   leader's log up to the end that a message of the leader named. If the leader's term is the
+//!   last term of the lost log, that is not enough. The message may be a delayed one from before
+//!   the loss. The member may have acknowledged more between this message and the loss, and the
+//!   leader may have counted that. So the member then needs everything that it had acknowledged.
+//!   Leaders of later terms have not counted these acknowledgements.
 //! - **H3** The loss is stored on disk before the recording is truncated, and stays there until the
 //!   member has recovered. So a crash in between changes nothing.
 //! - **H4** It follows no leader whose term is below the highest one in which it voted, was

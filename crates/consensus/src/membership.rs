@@ -1,10 +1,11 @@
-//! The members that elect leaders and commit, and the directory of each. docs/membership.md
-//! explains this for operators.
+//! Memberships: the sets of members that elect leaders and commit entries, with the cluster
+//! directory of each member. docs/membership.md explains this for operators.
 //!
-//! A member whose directory was replaced knows neither what it acknowledged nor how it voted. So it
-//! counts as another member with the same id. Each directory therefore has an [`Incarnation`], and
-//! a [`Membership`] is a list of members with their incarnations. The membership changes when a
-//! disk is replaced, and when a member joins or leaves. These rules make such changes safe:
+//! A member whose directory was replaced by an empty one, as after the loss of a disk, knows
+//! neither what it acknowledged nor how it voted. So it counts as another member with the same id.
+//! Each directory therefore has an [`Incarnation`], and a [`Membership`] is a list of members with
+//! their incarnations. The membership changes when a disk is replaced, and when a member joins or
+//! leaves. These rules make such changes safe:
 //!
 //! - **Proposal.** A candidate proposes the members of its own configuration, with the incarnations
 //!   that it knows. It needs the votes of a majority of this membership, and of every other
@@ -50,8 +51,8 @@ impl Incarnation {
     pub const UNKNOWN: Self = Self(0);
     /// A directory that was in use before incarnations were stored.
     pub const FIRST: Self = Self(1);
-    /// The directory of a member that sends no introduction, such as a member of Aeron. It may be
-    /// any directory that the member has had.
+    /// The directory of a member that does not report its incarnation (it sends no `Introduction`),
+    /// such as a member that runs Aeron. It may be any directory that the member has had.
     pub const UNREPORTED: Self = Self(-1);
     /// The earlier name of [`Self::UNREPORTED`].
     #[deprecated(note = "renamed to UNREPORTED")]
@@ -91,7 +92,7 @@ pub struct Membership {
     /// The candidate that proposed it in that term; `None` once it is settled. If several proposals
     /// were merged into this one, an id that none of its members has.
     pub by: Option<MemberId>,
-    /// Ascending by member.
+    /// The members, sorted by id.
     pub seats: Vec<Seat>,
 }
 
@@ -104,7 +105,7 @@ pub type Known = KnownMemberships;
 pub struct KnownMemberships {
     /// The newest membership under which an entry was committed; `None` in a new cluster.
     pub settled: Option<Membership>,
-    /// Proposed by candidates in later terms, oldest first.
+    /// The memberships that candidates have proposed in later terms, oldest first.
     pub proposed: Vec<Membership>,
 }
 
@@ -124,7 +125,7 @@ pub struct Introduction {
 }
 
 impl Introduction {
-    /// For a member that sends no introduction, such as a member of Aeron.
+    /// For a member that sends no introduction, such as a member that runs Aeron.
     pub const SILENT: Self = Self {
         incarnation: Incarnation::UNREPORTED,
         candidate: LeadershipTermId::NONE,
@@ -143,8 +144,8 @@ impl Membership {
         Self::new(LeadershipTermId::NONE, None, seats)
     }
 
-    /// The membership of a leader that sends no introduction, such as a member of Aeron. `members`
-    /// are those of this member's configuration.
+    /// The membership of a leader that sends no introduction, such as a member that runs Aeron.
+    /// `members` are those of this member's configuration.
     pub(crate) fn unreported(members: &[MemberId]) -> Self {
         let seats = members.iter().map(|&id| (id, Incarnation::UNREPORTED));
         Self::new(LeadershipTermId::NONE, None, seats)
@@ -188,10 +189,10 @@ impl Membership {
 
     /// Whether these votes are enough to elect a leader, as far as this membership is concerned.
     /// The voters must have everything that was committed under the membership, and its other
-    /// members must be unable to commit more without them.
+    /// members must be unable to commit more without the voters.
     ///
-    /// That is true for a majority. It is also true if all members vote, and fewer than a majority
-    /// of them have a new directory. Members whose directory was never known
+    /// That is true for a majority. It is also true if all members vote, and those whose directory
+    /// was replaced are fewer than a majority. Members whose directory was never known
     /// ([`Incarnation::UNKNOWN`]) need not vote.
     #[must_use]
     pub fn allows(&self, votes: &[Seat]) -> bool {
@@ -227,7 +228,8 @@ impl Membership {
 }
 
 impl KnownMemberships {
-    /// For a member that continues alone with its log after a majority of the members was lost.
+    /// The memberships of a member that continues alone with its log after a majority of the
+    /// members was lost.
     #[must_use]
     pub fn alone(member: MemberId, incarnation: Incarnation) -> Self {
         let seats = core::iter::once((member, incarnation));

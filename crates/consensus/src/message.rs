@@ -1,8 +1,9 @@
 //! Messages between members: templates 50 to 57, 75 and 76 of Aeron's schema, see
 //! docs/cluster-protocol.md.
 //!
-//! The fields are those on the wire, in the id types of this crate. The agent adds the protocol
-//! version, the application version and the catch-up endpoint.
+//! The fields are those on the wire, in the id types of this crate. The agent (the code that does
+//! the I/O for this crate) adds the protocol version, the application version and the catch-up
+//! endpoint.
 
 use alloc::string::String;
 
@@ -34,8 +35,8 @@ pub enum PeerMessage {
 ///
 /// The member also sends this message as a probe, with other values. One kind of probe asks a
 /// leader where a term begins, to compare the leader's [`TermTable`](crate::TermTable) with the
-/// member's (F1). The other kind makes a leader step down (V2). The member sends it if it refuses
-/// to follow that leader, because the member has voted in a higher term.
+/// member's (F1). The other kind makes a leader step down (V2). The member sends that kind to a
+/// leader that it must not follow, because it has voted in a higher term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CanvassPosition {
     /// Term of the sender's last term record. In a probe: the term before the one whose beginning
@@ -140,7 +141,7 @@ pub struct CommitPosition {
 
 /// Template 56: a follower asks for a replay of the log.
 ///
-/// The core leaves the endpoint empty: the agent fills in the resolved one.
+/// This crate leaves the endpoint empty: the agent fills in the resolved one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CatchupPosition {
     /// The term of the leader whose log the follower joins.
@@ -184,8 +185,8 @@ pub struct TerminationAck {
 
 impl PeerMessage {
     /// Whether the sender adds an [`Introduction`](crate::Introduction) to this message. The
-    /// introduction contains the sender's directory and the memberships that the sender knows.
-    /// Only messages of elections have an introduction.
+    /// introduction contains the id of the sender's cluster directory, and the memberships (sets of
+    /// voting members) that the sender knows. Only messages of elections have an introduction.
     #[must_use]
     pub const fn is_introducing(&self) -> bool {
         matches!(

@@ -2,7 +2,7 @@
 //! operators, session events, timers and messages of services.
 //!
 //! There is no queue of entries: sessions, timers and services keep their entries until the log has
-//! them. So nothing has to be removed if the log is back pressured or leadership is lost.
+//! them. So there is no queue to clean up if the log is back pressured or leadership is lost.
 
 use wire::position::Position;
 

@@ -10,13 +10,14 @@
 //! The leader responds with its commit position if two conditions hold:
 //!
 //! - It has committed an entry of its own term. So its commit position includes all earlier terms,
-//!   and its membership is settled ([`crate::membership`]).
-//! - A majority of this membership, each with the directory that the membership names, still
-//!   followed or led this term after the query arrived. Every later leader needs the vote of one of
-//!   them, so no later leader had committed anything when the query arrived.
+//!   and its membership (set of voting members) has replaced all earlier ones
+//!   ([`crate::membership`]).
+//! - A majority of this membership still followed or led this term after the query arrived. Every
+//!   later leader needs the vote of one of them, so no later leader had committed anything when the
+//!   query arrived. A member whose disk was replaced does not count towards this majority.
 //!
-//! A follower's request counts as its confirmation, because it is sent after the query arrived.
-//! With three members, such a request therefore needs no probe.
+//! A follower's request also confirms that this follower still follows the leader, because it is
+//! sent after the query arrived. With three members, such a request therefore needs no probe.
 //!
 //! Time is used only to repeat lost messages and to drop old requests, never to decide that a
 //! position is valid.
@@ -101,7 +102,8 @@ pub struct ReadIndex {
     run_id: i64,
     /// Id of the last request that was sent. Requests are numbered from 1.
     last_request: i64,
-    /// The highest ticket that was given out. A ticket is the id of the next request.
+    /// The highest ticket that was given out. A ticket is the id of the first request that is sent
+    /// after the ticket was taken.
     last_ticket: i64,
     /// When the last request was sent, and in which term.
     last_sent: Option<(Nanos, LeadershipTermId)>,

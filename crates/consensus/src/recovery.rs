@@ -44,7 +44,7 @@ pub struct SnapshotSet {
 /// A set that lacks the part of the module or of a service is ignored. A set beyond the end of the
 /// log's recording is returned too. The consensus core then halts with an error, because committed
 /// entries are missing. There are two exceptions. If the recording is empty, the log begins at the
-/// snapshot. After a known loss, the missing part of the log is copied again.
+/// snapshot. After a known loss of log data, the missing part of the log is copied again.
 #[must_use]
 pub fn newest_snapshot(entries: &[SnapshotEntry], service_count: usize) -> Option<SnapshotSet> {
     let mut modules: Vec<&SnapshotEntry> =
@@ -89,18 +89,18 @@ pub struct Recovery {
     pub snapshot: Option<(LeadershipTermId, Position, i64)>,
     /// The part of the log that was lost and is not recovered yet.
     pub loss: Option<Loss>,
-    /// Identifies the directory.
+    /// A random number that identifies the directory.
     pub incarnation: Incarnation,
-    /// The memberships in membership.dat. `None` if the directory comes from a version without that
-    /// file. The members are then those of the configuration, and their directories count as
-    /// [`Incarnation::FIRST`].
+    /// The memberships (sets of voting members) in membership.dat. `None` if the directory comes
+    /// from a version without that file. The members are then those of the configuration, and their
+    /// directories count as [`Incarnation::FIRST`].
     pub known: Option<KnownMemberships>,
 }
 
 impl Recovery {
     /// A member without terms, votes and log. As `known` is `None`, its directory counts as one
-    /// from a version without membership.dat. For a new directory, replace `incarnation` and
-    /// `known`.
+    /// from a version without membership.dat. To describe a member that starts with an empty
+    /// directory instead, set `incarnation` and `known`.
     #[must_use]
     pub const fn empty() -> Self {
         Self {

@@ -11,9 +11,10 @@ use crate::channels;
 use crate::counters::Gauge;
 
 impl Module {
-    /// Answers backups and standbys while this member is in service. Otherwise drops their
-    /// requests, as Aeron does. The senders then ask another member. A member that joins from a
-    /// snapshot gets an answer during an election too, because the leader may need it for a quorum.
+    /// Answers backups and standbys if this member's election is complete, and its module is
+    /// neither starting nor ending. Otherwise drops their requests, as Aeron does, and the senders
+    /// ask another member. The exception is a request of a member that needs a snapshot to join the
+    /// cluster. It is always answered, because the leader may need that member for a quorum.
     pub(super) fn answer_backups(&mut self, now: Now) -> Work {
         let is_serving = matches!(
             self.core.module_state(),

@@ -26,14 +26,14 @@ use crate::session_counters::Origin;
 /// [`channels::with_term_length`] may add to the channel.
 const SESSION_OPEN_LENGTH_MAX: usize = PRINCIPAL_BYTES_MAX + 128;
 
-/// Handles the messages that clients sent, in one pass.
+/// Handles the messages of clients during one pass (duty cycle) of the consensus module.
 pub(super) struct ClientMessageHandler<'a> {
     pub(super) core: &'a mut Consensus,
     pub(super) log: Option<&'a mut LogPublisher>,
     pub(super) authenticator: &'a mut dyn Authenticator,
     pub(super) queries: &'a mut Queries,
     pub(super) settings: &'a Settings,
-    /// Whether clients on this host may receive by IPC.
+    /// Whether clients on this host may receive their responses by IPC.
     pub(super) is_ipc_allowed: bool,
     /// New sessions. The caller adds [`Origin::source`].
     pub(super) opened: Vec<(ClusterSessionId, Origin)>,
@@ -47,9 +47,9 @@ pub(super) struct ClientMessageHandler<'a> {
     pub(super) run: Option<Run>,
 }
 
-/// Consecutive messages of one session. The core admits the first message, and is informed when the
-/// run ends. The core's decision holds for the whole run, because the core gets no other input
-/// meanwhile.
+/// Consecutive messages of one session. The core decides whether the first message may be appended,
+/// and is informed when the run ends. That decision holds for the whole run, because the core gets
+/// no other input meanwhile.
 #[derive(Clone, Copy)]
 pub(super) struct Run {
     header: SessionHeader,
@@ -186,7 +186,8 @@ impl ClientMessageHandler<'_> {
                 let refined =
                     channels::with_term_length(&refined, term_length.max(term_length_min));
                 core.set_longest_message(longest);
-                // If the core refuses or redirects the client, the newest session stays the same.
+                // Compares the newest session before and after the request, to find out whether the
+                // core has created one. It creates none if it refuses or redirects the client.
                 let before = core.newest_session();
                 core.handle(now, Input::Ingress(with_channel(request, &refined)));
                 let newest = core.newest_session();
@@ -214,7 +215,7 @@ impl ClientMessageHandler<'_> {
             }
             Request::ChallengeResponse { session, .. } => {
                 core.handle(now, Input::Ingress(request));
-                // This request names no term.
+                // A challenge response contains no term, so the current term is used.
                 self.session_outcome(session, self.core.leadership_term_id())
             }
         }

@@ -10,8 +10,8 @@ use crate::halt;
 /// How long a member with a corrupt log waits for a leader before it reports that there is none.
 /// While no leader can be elected, all reports about that are repeated at this interval.
 const REPORT_INTERVAL: Nanos = Nanos::from_secs(10);
-/// How long an obstacle to an election lasts before it is reported. Members that start at the same
-/// time need a moment until they have heard each other.
+/// How long a problem must prevent an election before it is reported. Members that start at the
+/// same time need a moment to receive each other's first messages.
 const OBSTACLE_REPORT_DELAY: Nanos = Nanos::from_secs(3);
 
 /// Decides when to report a problem that lasts: first after a delay, then again and again.
@@ -22,9 +22,9 @@ pub(super) struct ReportTimer {
 }
 
 impl ReportTimer {
-    /// Whether to report the problem now. Call this in each full pass. `has_problem` is whether the
-    /// problem exists in that pass. The first report is due once the problem has lasted for
-    /// `delay`, and the later ones at [`REPORT_INTERVAL`].
+    /// Whether to report the problem now. Call this regularly, also while there is no problem.
+    /// `has_problem` is whether the problem exists now. The first report is due once the problem
+    /// has lasted for `delay`, and the later ones at [`REPORT_INTERVAL`].
     fn is_due(&mut self, has_problem: bool, delay: Nanos, now: Now) -> bool {
         if !has_problem {
             self.next = None;
@@ -39,9 +39,9 @@ impl ReportTimer {
 }
 
 impl Module {
-    /// Handles the recordings that the archive reports as corrupt. The core recovers a corrupt log
-    /// from the other members. A corrupt snapshot is marked as invalid in recording.log. Also
-    /// writes to the error log why no leader can be elected.
+    /// Handles the recordings that the archive reports as corrupt. The core (crate `consensus`)
+    /// recovers a corrupt log from the other members. A corrupt snapshot is marked as invalid in
+    /// recording.log. Also writes to the error log why no leader can be elected.
     pub(super) fn check_corruption(&mut self, now: Now) -> Result<(), Halt> {
         let Self { client, core, log, state, persister, .. } = self;
         let archive_id = log.archive().archive_id();
@@ -93,8 +93,8 @@ mod tests {
         Now { mono: Nanos::from_secs(seconds), ..Now::default() }
     }
 
-    /// A member without services begins its canvass in the first pass, so a problem with the
-    /// election may exist from then on.
+    /// A member without services begins its canvass in its first duty cycle (pass), so a problem
+    /// with the election may exist from then on.
     #[test]
     fn a_problem_that_exists_from_the_first_pass_on_is_reported_after_the_delay() {
         let mut timer = ReportTimer::default();

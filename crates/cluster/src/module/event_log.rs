@@ -1,5 +1,6 @@
-//! Describes events for the event log, and gives each its code: changes in the core, actions that
-//! the module has performed for the core, and messages of members and services.
+//! Creates the code and the text of each event for the event log. The events are changes in the
+//! core (crate `consensus`), actions that the module has performed for the core, and messages of
+//! members and services.
 
 use std::fmt::Debug;
 
@@ -54,7 +55,8 @@ impl LoggedState {
         }
     }
 
-    /// The events for the values that differ. Without an earlier state, all values do.
+    /// The events for the values that differ. Without an earlier state, all values count as
+    /// changed.
     fn changes_since(self, before: Option<Self>) -> Vec<Event> {
         let changes = [
             (codes::STATE_CHANGE, change(before.map(|it| it.module), self.module)),
@@ -143,7 +145,7 @@ pub(super) fn snapshot_begun(position: Position) -> Event {
     (codes::STATE_CHANGE, format!("snapshot begins at position {}", position.0))
 }
 
-/// The event of a record that is durable.
+/// The event for a record that has just become durable in one of the member's state files.
 pub(super) fn persisted(record: &Persist) -> Option<Event> {
     match record {
         Persist::Snapshot { position, module, services, .. } => {

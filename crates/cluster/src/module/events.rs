@@ -13,8 +13,9 @@ use crate::log_follower::TimedCore;
 use crate::{halt, snapshot};
 
 impl Module {
-    /// Passes events of archive, services, other members and operator to the core. Short passes
-    /// handle only messages of members and the recorded position of the log.
+    /// Passes events of archive, services, other members and operator to the core. A pass is one
+    /// duty cycle of the module, and is either full or short. A short pass handles only messages of
+    /// members and the recorded position of the log.
     pub(super) fn receive_events(&mut self, is_full_pass: bool, now: Now) -> Result<Work, Halt> {
         let Self { core, log, state, persister, .. } = self;
         let held = &mut state.held_inputs;
@@ -81,8 +82,9 @@ impl Module {
         let mut warnings = Vec::new();
         let fragments = peers.receive_introduced(
             |introduction, message| {
-                // An introduction identifies the sender's cluster directory, and contains the
-                // memberships that the sender knows. The core needs both before the message.
+                // Members append an introduction to some messages. It identifies the sender's
+                // cluster directory, and lists the memberships (sets of voting members) that the
+                // sender knows. The core needs the introduction before it handles the message.
                 if let Some((from, introduction)) = introduction {
                     core.introduce(from, &introduction);
                 }
@@ -105,8 +107,8 @@ impl Module {
     /// their port. The process of that member has then probably ended.
     ///
     /// Call this after the messages of members were received. A leader's last message may have
-    /// arrived just before the refusal, and the core needs it before it begins an election because
-    /// of the refusal.
+    /// arrived just before the refusal, and the core must handle that message first, because the
+    /// refusal makes it begin an election.
     pub(super) fn receive_refusals(&mut self, now: Now) {
         let Self { client, core, peers, .. } = self;
         client.poll_events(|event| {
@@ -116,7 +118,7 @@ impl Module {
         });
     }
 
-    /// Receives messages of clients while this member is in service.
+    /// Receives messages of clients, unless this member is in an election.
     pub(super) fn receive_from_clients(
         &mut self,
         is_full_pass: bool,
@@ -130,8 +132,8 @@ impl Module {
         Ok(work.due(due))
     }
 
-    /// Advances the channels and the authentication of clients. Opens ingress while this member is
-    /// in service, and closes it during an election. Returns the time of the next call.
+    /// Advances the channels and the authentication of clients. Closes ingress during an election,
+    /// and opens it once the election is complete. Returns the time at which the next call is due.
     fn advance_clients(&mut self, now: Now) -> Nanos {
         let Self { core, egress, ingress, sessions, state, .. } = self;
         egress.advance(|input| {

@@ -1,14 +1,15 @@
 //! Reports a leader whose heartbeat interval is too long for the timeouts of this member.
 //!
-//! Members do not exchange their timeouts. A member with the profile `safe` among members with
-//! Aeron's defaults works at first, but begins an election whenever a few heartbeats are late.
+//! Members do not exchange their timeouts. So a member may have short timeouts, such as those of
+//! the configuration profile `safe`, while the others have Aeron's defaults. That member works at
+//! first, but begins an election whenever a few heartbeats are late.
 
 use consensus::{MemberId, Timeouts};
 use runtime::Nanos;
 
 /// Number of successive long pauses after which the leader is reported. A busy host or a lost
-/// datagram does not cause so many: the delayed heartbeats then arrive together, which resets the
-/// count.
+/// datagram does not cause so many in a row: the delayed heartbeats then arrive together, which
+/// resets the count.
 const LONG_PAUSES_MIN: u32 = 20;
 
 /// Measures the pauses between the leader's commit positions, which are its heartbeats.

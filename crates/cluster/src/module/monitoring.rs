@@ -36,7 +36,8 @@ impl Module {
         }
     }
 
-    /// Warns if the archive's disk fills up, then refuses new sessions, then ends the member.
+    /// Checks the free space of the archive's disk. As the disk fills up, this member first warns,
+    /// then refuses new sessions, and finally ends.
     pub(super) fn check_storage(&mut self, now: Now) {
         let Some(limit) = &self.config.archive_storage else { return };
         if now.mono < self.state.next_storage_check || self.core.halted().is_some() {
@@ -49,9 +50,9 @@ impl Module {
         let is_low = scarcity >= Scarcity::Low;
         self.core.refuse_sessions(is_low.then(|| storage::refusal(limit, free)));
         if scarcity == Scarcity::Exhausted {
-            // Moves earlier faults of the archive to the findings, which this pass writes to the
-            // error log. Otherwise `Module::check_end` could report one of these faults, instead of
-            // the full disk, as the reason why the member ends.
+            // Moves earlier faults of the archive to `findings`, the messages for the error log.
+            // Otherwise `Module::check_end` could report one of these faults, instead of the full
+            // disk, as the reason why the member ends.
             while let Some(fault) = self.log.next_fault() {
                 self.state.findings.push(fault.to_string());
             }

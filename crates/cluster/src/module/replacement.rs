@@ -1,4 +1,5 @@
-//! Gives the endpoints of replaced machines to every part of the running module that uses them.
+//! When a new machine replaces a member's old one, passes the new endpoints to every part of the
+//! running consensus module that uses them.
 
 use runtime::{Halt, Now};
 
@@ -6,7 +7,8 @@ use super::{Module, add};
 use crate::counters::Gauge;
 
 impl Module {
-    /// Called in each full pass, after the messages of other members were received.
+    /// Called in each full pass, after the messages of other members were received. A full pass is
+    /// a duty cycle in which the consensus module also does its less frequent work.
     pub(super) fn advance_replacements(&mut self, now: Now) -> Result<(), Halt> {
         let Self { machines, peers, settings, config, state, .. } = self;
         match machines.advance(peers, (settings, &config.channels), &mut state.findings, now) {

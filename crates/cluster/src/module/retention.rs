@@ -1,5 +1,6 @@
-//! Connects [`Retention`](crate::retention::Retention) to the other parts of the module, and sends
-//! the services the commands for a snapshot that only this follower takes.
+//! Connects [`Retention`](crate::retention::Retention) to the other parts of the consensus module.
+//! If this member is a follower that takes a snapshot alone, this file also sends the commands for
+//! that snapshot to the services.
 
 use consensus::{Outcome, SnapshotCommand};
 use runtime::{Halt, Now, Work};

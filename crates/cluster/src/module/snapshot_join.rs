@@ -1,5 +1,6 @@
-//! Notices that a running member gets no log from the leader, and then fetches a snapshot if the
-//! leader lacks that log. The core continues to vote meanwhile.
+//! Notices that a running member is behind the leader and that its log does not grow. If the leader
+//! has purged the missing part of the log, fetches a snapshot from another member. The core (crate
+//! `consensus`) continues to vote meanwhile.
 //!
 //! Once the snapshot is fetched, the module and its services start again: see
 //! `launch/restarting.rs`.
@@ -19,8 +20,8 @@ use crate::snapshot_join::{Fetch, FetchResult, JoinContext, JournalFile, Progres
 const STALL_TIME: Nanos = Nanos::from_millis(250);
 /// Time from the end of a fetch to the beginning of the next one.
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
-/// How long the answer of the leader's archive stays valid. Longer than the core's pauses between
-/// its attempts to copy the log.
+/// How long the answer of the leader's archive, about where its log begins, stays valid. This is
+/// longer than the core's pauses between its attempts to copy the log.
 const CHECK_VALIDITY: Nanos = Nanos::from_secs(5);
 
 /// The state of a join from a snapshot while the module runs.
@@ -29,7 +30,7 @@ pub(crate) struct RunningJoin {
     pub(crate) progress: Progress,
     /// Options of a session with this member's archive.
     archive: archive_client::Config,
-    /// The last announcement of a leader, until a fetch uses it.
+    /// The last `NewLeadershipTerm` message of a leader. It is removed when a fetch uses it.
     leader: Option<NewLeadershipTerm>,
     /// During an election: the end of this member's log, and since when it has not changed.
     log_end: Option<(Position, Nanos)>,
@@ -61,8 +62,9 @@ impl RunningJoin {
         }
     }
 
-    /// Whether an action of the core has to wait, because it would copy the leader's log while a
-    /// snapshot is being fetched, or into an empty recording.
+    /// Whether an action of the core has to wait, because it would copy the leader's log. Such a
+    /// copy waits while a snapshot is being fetched, and may wait if this member's recording is
+    /// empty.
     ///
     /// A copy into an empty recording begins where the leader's recording begins, which would leave
     /// a gap if the leader has purged its log. So that copy waits until a fetch has checked where
@@ -98,7 +100,8 @@ impl Module {
             && self.core.halted().is_none()
     }
 
-    /// Called in each full pass.
+    /// Called in each full pass. A full pass is a duty cycle in which the consensus module also
+    /// does its less frequent work.
     pub(super) fn advance_snapshot_join(&mut self, now: Now) {
         let is_electing = self.core.election_state() != ElectionState::Closed;
         let is_started = self.core.module_state() != ModuleState::Init;
@@ -117,8 +120,9 @@ impl Module {
     fn begin_fetch_if_stalled(&mut self, now: Now) {
         let Self { core, log, snapshot_join: join, .. } = self;
         if log.stopped_range().is_some_and(|(start, _)| start > core.log_position()) {
-            // The leader has purged its log just before a copy into an empty recording began. The
-            // next start finds no snapshot from which this log continues, and fetches one.
+            // The leader has purged its log just before a copy into an empty recording began. So
+            // the recording begins after a gap, and the module must restart. At its start it finds
+            // no snapshot from which this log continues, and fetches one.
             join.progress.phase = JoinPhase::Restarting;
             return;
         }

@@ -32,7 +32,8 @@ pub(super) struct StateHashes {
 
 impl Module {
     /// Compares the hashes that have arrived from services and other members, and sends those of
-    /// the services to the other members. Call this in full passes.
+    /// the services to the other members. Call this in full passes. A full pass is a duty cycle in
+    /// which the consensus module also does its less frequent work.
     pub(super) fn compare_state_hashes(&mut self, now: Now) {
         let Self { client, services, peers, settings, state, .. } = self;
         let (cluster_id, member_id) = (settings.cluster_id, settings.own.id.0);

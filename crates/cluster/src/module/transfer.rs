@@ -1,4 +1,5 @@
-//! Does the I/O for transfers of leadership, and for the preparation of an orderly end.
+//! Does the I/O for transfers of leadership, including the transfer that precedes an orderly
+//! shutdown of the leader.
 
 use consensus::{ClientNotice, ElectionState};
 use runtime::event_log::codes::cluster as codes;
@@ -8,7 +9,7 @@ use super::{Module, failed};
 use crate::transfer::counters::TransferCounters;
 use crate::transfer::service_positions::ServicePositions;
 
-/// What the module keeps for transfers between its passes.
+/// What the module keeps for transfers between its passes (duty cycles).
 #[derive(Default)]
 pub(super) struct TransferState {
     /// `None` before the first pass.
@@ -18,7 +19,8 @@ pub(super) struct TransferState {
 
 impl Module {
     /// Passes an operator's request, the position of the services and the messages of other members
-    /// to the core. Only full passes look for requests.
+    /// to the core (crate `consensus`). Looks for a request only in a full pass, in which the
+    /// module also does its less frequent work.
     pub(super) fn receive_transfer_events(
         &mut self,
         is_full_pass: bool,

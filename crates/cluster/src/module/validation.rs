@@ -33,15 +33,16 @@ struct ToggleUpdate {
     starts_check: bool,
 }
 
-/// A command waits until the member is in service. From then on, every value is replaced by
-/// [`NEUTRAL`] at once, including the initial value 0.
+/// `is_in_service` is true while the member's election is complete and its module is active. Until
+/// then, a command stays in the toggle. From then on, every value is replaced by [`NEUTRAL`] at
+/// once, including the initial value 0.
 fn on_toggle(value: i64, is_in_service: bool) -> ToggleUpdate {
     let new_value = if is_in_service { NEUTRAL } else { value };
     ToggleUpdate { new_value, starts_check: is_in_service && value == VALIDATE }
 }
 
 impl SnapshotValidation {
-    /// Called in each full pass of the module. Handles the toggle, then does the next step of a
+    /// Called regularly by the consensus module. Handles the toggle, then does the next step of a
     /// check. Returns a message for the error log if a snapshot is missing or cannot be checked.
     ///
     /// # Errors
@@ -85,8 +86,8 @@ impl SnapshotValidation {
     }
 }
 
-/// Whether the archive has no such recording. The archive protocol has an error code and a response
-/// code for this.
+/// Whether the archive has no such recording. The archive protocol has two ways to report this: an
+/// error code and a response code.
 fn is_unknown(error: &RequestError) -> bool {
     match error {
         RequestError::Refused { cause, .. } => cause.code == ArchiveErrorCode::UnknownRecording,

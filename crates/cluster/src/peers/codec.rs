@@ -11,9 +11,9 @@ use wire::cluster::CONSENSUS_PROTOCOL_VERSION;
 use wire::cluster::peer::{self as wire_peer, APPEND_POSITION_FLAG_CATCHUP, Peer};
 use wire::position::Position;
 
-/// Flag of an append position with which a member of Coracle reports a snapshot at that position.
-/// One of the two flags below is set as well once the snapshot is recorded, or has failed. Aeron
-/// ignores these flags: it reads only [`APPEND_POSITION_FLAG_CATCHUP`].
+/// A member that runs Coracle sets this flag in an `AppendPosition` message to report a snapshot at
+/// that position. One of the two flags below is set as well once the snapshot is recorded, or has
+/// failed. Aeron ignores these flags: it reads only [`APPEND_POSITION_FLAG_CATCHUP`].
 const SNAPSHOT_FLAG: u8 = 2;
 const SNAPSHOT_RECORDED_FLAG: u8 = 4;
 const SNAPSHOT_FAILED_FLAG: u8 = 8;

@@ -1,9 +1,9 @@
 //! Encodes, decodes and checks introductions. Members append them to some of their messages.
 //!
-//! An introduction identifies the sender's directory and lists the memberships that the sender
-//! knows ([`consensus::Introduction`]). It also has options that must be the same on all members:
-//! the cluster id and the consensus endpoints. Only the names of the hosts in these endpoints may
-//! differ, because a host may have several names.
+//! An introduction identifies the sender's cluster directory and lists the memberships (sets of
+//! voting members) that the sender knows ([`consensus::Introduction`]). It also has options that
+//! must be the same on all members: the cluster id and the consensus endpoints. Only the names of
+//! the hosts in these endpoints may differ, because a host may have several names.
 
 use std::collections::BTreeMap;
 

@@ -17,7 +17,8 @@ use crate::config::{ChannelsConfig, Settings};
 use crate::members::ClusterMember;
 use crate::replacement::{Machines, Notice, is_endpoint};
 
-/// Maximum number of events that wait for the caller. Senders repeat what is dropped.
+/// Maximum number of events that wait for the caller. Further events are dropped. Their senders
+/// repeat the messages that caused them.
 const EVENTS_MAX: usize = 64;
 /// Maximum number of publications for answers to machines that are not in the list of members.
 const OUTSIDERS_MAX: usize = 4;
@@ -58,7 +59,8 @@ impl MachineState {
         });
     }
 
-    /// Queues a message if it is a notice, and has a valid proof in case the cluster has a secret.
+    /// Queues a message if it is a notice. If the members share a secret, the notice must also have
+    /// a valid proof (an HMAC with that secret as its key).
     pub(super) fn receive_notice(
         &mut self,
         (bytes, session): (&[u8], SessionId),
@@ -76,7 +78,8 @@ impl MachineState {
         }
     }
 
-    /// Whether to accept a message of a type that has no introduction.
+    /// Whether to accept a message of a type that has no introduction. An introduction is a block
+    /// that members append to some messages. It names the sender's endpoint, among other things.
     pub(super) fn accepts(&mut self, session: SessionId) -> bool {
         self.senders.accepts(session, self.now)
     }
@@ -174,7 +177,8 @@ impl Peers {
             let pending = self.handle.add_exclusive_publication(channel, self.stream_id);
             (Link::Requested(pending), *now + OUTSIDER_TIMEOUT)
         });
-        // A publication that the driver has refused expires, so that it is requested again.
+        // Only an open publication gets more time. One that the driver has refused expires, so that
+        // a later answer requests it again.
         if matches!(link, Link::Open(_)) {
             *until = *now + OUTSIDER_TIMEOUT;
         }

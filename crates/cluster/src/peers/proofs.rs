@@ -1,8 +1,9 @@
-//! Authenticates the messages between members by the cluster's secret.
+//! Authenticates the messages between members with a secret that all members share.
 //!
-//! A member with a secret appends a [`Proof`] to each message. If the secret is required, the
-//! member also drops messages without a valid proof. For the consensus algorithm that is the same
-//! as a network partition, so its rules stay as they are.
+//! A member with a secret appends a [`Proof`] to each message: an HMAC of the message, with the
+//! secret as its key. If the secret is required, the member also drops messages without a valid
+//! proof. To the consensus algorithm, dropped messages look like a network partition, so the
+//! algorithm needs no change.
 //!
 //! A proof is valid only for one message to one receiver. It does not reveal the secret, and a
 //! receiver that lacks the secret cannot use it to pose as the sender towards a third member. Any
@@ -59,10 +60,10 @@ impl Proofs {
         self.exempt.clone_from(&access.exempt);
     }
 
-    /// Whether `message` may be sent to the member `to`. If `to` needs a proof and its last message
-    /// had no valid one, it gets only the messages that begin an election, and so learns of no
-    /// leader to follow. No other message is needed before that: each member sends canvass
-    /// positions when it starts, and whenever it has no leader.
+    /// Whether `message` may be sent to the member `to`. If `to` must send proofs and its last
+    /// message had no valid one, it gets only the messages that begin an election, and so learns of
+    /// no leader to follow. A member with the right secret soon gets all messages: it sends canvass
+    /// positions, with a proof, when it starts and whenever it has no leader.
     pub(super) fn may_send(&self, to: MemberId, message: &PeerMessage) -> bool {
         self.is_trusted(to)
             || matches!(message, PeerMessage::CanvassPosition(_) | PeerMessage::RequestVote(_))
@@ -123,8 +124,8 @@ impl Proofs {
     }
 
     /// Like [`Proofs::accept`], for a notice about replaced machines. A member with a secret
-    /// demands a proof for every notice. Exempt members lose nothing by that: they run Aeron, which
-    /// sends no such notices.
+    /// demands a proof for every notice. That includes the members that are otherwise exempt from
+    /// proofs. They are not affected, because they run Aeron, which sends no such notices.
     pub(super) fn accept_notice(
         &mut self,
         from: MemberId,

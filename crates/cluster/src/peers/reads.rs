@@ -34,8 +34,9 @@ impl Peers {
     }
 }
 
-/// Adds a message to `queue` if it is about read positions, and has the proof that it needs.
-/// `session_id` is that of the sender's publication.
+/// Adds a message to `queue` if it is about read positions. If the members must authenticate their
+/// messages, it also needs a valid proof (an HMAC with the shared secret as its key). `session_id`
+/// is that of the sender's publication.
 pub(super) fn queue(
     bytes: &[u8],
     session_id: SessionId,

@@ -1,8 +1,9 @@
 //! Accepts the messages of only one machine for each member id.
 //!
 //! A second machine sends under the same id if a replaced machine comes back, or if an operator has
-//! started a node with a wrong id. Each introduction names the consensus endpoint of its sender.
-//! Messages without an introduction are recognised by the session id of their publication.
+//! started a node with a wrong id. Members append an introduction to some of their messages, which
+//! names the consensus endpoint of the sender. Messages without an introduction are recognised by
+//! the session id of their publication.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +44,8 @@ pub(super) enum Admission {
 }
 
 impl Senders {
-    /// Sets the listed endpoint of a member. Refuses its old machine, if this is a replacement.
+    /// Sets the listed endpoint of a member. If the endpoint has changed, messages of the member's
+    /// old machine are refused from now on.
     pub(super) fn set(&mut self, member: MemberId, endpoint: &str, is_announced: bool) {
         let sender = self.0.entry(member).or_default();
         if sender.endpoint != endpoint {

@@ -12,7 +12,8 @@ impl Peers {
         self.snapshot_statuses.pop_first().map(|(_, status)| status)
     }
 
-    /// Like [`Peers::send`], for an encoded status to all other members.
+    /// Sends an encoded status to all other members. Like [`Peers::send`], drops it if it cannot be
+    /// sent now.
     pub(crate) fn send_snapshot_status(&mut self, bytes: &[u8]) {
         let mut members: Vec<MemberId> = self.links.keys().copied().collect();
         members.retain(|&member| self.proofs.is_trusted(member));

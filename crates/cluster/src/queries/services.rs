@@ -1,6 +1,7 @@
-//! Holds queries until they have a read position, passes them to the services, and receives the
-//! answers. The streams are separate from those for commands, so that waiting queries cannot delay
-//! an election or a snapshot.
+//! Holds queries until they have a read position: the log position that a service must reach before
+//! it answers. Then passes them to the services, and receives the answers. The streams are separate
+//! from those for the module's commands to the services, so that waiting queries cannot delay an
+//! election or a snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -24,7 +25,7 @@ const QUERY_TIMEOUT: Nanos = Nanos::from_secs(1);
 /// If a service container has not subscribed to its new query stream after this time, it is assumed
 /// not to support queries.
 const SUBSCRIBER_TIMEOUT: Nanos = Nanos::from_millis(200);
-/// Maximum number of fragments of answers that one pass reads.
+/// Maximum number of fragments of answers that one duty cycle reads.
 const FRAGMENT_LIMIT: usize = 256;
 
 pub(super) struct QueryServices {

@@ -23,7 +23,8 @@ const OPENING_TIMEOUT: Nanos = Nanos::from_secs(5);
 /// Maximum number of clients beyond the session limit that are being sent a refusal. Further
 /// clients get no response.
 const REFUSALS_MAX: usize = 16;
-/// Answers are dropped while this many bytes wait for a slow client, which then asks again.
+/// While this many bytes wait for a slow client, further answers to it are dropped. The client then
+/// repeats its queries.
 const BACKLOG_BYTES_MAX: usize = 8 << 20;
 /// The authenticator sees query sessions with ids from here upwards, far above those of other
 /// clients. They must be positive, because an authenticator treats negative ids as those of
@@ -107,7 +108,8 @@ impl QuerySessions {
         }
     }
 
-    /// A repeated request changes neither the channel nor the principal of its session.
+    /// Handles a client's request for a session. A repeated request changes neither the channel nor
+    /// the principal of its session.
     pub(super) fn connect(
         &mut self,
         request: &QueryConnect<'_>,

@@ -152,8 +152,8 @@ fn is_of_another_log(changed: &[u8], logged: &[u8]) -> bool {
     changed.iter().any(|&byte| byte != 0) && !entry_slots(changed).any(is_known)
 }
 
-/// The entries that can be read, also those after a corrupt one. Leaves out entries of more than
-/// 64 bytes, which only standby snapshots have.
+/// The entries that can be read, also those after a corrupt one. Omits entries of more than 64
+/// bytes, which only standby snapshots have.
 fn entry_slots(file: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     let slots = file.chunks(ENTRY_ALIGNMENT);
     slots.filter_map(|slot| Entry::read(&mut Reader::new(slot)).ok().flatten())
@@ -170,9 +170,9 @@ fn find_corruption(changed: &[u8], logged: &[u8]) -> Option<String> {
         return Some(error.to_string());
     }
     let (mut known, mut found) = (Vec::new(), Vec::new());
-    // `changed` is valid here. If `logged` is not, the write-ahead log was created from a corrupt
-    // file. The member refused to start with it, and an operator has repaired the file since then.
-    // So the present file is accepted.
+    // `changed` is valid here. If `logged` is not valid, the write-ahead log was created from a
+    // corrupt file. The member refused to start with it, and an operator has repaired the file
+    // since then. So the present file is accepted.
     read_entries(logged, |offset, entry| known.push((offset, *entry))).ok()?;
     read_entries(changed, |_, entry| found.push(*entry)).ok()?;
     let begins_new_log = found.iter().any(|it| {

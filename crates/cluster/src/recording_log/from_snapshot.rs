@@ -16,9 +16,10 @@ impl RecordingLog {
         self.recording_id().into_iter().chain(snapshots).map(|id| id.0).collect()
     }
 
-    /// Replaces all entries by these terms of the log in recording `log`, and by one snapshot in
-    /// the last of the terms. A crash leaves either the old or the new entries. The change is
-    /// durable when this returns. Blocks.
+    /// Replaces all entries by those for `terms` and `snapshots`. `log` is the recording of the
+    /// log. `snapshots` are the parts of one snapshot, which was taken in the last of the terms. A
+    /// crash leaves either the old or the new entries. The change is durable when this returns.
+    /// Blocks.
     pub(crate) fn begin_at_snapshot(
         &mut self,
         log: RecordingId,

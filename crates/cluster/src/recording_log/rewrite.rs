@@ -11,16 +11,17 @@ use super::entries::{Entries, read_entries};
 use super::{RecordingLog, RecordingLogError};
 
 impl RecordingLog {
-    /// Sorts the entries as Aeron does in memory: by term, with the snapshots after their term.
-    /// Removed entries are left out. Returns whether the file has changed. The change is durable
-    /// when this returns. Blocks.
+    /// Sorts the entries as Aeron does after it has read them: by term, with the snapshots after
+    /// their term. Removed entries are left out. Returns whether the file has changed. The change
+    /// is durable when this returns. Blocks.
     ///
     /// # Errors
     /// See [`RecordingLogError`].
     pub fn sort(&mut self) -> Result<bool, RecordingLogError> {
         let mut content = self.file.content()?;
         let sorted = encode(&sorted_entries(&content))?;
-        // A torn write may have left an incomplete entry at the end, which does not count.
+        // A torn write may have left an incomplete entry at the end, which is excluded from the
+        // comparison.
         content.truncate(usize::try_from(self.end).unwrap_or(usize::MAX));
         if sorted == content {
             return Ok(false);

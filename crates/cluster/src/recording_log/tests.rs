@@ -233,7 +233,8 @@ fn reopen_after_change(
     log.append_snapshot(Position(640), &[snapshot(-1, 700)]).unwrap();
     log.settle().unwrap();
     drop(log);
-    // The modification time must differ from the one in the write-ahead log.
+    // Advances the clock, because the file's modification time must differ from the one in the
+    // write-ahead log.
     world.run_for(Nanos::from_secs(60));
     let file = ports.files.open(&path.join(FILE_NAME)).unwrap();
     let mut bytes = vec![0; 256];

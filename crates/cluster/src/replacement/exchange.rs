@@ -1,5 +1,5 @@
 //! Performs the I/O for [`Replacements`]: passes on the notices of other machines, sends the
-//! answers, and stores the machines.
+//! answers, and stores the endpoints of the new machines in a file.
 
 use std::io;
 

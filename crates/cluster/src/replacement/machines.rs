@@ -12,7 +12,7 @@ const FORMER_MAX: usize = 4;
 /// cannot raise the generation to `i32::MAX` and prevent further replacements.
 const GENERATION_STEP_MAX: i32 = 1024;
 
-/// The machine that has last replaced another one as a member.
+/// The newest machine of a member whose machine was replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Machine {
     /// Counts the replacements of the member, from 1.
@@ -45,8 +45,9 @@ impl Machines {
         self.0.values().map(|entry| &entry.machine)
     }
 
-    /// Whether `machine` has replaced the one that is known. If two machines have taken the same
-    /// generation at the same time, all members choose the one with the higher endpoint.
+    /// Whether `machine` has replaced the one that is known. Two machines that replace the same
+    /// member at the same time may get the same generation. All members then choose the one whose
+    /// consensus endpoint sorts last.
     pub(super) fn is_outdated_by(&self, machine: &Machine) -> bool {
         let known = self.get(machine.member.id);
         let known = known.map_or((0, ""), |it| (it.generation, it.member.consensus.as_str()));
@@ -70,8 +71,8 @@ impl Machines {
     /// machine.
     ///
     /// Forgets the machine of a member that is not configured, or is configured with endpoints that
-    /// it never had. The operator has then changed the cluster, or has copied the directory to
-    /// another cluster, which must not send to the machines of this one.
+    /// are not stored for it here. The operator has then changed the cluster, or has copied the
+    /// directory to another cluster, which must not send to the machines of this one.
     ///
     /// Returns messages for the error log.
     pub(super) fn reconcile(

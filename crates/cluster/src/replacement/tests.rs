@@ -1,7 +1,7 @@
 use super::*;
 use crate::members;
 
-/// Members 0, 1, ... on these hosts.
+/// Members 0, 1, ... on these hosts. Each character is the name of one host.
 fn list(hosts: &str) -> Vec<ClusterMember> {
     let entry = |(id, it)| format!("{id},{it}:1,{it}:2,{it}:3,{it}:0,{it}:5");
     members::parse(&hosts.chars().enumerate().map(entry).collect::<Vec<_>>().join("|")).unwrap()
@@ -46,8 +46,8 @@ fn run(all: &mut [&mut Replacements], reach_old: &[i32]) -> String {
     texts
 }
 
-/// Member 0 of `abc`, after `x` has become member 2. It has started again since, because each call
-/// of [`run`] begins at time 0.
+/// Member 0 of the cluster on the hosts `a`, `b` and `c`, after `x` has become member 2. The member
+/// is restarted before it is returned, because the next call of [`run`] begins at time 0 again.
 fn after_replacement() -> Replacements {
     let mut first = blank(0, "abc");
     run(&mut [&mut first, &mut blank(1, "abc"), &mut requester("abx")], &[]);

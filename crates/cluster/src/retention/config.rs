@@ -13,7 +13,8 @@ pub const BY: &str = "coracle.cluster.snapshot.by";
 pub const KEEP: &str = "coracle.cluster.keep.snapshots";
 
 const SECOND_NS: i64 = 1_000_000_000;
-/// Units of an [`Interval`] beyond those of other durations, longest first, in nanoseconds.
+/// The units that an [`Interval`] accepts in addition to those of other durations, each with its
+/// length in nanoseconds. The longest comes first.
 const LONG_UNITS: [(char, i64); 3] =
     [('d', 86_400 * SECOND_NS), ('h', 3_600 * SECOND_NS), ('m', 60 * SECOND_NS)];
 /// Lowest [`Rate`] in bytes per second. At a lower one, a service could time out while the archive
@@ -75,7 +76,8 @@ pub enum SnapshotBy {
     /// Every member. The cluster accepts no messages meanwhile.
     #[default]
     All,
-    /// One follower, while the others serve. They copy the snapshot afterwards.
+    /// One follower takes it, while the other members continue to serve clients. They copy the
+    /// snapshot afterwards.
     Follower,
 }
 

@@ -22,10 +22,11 @@ const DOUBLINGS_MAX: u32 = 8;
 /// Failures are reported once there were this many in a row. A single one is normal: the source may
 /// not have stopped its recording yet.
 const FAILURES_UNTIL_REPORT: u32 = 3;
-/// How long the archive may refuse to delete an incomplete copy.
+/// How long the deletion of an incomplete copy is retried while the archive refuses it.
 const DELETION_TIMEOUT: Nanos = Nanos::from_secs(10);
 
-/// Copies one snapshot at a time. Valid for one session with this member's archive.
+/// Copies one snapshot at a time. A `Copier` must be replaced when the session with this member's
+/// archive ends.
 #[derive(Default)]
 pub(super) struct Copier {
     current: Option<Current>,
@@ -172,7 +173,8 @@ fn source_archive(
     stream_id: StreamId,
     rate: Rate,
 ) -> SourceArchive {
-    // Without credentials, this member's archive sends its own secret.
+    // Passes no credentials. This member's archive then authenticates itself to the source archive
+    // with its own configured secret.
     let mut source = SourceArchive::of_peer(member, settings, stream_id, &Secret::default());
     if let (Ok(channel), 1..) = (ChannelUri::parse(&source.replication_channel), rate.0) {
         source.replication_channel = channel.with(RECORD_RATE_KEY, rate.0).to_string();

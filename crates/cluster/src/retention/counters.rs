@@ -2,7 +2,8 @@
 
 use client::{Counter, CounterTypeId, Handle, Pending};
 
-/// Value of [`SnapshotCounter::FollowerToggle`] while this member is not a leader in service.
+/// Value of [`SnapshotCounter::FollowerToggle`] while this member is not the leader, or its
+/// election is not complete.
 pub const TOGGLE_INACTIVE: i64 = 0;
 /// Value of the toggle while the leader accepts a request.
 pub const TOGGLE_NEUTRAL: i64 = 1;
@@ -20,7 +21,8 @@ pub enum SnapshotCounter {
     Purges = 911,
     /// Number of old snapshots that this member has removed.
     Removed = 912,
-    /// Number of snapshots that this member has taken as a follower, while the others served.
+    /// Number of snapshots that this member has taken alone as a follower, while the other members
+    /// continued to serve clients.
     TakenAlone = 913,
     /// Number of snapshots that this member has copied from another one.
     Copied = 914,

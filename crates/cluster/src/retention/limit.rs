@@ -28,8 +28,8 @@ pub(crate) fn oldest_kept(snapshots: &[SnapshotSet], keep: usize) -> Position {
     oldest.map_or(Position(0), |set| set.position)
 }
 
-/// The highest position that the newest snapshots of a quorum have all reached. `newest` has the
-/// position of the newest snapshot of each member for which it is known.
+/// The highest position such that a quorum of members has a snapshot at that position or later.
+/// `newest` has the position of the newest snapshot of each member for which it is known.
 pub(super) fn covered_by_quorum(newest: impl Iterator<Item = Position>, quorum: usize) -> Position {
     let mut positions: Vec<Position> = newest.collect();
     positions.sort_unstable_by(|left, right| right.cmp(left));

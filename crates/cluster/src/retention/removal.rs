@@ -29,7 +29,8 @@ use crate::recording_log::RecordingLog;
 const PURGE_LENGTH_MAX: i64 = 256 << 20;
 /// Longest wait for the archive's signal that it has deleted the files of a request.
 const DELETION_TIMEOUT: Nanos = Nanos::from_secs(10);
-/// Pause after a refusal, whose usual cause is a replay that still needs the data.
+/// Pause after the archive has refused a request. The usual cause is a replay that still needs the
+/// data.
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
 /// A refusal is reported once there were this many in a row.
 const REFUSALS_UNTIL_REPORT: u32 = 60;
@@ -45,7 +46,8 @@ pub(crate) struct Limits {
     pub(crate) snapshots: Position,
     /// Segments of the log that end at this position or before are purged.
     pub(crate) log: Position,
-    /// Whether no snapshot is being taken or copied, so that recording.log names all useful ones.
+    /// True if no snapshot is being taken or copied. Only then may a snapshot that recording.log
+    /// does not name be purged.
     pub(crate) is_quiet: bool,
 }
 
@@ -287,8 +289,9 @@ impl Removal {
     }
 }
 
-/// The base of the last segment that begins at `limit` or before, but at most `length_max` bytes or
-/// one segment after `first_base`. `None` if that is the first segment.
+/// The position at which the log begins after the next purge: the base of the last segment that
+/// begins at `limit` or before. One purge removes at most `length_max` bytes from `first_base` on,
+/// or one segment if that is longer. `None` if no whole segment can be purged.
 fn new_start(
     first_base: i64,
     segment_length: i64,

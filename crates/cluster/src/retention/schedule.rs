@@ -17,9 +17,11 @@ use super::status::Status;
 
 /// How long the leader waits for a follower that can take the snapshot.
 const CHOICE_TIMEOUT: Nanos = Nanos::from_secs(3);
-/// How long the chosen follower may make no progress in the log, until it reaches the request.
+/// The request for a snapshot is an entry in the log. Until the chosen follower has reached that
+/// entry, it may make no progress in the log for at most this long.
 const READING_TIMEOUT: Nanos = Nanos::from_secs(10);
-/// How long the chosen follower may write its snapshot: about 112 GiB at the default rate.
+/// How long the chosen follower may take to write its snapshot. At the default rate, that is enough
+/// for about 112 GiB.
 const WRITING_TIMEOUT: Nanos = Nanos::from_secs(30 * 60);
 /// A follower's snapshot has failed if no quorum has it, and no member was copying for this long.
 const COPY_TIMEOUT: Nanos = Nanos::from_secs(10);
@@ -33,7 +35,7 @@ pub(super) struct Facts<'a> {
     pub(super) log_time: Nanos,
     pub(super) snapshot_time: Option<Nanos>,
     pub(super) own: &'a Status,
-    /// The followers that are in service and send their status.
+    /// The recent statuses of the followers that have completed the election of this term.
     pub(super) followers: &'a [&'a Status],
     pub(super) member_count: usize,
     pub(super) quorum: usize,
@@ -56,7 +58,7 @@ pub(super) enum Decision {
     Ask(MemberId),
     /// The leader no longer waits for this follower, which makes no progress.
     GiveUp(MemberId),
-    /// The snapshot has ended: with its position if a quorum has it.
+    /// The attempt has ended. Contains the position of the snapshot if a quorum has the snapshot.
     Report(Option<Position>),
 }
 
@@ -89,8 +91,8 @@ pub(super) struct Schedule {
     phase: Phase,
     /// The followers that have failed to take the present snapshot.
     failed: Vec<MemberId>,
-    /// The follower that took the last snapshot. It already reads the log from its recording, so it
-    /// is preferred.
+    /// The follower that took the last snapshot. It is preferred, because it has already switched
+    /// from the live log to a replay of its recording, as a follower must for such a snapshot.
     last_follower: Option<MemberId>,
     /// Where the log ended when the last snapshot was due.
     due_position: Position,
@@ -184,7 +186,8 @@ impl Schedule {
                     return Some(Decision::GiveUp(follower));
                 }
             }
-            // The follower has passed the request without a snapshot, or is out of service.
+            // The follower has passed the request without a snapshot, or is in an election, or no
+            // longer sends its status.
             _ => self.on_follower_failed(follower, facts),
         }
         None
@@ -217,8 +220,8 @@ impl Schedule {
         None
     }
 
-    /// Ends the snapshot. The next interval counts from this end, so that the cluster also serves
-    /// between snapshots that take longer than the interval.
+    /// Ends the snapshot. The next interval counts from this end, so that the cluster has time to
+    /// serve clients even if each snapshot takes longer than the interval.
     fn end(&mut self, taken: Option<Position>, facts: &Facts<'_>) -> Decision {
         (self.phase, self.interval_start) = (Phase::Idle, Some(facts.log_time));
         match taken {
@@ -240,7 +243,8 @@ mod tests {
     use super::super::status::tests::status;
     use super::*;
 
-    /// A leader, member 0, whose log ends at 1000. Its requests end there too.
+    /// A leader, member 0, whose log ends at 1000. Its requests for snapshots, which are log
+    /// entries, end at that position too.
     struct Leader {
         schedule: Schedule,
         config: SnapshotConfig,

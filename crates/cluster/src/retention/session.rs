@@ -1,7 +1,9 @@
-//! The session with this member's archive that copies and removes snapshots, and purges the log.
+//! A session with this member's archive. It is used to copy and remove snapshots, and to purge the
+//! log.
 //!
-//! The log has another session. An archive answers the requests of a session in order, and allows
-//! only one listing at a time, so with a shared session an election could wait for a purge.
+//! The recording and replication of the log use another session. An archive answers the requests of
+//! a session in order, and allows only one listing at a time, so with a shared session an election
+//! could wait for a purge.
 
 use archive_client::{ArchiveClient, Config, Connecting, NoCredentials};
 use client::Handle;
@@ -31,7 +33,8 @@ impl Session {
     pub(super) fn open(&mut self, now: Now) {
         if matches!(self.state, State::Closed { retry_at } if retry_at <= now.mono) {
             let (config, credentials) = (self.config.clone(), Box::new(NoCredentials));
-            // The session of the log was opened with the same channels, so they are valid.
+            // An error is ignored: it would mean an invalid channel, but the session of the log was
+            // opened with the same channels.
             if let Ok(connecting) = ArchiveClient::connect(config, credentials, &self.handle, now) {
                 self.state = State::Connecting(Box::new(connecting));
             }

@@ -129,15 +129,15 @@ impl Statuses {
         self.recent(now).any(|received| received.status.wants_status)
     }
 
-    /// The members that are in service in `term`. Only their snapshots are known to belong to the
-    /// log of that term.
+    /// The recent statuses of the members that lead or follow in `term`, and whose election is
+    /// complete. Only their snapshots are known to belong to the log of that term.
     pub(super) fn in_service(&self, term: LeadershipTermId, now: Nanos) -> Vec<&Status> {
         let statuses = self.recent(now).map(|received| &received.status);
         statuses.filter(|status| status.term == Some(term)).collect()
     }
 
-    /// The lowest position from which another member is about to copy the log. Leaves out members
-    /// that make no progress, and members whose log ends before `log_start`: these need a snapshot.
+    /// The lowest position from which another member is about to copy the log. Ignores members that
+    /// make no progress, and members whose log ends before `log_start`: these need a snapshot.
     pub(super) fn lowest_needed(&self, log_start: Position, now: Nanos) -> Option<Position> {
         let progressing = self.recent(now).filter(|it| now < it.progressed_at + PROGRESS_TIMEOUT);
         progressing.map(|it| it.status.recorded).filter(|&end| end >= log_start).min()
@@ -148,7 +148,8 @@ impl Statuses {
 pub(super) mod tests {
     use super::*;
 
-    /// A member in service in term 1, at position 1000, whose newest snapshot is at `snapshot`.
+    /// The status of a member that has completed the election of term 1, and is at position 1000.
+    /// Its newest snapshot is at `snapshot`.
     pub(crate) fn status(member: i32, snapshot: i64) -> Status {
         let set = SnapshotSet {
             term: LeadershipTermId(1),

@@ -41,8 +41,8 @@ pub fn decode(message: &[u8], reserved_value: i64) -> Result<Option<FromService<
     let Some(decoded) = ToModule::decode(message)? else { return Ok(None) };
     let input = match decoded {
         ToModule::SessionMessageHeader(m) => {
-            // The field for the session id has the service id here. The core ignores unknown
-            // services, such as -1.
+            // In a message from a service, the field for the session id holds the service id. The
+            // core ignores unknown services, such as -1.
             let service = i32::try_from(m.cluster_session_id).unwrap_or(-1);
             ServiceInput::Offered {
                 service: ServiceId(service),
@@ -154,9 +154,9 @@ pub fn encode_members(
     encode_into(&message.into(), buffer)
 }
 
-/// A member with the term and end of its log, as it last reported them in an election. The time is
-/// when its last report of any kind arrived, or when `core` last became leader, whichever is later.
-/// Unknown values are -1.
+/// A member with the term and end of its log, as it last reported them in an election.
+/// `time_of_last_append_ns` is when its last report of any kind arrived, or when this member last
+/// became leader, whichever is later. Unknown values are -1.
 fn with_last_report<'a>(member: &'a ClusterMember, core: &Consensus) -> WireMember<'a> {
     let report = core.member_views().find(|(id, ..)| *id == member.id);
     let (reported_log, last_report_at) =

@@ -34,7 +34,7 @@ pub(super) fn entries(set: &SnapshotSet) -> Vec<SnapshotEntry> {
     parts.map(entry).collect()
 }
 
-/// The part of a fetch that this member's archive performs: it replicates the snapshot, and then
+/// A copy of another member's snapshot. This member's archive replicates the snapshot, and then
 /// records the beginning of the new log.
 pub(super) struct Copy {
     source: SourceArchive,
@@ -77,7 +77,7 @@ impl Copy {
             return Err(JoinError::NoRecording { member: source, recording_id: active.id });
         }
         context.progress.bytes_total = originals.iter().map(length).sum();
-        // The copies do not need the position at which the snapshot's leadership term begins.
+        // `term_base` is 0 here, because the replication does not use it.
         let snapshot = |entry| Snapshot { entry, term_base: Position(0) };
         Ok(Self {
             source: archive_of(context, source)?,

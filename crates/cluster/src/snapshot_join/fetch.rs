@@ -19,7 +19,8 @@ pub(crate) enum FetchResult {
     /// The leader still has the part of the log that this member lacks, or the caller has cancelled
     /// the fetch.
     Unnecessary,
-    /// The journal describes a snapshot that is ready for its installation.
+    /// The snapshot is copied and ready to be installed. The journal (the file `snapshot-join.dat`)
+    /// describes it.
     Fetched,
     Failed(JoinError),
 }
@@ -77,7 +78,7 @@ enum Step {
 }
 
 impl Fetch {
-    /// `leader` is the last announcement of the leader.
+    /// `leader` is the last `NewLeadershipTerm` message of the leader.
     pub(crate) const fn new(
         leader: NewLeadershipTerm,
         log_end: Option<Position>,
@@ -172,7 +173,8 @@ impl Fetch {
             return Step::Over(FetchResult::Unnecessary);
         }
         context.progress.begin();
-        // A snapshot at position 0 is the beginning of a log, and has no leadership term.
+        // A snapshot at position 0 is the beginning of a log, and has no leadership term. So the
+        // search accepts only later snapshots.
         let position_min = log.start_position.max(Position(1));
         let leader = self.leader.leader_member_id;
         let search = SnapshotSearch::begin(context, leader, position_min, self.failed_attempts);

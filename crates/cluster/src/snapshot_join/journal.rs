@@ -1,5 +1,7 @@
-//! `snapshot-join.dat`: the state of a join, from the beginning of the copy until the last
-//! recording that the join has left behind is deleted.
+//! `snapshot-join.dat`: the state of a member that joins the cluster from a snapshot of another
+//! member. The member first copies the snapshot, and then installs it by rewriting recording.log.
+//! The file exists from the beginning of the copy until all recordings that are no longer needed
+//! are deleted.
 //!
 //! The file is a sequence of `i64`, then their CRC-32C as `u32`. It has five lists, each of which
 //! begins with the number of its items:

@@ -1,5 +1,6 @@
-//! Finds and deletes the recordings that a join has left behind: incomplete copies, and the log and
-//! the snapshots that the installation has replaced.
+//! Finds and deletes the recordings that remain after a member has joined the cluster from a
+//! snapshot, or has tried to. These are incomplete copies, and the member's old log and snapshots
+//! once the copied snapshot has replaced them.
 
 use archive_client::{ArchiveClient, Deletion, Recording, Request, RequestError};
 use runtime::Now;

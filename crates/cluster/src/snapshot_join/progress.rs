@@ -1,4 +1,5 @@
-//! Shows the progress of a join in counters: see [`wire::cluster::snapshot_join`].
+//! Shows in counters how far this member is in joining the cluster from a snapshot: see
+//! [`wire::cluster::snapshot_join`].
 
 use client::{Counter, CounterTypeId, Handle, Pending};
 use consensus::MemberId;

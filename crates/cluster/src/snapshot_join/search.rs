@@ -17,8 +17,8 @@ pub(crate) struct LeaderSearch {
     leaderless: BTreeSet<MemberId>,
     next_question: Nanos,
     deadline: Nanos,
-    /// Whether the search continues until the deadline even if too many members are leaderless for
-    /// a leader to exist.
+    /// If false, the search ends as soon as so many members are leaderless that no leader can have
+    /// a quorum. If true, it continues, because an election may still produce a leader.
     waits_for_election: bool,
 }
 

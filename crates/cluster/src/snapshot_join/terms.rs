@@ -1,8 +1,9 @@
 //! Asks the leader where each leadership term up to a snapshot begins.
 //!
-//! A member needs these records although its log has no entries of those terms. When it leads
-//! later, its followers compare their term records with these (rule F1 in docs/election.md). If an
-//! old term were missing here, a follower would truncate its log at that term.
+//! A member that joins from the snapshot needs a record (id and base position) for each of these
+//! terms, although its log has no entries of them. When it leads later, its followers compare their
+//! term records with these (rule F1 in docs/election.md). If an old term were missing here, a
+//! follower would truncate its log at that term.
 
 use consensus::{
     CanvassPosition, LeadershipTermId, MemberId, NewLeadershipTerm, PeerMessage, SnapshotSet,
@@ -28,7 +29,7 @@ pub(super) fn ask(context: &mut JoinContext<'_>, member: MemberId, log_term: Lea
         leadership_term_id: log_term,
         follower_member_id: context.settings.own.id,
     });
-    // The message has no field that could be too long.
+    // Encoding cannot fail, because the message has no field that could be too long.
     let _ = context.peers.send_introduced(member, &question, Some(context.introduction));
 }
 

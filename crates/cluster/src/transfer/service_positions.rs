@@ -23,7 +23,8 @@ pub(crate) struct ServicePositions {
 
 impl ServicePositions {
     /// The position of the slowest service; `None` if no service reads the log. Call this only
-    /// while the member is in service in `term`, because all services have joined the log then.
+    /// after the member has completed the election of `term`, because all services have joined the
+    /// log then.
     pub(crate) fn slowest(
         &mut self,
         handle: &Handle,

@@ -58,8 +58,9 @@ impl BallotTimer {
 /// fails.
 pub(crate) fn become_candidate(ctx: &mut Context) -> Election {
     let Some(term) = ctx.votes.candidate().next() else { return canvass::enter(ctx) };
-    // Gives up the membership that this member proposed last. Otherwise that membership would count
-    // as one that may be in force, and this member would need a majority of its members too.
+    // Gives up the membership (set of voting members) that this member proposed last. Otherwise
+    // that membership would count as one that may be in force, and this member would need a
+    // majority of its members too.
     ctx.electorate.membership = None;
     let membership = ctx.membership_in(term);
     if !propose(ctx, membership) {
@@ -111,9 +112,9 @@ pub(crate) fn propose(ctx: &mut Context, membership: Membership) -> bool {
 }
 
 /// Whether this member may vote for the candidate: both are configured with the same members, and
-/// the candidate knows this member's present directory. After its directory was replaced, a member
-/// counts as another one (docs/membership.md). Candidates of Aeron send no membership and are
-/// accepted.
+/// the candidate's membership has the id of this member's present cluster directory. A member whose
+/// directory was replaced, as after the loss of a disk, counts as a different member
+/// (docs/membership.md). Candidates that run Aeron send no membership and are accepted.
 fn may_vote_for(ctx: &Context, candidate: MemberId) -> bool {
     let membership = ctx.members.get(candidate).and_then(Member::membership);
     membership.is_none_or(|it| it.is_of(&ctx.config.members)) && ctx.is_seated_by(candidate)
@@ -161,8 +162,8 @@ pub(crate) fn on_request(ctx: &mut Context, request: &RequestVote) -> Option<Ele
         return None;
     }
     if !may_vote_for(ctx, request.candidate_member_id) {
-        // A canvass position carries an introduction, which names this member's directory. So the
-        // candidate can include that directory in its next proposal.
+        // Answers with a canvass position, because that message carries the id of this member's
+        // directory. The candidate can then include that id in its next proposal.
         let message = ctx.canvass_position();
         ctx.send(request.candidate_member_id, message);
         return None;
@@ -249,7 +250,7 @@ impl CandidateBallot {
             return leader::win(ctx);
         }
         // After the configured election timeout the votes of a quorum are enough. The ballot itself
-        // may last longer, because its length doubles with each failed election.
+        // may last longer than that timeout, because its length doubles with each failed election.
         let (configured, longest) = (ctx.wait(Wait::UnanimousVotes), ctx.wait(Wait::Ballot));
         let is_due = self.timer.has_elapsed(ctx, configured);
         let is_quorum_enough = is_due || ctx.is_successor();

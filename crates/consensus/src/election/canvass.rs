@@ -24,8 +24,8 @@ use crate::waits::{Wait, is_due};
 /// Reports the log of this member and waits for a leader.
 #[derive(Clone, Debug)]
 pub(crate) struct Canvass {
-    /// Before this time, a nomination needs reports of all members. It is in the future only in the
-    /// first canvass after the start of the node.
+    /// Before this time, a nomination needs reports of all members. The time is in the future only
+    /// in the first canvass after the start of the node.
     startup_deadline: Nanos,
     last_sent: Option<Nanos>,
     comparison: Option<TermComparison>,
@@ -273,8 +273,9 @@ impl Canvass {
         if answer_older_leader(ctx, leader, term) {
             return Election::Canvass(self);
         }
-        // The leader's membership does not include this member with its present directory, for
-        // example on a new disk. The leader may begin another election to include this member.
+        // The leader's set of voting members does not include this member with its present cluster
+        // directory, for example because this member's disk was replaced. The leader may begin
+        // another election to include this member.
         if !ctx.is_seated_by(leader) {
             return Election::Canvass(self);
         }
@@ -322,7 +323,7 @@ impl Canvass {
             }
             _ if self.last_sent.is_none_or(|sent| sent < ctx.mono()) => {
                 // Asks for the term after our last one, unless a canvass position was sent in this
-                // pass.
+                // duty cycle.
                 let message = ctx.canvass_position();
                 ctx.send(leader, message);
             }
@@ -356,7 +357,7 @@ impl Canvass {
     }
 }
 
-/// Stores the log term and append position of this member itself.
+/// Stores this member's own log term and append position among the reports of the members.
 fn update_own_log(ctx: &mut Context) {
     let (id, own, now) = (ctx.id(), ctx.own_log(), ctx.mono());
     ctx.members.on_log_report(id, own, now);

@@ -1,8 +1,9 @@
-//! The election states FOLLOWER_LOG_REPLICATION to FOLLOWER_READY, and a follower in service.
+//! The election states FOLLOWER_LOG_REPLICATION to FOLLOWER_READY, and the follower's work after
+//! the election (`Step::Service`).
 //!
 //! A follower stores the record of an older leadership term in recording.log before it copies the
 //! data of that term (rule F2 in docs/election.md). It records the leader's term before it reports
-//! an append position to the leader (F3). Commit positions count only if they come from the
+//! an append position to the leader (F3). It uses commit positions only if they come from the
 //! followed leader, and have reached the base of the leader's term (F4). The base is the log
 //! position at which the term begins.
 
@@ -65,20 +66,20 @@ pub(crate) struct Follower {
     base: Position,
     /// Transport session of the live log.
     log_session_id: i32,
-    /// The end of the leader's log, by the newest announcement of the leader's term.
+    /// The end of the leader's log, according to the newest announcement of the leader's term.
     leader_position: Position,
     /// When the leader's last commit position or announcement of its term arrived.
     last_message_at: Nanos,
-    /// When the leader's host last refused a message to the leader.
+    /// When the leader's host last refused a message because the leader's port was closed.
     refused_at: Option<Nanos>,
-    /// When this member last made progress. Three things count: its recording grew; a message of
-    /// the leader arrived while the recording had all committed entries; an archive action began or
-    /// ended.
+    /// When this member last made progress. It makes progress when its recording grows, when an
+    /// archive action begins or ends, and when a message of the leader arrives while the recording
+    /// has all committed entries.
     last_progress: Nanos,
     /// The last report to the leader: the reported append position, and when it was sent.
     last_report: Option<(Position, Nanos)>,
-    /// An entry of the term was committed, so the leader's membership is settled: see
-    /// [`crate::membership`].
+    /// Whether an entry of the term was committed. The leader's set of voting members has then
+    /// replaced all earlier ones: see [`crate::membership`].
     is_settled: bool,
     pace: Pace,
     step: Step,
@@ -116,7 +117,8 @@ impl Follower {
         self.base
     }
 
-    /// Adds the phase to the fingerprint: its number 8, then its data.
+    /// Adds the phase to the fingerprint by which the model check recognises equivalent states.
+    /// Writes the phase's number, 8, and then its data.
     ///
     /// A fingerprint contains no times, at most whether a timeout has expired. For a follower even
     /// that is left out: in the model check, all timeouts of a member expire together, and that
@@ -296,9 +298,9 @@ impl Follower {
     }
 
     /// Whether this member terminates, and so elects no other leader. That is so if its services
-    /// were asked to terminate. It is also so if this member is in service and its present leader
-    /// has requested a termination. A request of an earlier leader does not count: it may never be
-    /// committed.
+    /// were asked to terminate. It is also so if this member's election is complete and its present
+    /// leader has requested a termination. A request of an earlier leader does not count: it may
+    /// never be committed.
     fn is_ending(&self, ctx: &Context) -> bool {
         let is_requested = |term| term == self.term && matches!(self.step, Step::Service);
         ctx.control.termination.is_some_and(|it| it.deadline.is_some() || is_requested(it.term))
@@ -448,7 +450,8 @@ impl Follower {
     ///
     /// One cause is an image of the log that has ended within a message. The driver keeps the image
     /// until all subscribers have read it, but they cannot read an incomplete message. The member
-    /// then leaves the log, and catches up in the next election.
+    /// then closes its subscription to the log, begins an election, and catches up during that
+    /// election.
     fn is_stuck(&self, ctx: &Context) -> bool {
         let timeout = ctx.wait(Wait::StuckRecording);
         ctx.leadership.commit_position > ctx.log.recorded
@@ -542,7 +545,7 @@ impl Follower {
     fn advance_join(mut self, ctx: &mut Context, timeout: Nanos) -> Election {
         let Step::LogJoin(join) = &mut self.step else { return Election::Follower(self) };
         if *join == Join::Joined {
-            // With rule F3 switched off, the term is recorded only here, as by followers of Aeron.
+            // With rule F3 switched off, the term is recorded only here, as Aeron's followers do.
             let (term, base) = (self.term, self.base);
             if ctx.log.terms.last() < term && !ctx.record_term(term, base) {
                 return Election::Halted;
@@ -555,7 +558,7 @@ impl Follower {
         if is_late { restart(ctx) } else { Election::Follower(self) }
     }
 
-    /// Comes into service, and reports the append position to the leader at once.
+    /// Completes the election, and reports the append position to the leader at once.
     fn complete(mut self, ctx: &mut Context) -> Election {
         self.last_report = None;
         self.step = Step::Service;

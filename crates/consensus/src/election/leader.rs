@@ -1,4 +1,5 @@
-//! The election states LEADER_LOG_REPLICATION to LEADER_READY, and a leader in service.
+//! The election states LEADER_LOG_REPLICATION to LEADER_READY, and the leader's work after the
+//! election. A leader whose election is complete is called "in service" (`Step::Service`).
 //!
 //! A new leader records its term before it announces the term or creates the log's publication
 //! (rule L1 in docs/election.md). It counts only followers that have recorded this term. It commits
@@ -58,17 +59,18 @@ pub(crate) struct Leader {
     announces_own_term: bool,
     /// The record of the term is on disk, so this member counts towards the quorum.
     is_durable: bool,
-    /// Up to where a quorum has recorded the log, by the last reports.
+    /// Up to where a quorum has recorded the log, according to the last reports.
     quorum_position: Position,
     last_term_sent: Option<Nanos>,
     last_commit_sent: Option<Nanos>,
     /// The commit position when the quorum position last fell below it. The counter `quorum_fell`
     /// counts only one fall for each commit position.
     quorum_fell_at: Option<Position>,
-    /// An entry of the term was committed, so this leader's membership is settled: see
-    /// [`crate::membership`].
+    /// Whether an entry of the term was committed. This leader's membership (set of voting members)
+    /// has then replaced all earlier ones: see [`crate::membership`].
     is_settled: bool,
-    /// When this leader came into service. Until then, when it won the election.
+    /// When this leader completed its election. Until then, this is the time at which it won the
+    /// ballot.
     served_since: Nanos,
     /// The progress of each follower in its last catch-up.
     paces: BTreeMap<MemberId, Pace>,
@@ -121,9 +123,9 @@ impl Leader {
     /// number 7, then its data.
     ///
     /// Quorum positions that have the same effect give the same fingerprint. The positions below
-    /// the base are one such group, except in fine steps of the model check and in tests that
-    /// switch off rules. In service, the positions from the base to the commit position are a
-    /// second group.
+    /// the base are one such group, except when the model check runs one event per step (`--fine`),
+    /// and in tests that switch off rules. After the election, the positions from the base to the
+    /// commit position are a second group.
     pub(crate) fn fingerprint(&self, ctx: &Context, writer: &mut FingerprintWriter<'_>) {
         let Self {
             base,
@@ -144,8 +146,8 @@ impl Leader {
         writer.position(*base);
         writer.maybe_term((!announces_own).then_some(*previous));
         writer.flag(*is_durable);
-        // Positions below the base differ in their effect in two cases: in fine steps of the model
-        // check (docs/model-check.md), and in tests that switch off rules.
+        // Positions below the base differ in their effect in two cases: when the model check runs
+        // one event per step (docs/model-check.md), and in tests that switch off rules.
         let with_low_positions =
             writer.with_waits || ctx.config.rules != crate::config::Rules::default();
         let floor = if self.is_in_service() { ctx.log.committed() } else { Position(0) };
@@ -289,7 +291,8 @@ impl Leader {
             return self.send_term(ctx, Some(id), report.log_leadership_term_id.min(term));
         }
         if ctx.is_newcomer(id) {
-            // The member has a new directory. It counts for no quorum before the next election.
+            // The member has started with an empty cluster directory, as after the loss of a disk.
+            // It does not count towards any quorum until the next election.
             if let Some(member) = ctx.members.get_mut(id) {
                 member.newcomer_at = Some(now);
             }
@@ -304,7 +307,7 @@ impl Leader {
         if is_of_term || !rules.l3_readiness_of_recorded_term {
             member.ready_position = Some(report.log_position);
         }
-        // A member in a canvass has left the log, and with it the catch-up.
+        // A member in a canvass has closed its subscription to the log, so its catch-up is stopped.
         if member.catchup.take().is_some() {
             ctx.out.archive(ArchiveAction::StopCatchup { member: id });
         }
@@ -386,7 +389,7 @@ impl Leader {
                 }
             }
             Step::Joining { is_sent: true } if ctx.state.services.is_joined() => {
-                // Already recorded, unless a test has switched off L1.
+                // The term is already recorded, unless a test has switched off L1.
                 let (term, base) = (ctx.leadership.term, self.base);
                 if !ctx.record_term(term, base) {
                     return Election::Halted;
@@ -404,8 +407,9 @@ impl Leader {
         Election::Leader(self)
     }
 
-    /// Whether to begin an election, so that a member with a new directory can take part. A leader
-    /// that has just come into service first gives the followers time to report.
+    /// Whether to begin an election, so that a member that has started with an empty cluster
+    /// directory can take part. A leader that has just completed its election first gives the
+    /// followers time to report.
     fn is_newcomer_due(&self, ctx: &Context) -> bool {
         self.is_in_service()
             && self.served_since + ctx.wait(Wait::Heartbeat) <= ctx.mono()
@@ -473,7 +477,7 @@ impl Leader {
         }
     }
 
-    /// When the next heartbeat or commit position is due; `None` before this leader is in service.
+    /// When the next heartbeat or commit position is due; `None` until the election is complete.
     pub(crate) fn tick_due(&self, ctx: &Context) -> Option<Nanos> {
         let interval = ctx.wait(Wait::HeartbeatInterval);
         let heartbeat = self.last_commit_sent.map_or_else(|| ctx.mono(), |last| last + interval);
@@ -492,7 +496,7 @@ impl Leader {
         }
     }
 
-    /// The commit position for the followers. While this leader is in service, the position never
+    /// The commit position for the followers. Once the election is complete, the position never
     /// falls. During the election it is the quorum position, which may fall.
     fn announced_commit(&self, ctx: &Context) -> Position {
         if self.is_in_service() {

@@ -17,10 +17,10 @@ pub(crate) struct Nominate {
 }
 
 impl Nominate {
-    /// `last_sent` is when this member last reported its log. Unless that was in this pass, this
-    /// member reports its log again at once. A peer may have entered the canvass since the last
-    /// report, and such a peer needs the reports of other members to become a candidate. That peer
-    /// may even be the one that should become candidate first: see `Waits::nomination_delay`.
+    /// `last_sent` is when this member last reported its log. Unless that was in this duty cycle,
+    /// this member reports its log again at once. A peer may have entered the canvass since the
+    /// last report, and such a peer needs the reports of other members to become a candidate. That
+    /// peer may even be the one that should become candidate first: see `Waits::nomination_delay`.
     pub(crate) fn new(at: Nanos, last_sent: Option<Nanos>, now: Nanos) -> Self {
         Self { at, last_sent: last_sent.filter(|&sent| sent == now) }
     }
@@ -30,8 +30,8 @@ impl Nominate {
             Input::Peer(PeerMessage::RequestVote(m)) => {
                 ballot::on_request(ctx, m).unwrap_or(Election::Nominate(self))
             }
-            // This member may follow the leader if neither this member's log nor its votes for
-            // other candidates have a higher term.
+            // This member may follow the leader unless it has a higher term in its log, or has
+            // voted for another candidate in a higher term.
             Input::Peer(PeerMessage::NewLeadershipTerm(m))
                 if m.leadership_term_id >= ctx.log.terms.last()
                     && m.leadership_term_id >= ctx.votes.promised() =>

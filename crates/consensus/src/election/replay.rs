@@ -18,8 +18,8 @@ pub(crate) enum ReplayProgress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Waits until the services have acknowledged all earlier requests, and all requested records
-    /// are durable.
+    /// Waits until the services have acknowledged all earlier requests, and all requested writes to
+    /// the member's state files are durable.
     Waiting,
     /// Waits until the module has an image of the replay.
     Opening,
@@ -41,8 +41,9 @@ impl Replay {
         Self { to, step: Step::Waiting }
     }
 
-    /// Adds the replay to the fingerprint of the core's state: see `fingerprint.rs`. The first word
-    /// is always 1, which distinguishes a replay from the other steps of a leader or follower.
+    /// Adds the replay to the fingerprint by which the model check recognises equivalent states:
+    /// see `fingerprint.rs`. The first word is always 1, which distinguishes a replay from the
+    /// other steps of a leader or follower.
     pub(crate) fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
         let Self { to, step } = self;
         writer.word(1);

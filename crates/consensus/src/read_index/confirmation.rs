@@ -27,7 +27,8 @@ pub(super) struct Confirmations {
     last_round: (i64, Nanos),
     /// The highest round that each follower has confirmed.
     confirmed: Vec<(Seat, i64)>,
-    /// The members that confirm one request. A field only to avoid allocations.
+    /// The members that confirm one request. This is a field only to avoid an allocation for each
+    /// request.
     supporters: Vec<Seat>,
 }
 

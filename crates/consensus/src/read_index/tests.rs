@@ -94,7 +94,8 @@ impl Cluster {
         count
     }
 
-    /// Queries, elections and restarts, while messages are lost, repeated and reordered.
+    /// Runs random queries, elections and restarts, while messages are lost, repeated and
+    /// reordered.
     fn run_randomly(&mut self, seed: u64) {
         let (mut random, size) = (Random::new(seed), self.members.len());
         let mut below = |bound: usize| random.below(bound as i64) as usize;
@@ -155,7 +156,8 @@ fn queries_that_arrive_together_share_one_request_and_one_round() {
 fn a_member_with_a_new_directory_confirms_nothing() {
     let mut cluster = Cluster::new(3);
     cluster.elect(&[1, 2]);
-    // Member 2 has forgotten its vote, and follows the deposed leader.
+    // Member 2 has lost its disk and starts with an empty directory. So it has forgotten its vote,
+    // and follows the deposed leader.
     let replaced = &mut cluster.members[2];
     (replaced.seat.incarnation, replaced.term, replaced.leader) = (Incarnation(99), 0, 0);
     for id in [0, 2] {

@@ -9,7 +9,8 @@ use crate::election::{Election, canvass};
 use crate::message::NewLeadershipTerm;
 use crate::waits::Pace;
 
-/// Follows a leader whose term table agrees with that of this member.
+/// Follows a leader whose term table agrees with that of this member. A term table lists the
+/// leadership terms of a log, each with its base: the log position at which the term begins.
 ///
 /// If this member lacks older terms, it copies them one at a time. It stores the record of a term
 /// before it copies the data of that term (rule F2 in docs/election.md). After each copy the member

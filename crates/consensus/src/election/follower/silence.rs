@@ -15,11 +15,11 @@ impl Follower {
     /// Whether a canvass position of the leader means that the leader no longer leads.
     ///
     /// Members send canvass positions in elections, so the leader has probably begun one. But a
-    /// leader in service also sends them, to leaders of older terms (rule V3 in docs/election.md).
-    /// If this member led an older term, such a message may arrive late, when this member already
-    /// follows the sender. So a canvass position counts only if the leader has sent no heartbeats
-    /// for a while. It never counts if its `log_term` is below the leader's term: it was then sent
-    /// before the leader won that term.
+    /// leader that still leads also sends them, as its answer to leaders of older terms (rule V3 in
+    /// docs/election.md). If this member led an older term, such a message may arrive late, when
+    /// this member already follows the sender. So the result is true only if the leader has also
+    /// sent no heartbeats for a while. It is always false if the message's `log_term` is below the
+    /// leader's term: the message was then sent before the leader won that term.
     pub(super) fn has_leader_left(&self, ctx: &Context, log_term: LeadershipTermId) -> bool {
         let timeout = ctx.wait(Wait::LeaderInDoubt);
         log_term >= self.term && self.last_message_at + timeout <= ctx.mono()
@@ -41,8 +41,8 @@ impl Follower {
         }
         let wait = match self.is_leader_refused(ctx) {
             false => Wait::Heartbeat,
-            // This member has left the same term before because of a refusal, but the leader was
-            // still running.
+            // An earlier refusal has already made this member begin an election in this term, but
+            // the leader was still running.
             true if ctx.leadership.refused_term == Some(self.term) => Wait::RefusedRunningLeader,
             true => Wait::RefusedLeader,
         };
@@ -50,7 +50,8 @@ impl Follower {
     }
 
     /// When the next report of the append position is due, or when this member begins an election
-    /// because the leader is silent, whichever is earlier. `None` before this member is in service.
+    /// because the leader is silent, whichever is earlier. `None` until this member's election is
+    /// complete.
     pub(crate) fn tick_due(&self, ctx: &Context) -> Option<Nanos> {
         let interval = ctx.wait(Wait::HeartbeatInterval);
         let report = self.last_report.map_or_else(|| ctx.mono(), |(_, last)| last + interval);
