@@ -17,14 +17,14 @@ pub struct DriverDirectory {
     pub remark: Option<String>,
 }
 
-/// The driver's directory of a node if it is on disk.
+/// The path of a node's driver directory if that directory is on disk.
 #[must_use]
 pub fn on_disk(node: &Path) -> PathBuf {
     node.join("aeron")
 }
 
-/// The driver's directory of a node if it is in shared memory. The name contains a hash of `node`,
-/// so that each node has its own directory.
+/// The path of a node's driver directory if that directory is in shared memory. The name contains a
+/// hash of `node`, so that each node has its own directory.
 ///
 /// `node` is the absolute path of the node's directory.
 #[must_use]

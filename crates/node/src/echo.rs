@@ -105,8 +105,9 @@ impl ClusteredService for EchoService {
             // stored answer. The service counts the message and sends it back.
             Admission::Reply(_) | Admission::Ignore => {
                 self.count(cluster);
-                // A client of the first version becomes known with its message 1. So a message of
-                // an unknown client probably only looks numbered, and is sent back unchanged.
+                // A client of the first version becomes known when it sends message number 1. So a
+                // message from an unknown client probably looks numbered only by chance, and is
+                // sent back unchanged.
                 let is_known = |client| deduplication.is_known(client);
                 match unmarked.filter(|(header, _)| is_known(header.client)) {
                     Some((header, payload)) => {
@@ -159,8 +160,8 @@ fn answer_of(header: RequestHeader, payload: &[u8]) -> Vec<u8> {
     [&answer.encode()[..], payload].concat()
 }
 
-/// Whether a stored answer belongs to this message of the first version. A message that only looks
-/// numbered may have the client and number of an earlier one, but another payload.
+/// Whether a stored answer belongs to this message, whose header is of the first version. A message
+/// that only looks numbered may have the client and number of an earlier one, but another payload.
 fn is_answer(answer: &[u8], message: &[u8]) -> bool {
     let unmarked = RequestHeader::decode_unmarked(message);
     unmarked.is_some_and(|(header, payload)| answer == answer_of(header, payload))
@@ -246,8 +247,8 @@ mod tests {
         for message in [message(1, 0), message(1, 0), message(2, 1), message(1, 0)] {
             cluster.message(1, &message);
         }
-        // The epoch, two equal answers to message 1, and the answer to message 2. Message 2 has
-        // acknowledged the answer to message 1, so the last repetition gets none.
+        // The service has sent the epoch, two equal answers to message 1, and the answer to message
+        // 2. Message 2 has acknowledged the answer to message 1, so the last repetition gets none.
         assert_eq!(cluster.sent.len(), 4);
         assert_eq!(cluster.sent[1], cluster.sent[2]);
         assert_eq!(cluster.gauge(GAUGE), Some(2));

@@ -10,8 +10,8 @@
 //! leader first waits for members that do not answer, and then writes its last records. If any part
 //! ends in another way, the node ends and reports an error.
 //!
-//! Services can also run in processes of their own. In a node that has only such services, the
-//! consensus module starts again when one of them ends (`restarting_module.rs`).
+//! Services can also run in processes of their own. If a node has only such services and one of
+//! them ends, the node keeps running and restarts its consensus module (`restarting_module.rs`).
 //!
 //! To step a part means to call its `Agent::do_work` once. The *vital* parts are driver, archive
 //! and consensus module. Other members and clients depend on them, so they must not wait for a busy
@@ -33,8 +33,9 @@ use crate::restarting_module::{ModuleLauncher, RestartingModule, SharedAuthentic
 /// last messages in these passes. The limit ends the passes if clients keep the driver busy.
 const FINAL_PASSES_MAX: usize = 64;
 
-/// How long the module may take to end after the termination timeout. Until that timeout a leader
-/// waits for other members. Then the module syncs its last records and closes its client.
+/// How long the module may take to end after the termination timeout. A leader waits for other
+/// members until that timeout expires. Then the module syncs its last records and closes its
+/// client.
 const MODULE_CLOSING_TIME: Nanos = Nanos::from_secs(5);
 
 /// Why a node could not be launched. The parts that were already launched are closed again.
@@ -129,9 +130,9 @@ pub fn launch(
     let mut driver = driver::launch(config.driver, ports, now)?;
     let mut archive = config.archive;
     // With less free space than the threshold, the module refuses new sessions. With less than a
-    // quarter of the threshold, the module stops. Until then the archive must still start
-    // recordings, or the next election would end the cluster. So the archive's threshold is a
-    // quarter of the module's.
+    // quarter of the threshold, the module stops. As long as the module runs, the archive must be
+    // able to start recordings, or the next election would end the cluster. So the archive's
+    // threshold is a quarter of the module's.
     archive.storage.low_storage_space_threshold /= 4;
     let archive_authenticator = archive.access.authenticator();
     let archive = archive::launch(archive, archive_client, archive_authenticator, ports, now);
@@ -201,8 +202,9 @@ impl NodeAgents {
     }
 }
 
-/// The consensus module as a part of the node. After a service has ended, the module starts again
-/// only if the node has no containers, because containers end together with the module.
+/// The consensus module as a part of the node. If a service in another process ends, the module is
+/// restarted, but only in a node without containers of its own. Such containers would end together
+/// with the module.
 fn module_part(
     module: ConsensusModule,
     launcher: ModuleLauncher,
@@ -231,7 +233,8 @@ enum PartKind {
     Driver,
     Archive,
     Module,
-    /// The agent that makes the copies of a standby, which has no consensus module.
+    /// In a standby, the agent that copies the cluster's log and snapshots. A standby has no
+    /// consensus module.
     Standby,
     Container,
 }
@@ -420,8 +423,8 @@ impl Agent for Node {
     }
 
     fn is_called(&self) -> bool {
-        // Requests of clients come only to the driver's conductor, the part that reports a number
-        // of clients.
+        // Checks whether a client's request is waiting. Only the driver's conductor gets such
+        // requests. It is the only part whose `clients` returns a number.
         let vital = self.shared.lock();
         let mut parts = vital.parts.iter().filter(|part| part.agent.clients().is_some());
         parts.any(|part| part.agent.is_called())
@@ -429,7 +432,7 @@ impl Agent for Node {
 
     fn on_close(&mut self, now: Now) {
         self.services.iter_mut().rev().for_each(|part| part.close(now));
-        // Counts as a pass, so that `Relief` stops.
+        // Begins a new pass, because `Relief` then stops stepping the parts.
         let mut vital = self.shared.begin_pass();
         let (mut driver, others): (Vec<_>, Vec<_>) =
             vital.parts.iter_mut().partition(|part| part.kind == PartKind::Driver);

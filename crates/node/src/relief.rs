@@ -19,7 +19,7 @@ use runtime::{Halt, Now, Work};
 use crate::node::Part;
 
 /// The parts that must not wait for a service: driver, archive and consensus module. If the driver
-/// and the archive have threads of their own, this holds only the consensus module.
+/// and the archive have threads of their own, `parts` contains only the consensus module.
 pub(crate) struct Vital {
     pub(crate) parts: Vec<Part>,
     /// Set if a part halted while [`Relief`] stepped it: index of the part, and its result.

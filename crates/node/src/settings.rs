@@ -40,8 +40,8 @@ pub enum Profile {
     /// are short, and a failed leader is replaced in well under a second.
     #[default]
     Safe,
-    /// `aeron-defaults` in configurations: nothing is synced, and a failed leader is replaced after
-    /// ten seconds.
+    /// Called `aeron-defaults` in configurations. Nothing is synced, and a failed leader is
+    /// replaced after ten seconds.
     Reference,
 }
 
@@ -63,9 +63,9 @@ pub enum Idle {
     /// no CPU time.
     #[default]
     Wait,
-    /// `eager-wait` in configurations: like `Wait`, but sleeps after fewer passes without work.
-    /// That gives more throughput on few cores, but delays messages through shared memory more
-    /// often.
+    /// Called `eager-wait` in configurations. Works like `Wait`, but sleeps after fewer passes
+    /// without work. That gives more throughput on few cores, but delays messages through shared
+    /// memory more often.
     Rest,
     /// Spins, then yields, then sleeps for increasing times.
     Backoff,
@@ -170,8 +170,9 @@ pub struct Settings {
     /// length limits the longest message: see docs/node.md, "Longest message".
     pub term_length: Option<i32>,
     /// Names of the services that the node runs, in the order of their ids. An empty name stands
-    /// for the default name. If the property `aeron.cluster.service.count` exceeds their number, or
-    /// the list is empty, the node waits for services in processes of their own.
+    /// for the default name. If the property `aeron.cluster.service.count` exceeds the length of
+    /// this list, or the list is empty, the node waits for the missing services to connect from
+    /// other processes.
     pub services: Vec<String>,
     /// Options of any part, as property name and value. They override the options that follow from
     /// the other fields.
@@ -298,9 +299,9 @@ impl Settings {
         config.driver.terms.term_length = network;
         config.driver.terms.ipc_term_length = log;
         config.cluster.channels.log_channel = format!("aeron:udp?term-length={log}");
-        // Two terms in each segment, but at most 1 GiB, the longest segment. An archive that syncs
-        // fills each new segment with zeros in advance, which would take long if the segments were
-        // much longer than the terms.
+        // A segment holds two terms, but is at most 1 GiB long, the limit for segments. An archive
+        // that syncs fills each new segment with zeros in advance, which would take long if the
+        // segments were much longer than the terms.
         config.archive.storage.segment_file_length = log.saturating_mul(2).min(1 << 30);
         Ok(())
     }

@@ -9,9 +9,9 @@ use crate::backup::{self, BackupLaunchError};
 use crate::config::Config;
 use crate::node::Node;
 
-/// How long a standby waits after an error before it asks the next member. The time is short
-/// because each election interrupts the copying of the log, and the services lag behind until the
-/// copying continues.
+/// How long a standby waits after an error before it tries to copy from the next member. The time
+/// is short because each election interrupts the copying of the log, and the services lag behind
+/// until the copying continues.
 const COOL_DOWN: Nanos = Nanos::from_millis(500);
 
 /// Why a standby could not be launched. The parts that were already launched are closed again.
@@ -29,7 +29,8 @@ pub enum StandbyLaunchError {
     /// An entry of the members' endpoints is invalid.
     #[error("member endpoint '{0}': expected host:port, the consensus endpoint of a member")]
     Endpoint(String),
-    /// Driver, archive or the agent that makes the copies could not be launched.
+    /// The driver, the archive or the agent that copies the log and snapshots could not be
+    /// launched.
     #[error(transparent)]
     Backup(#[from] BackupLaunchError),
     /// The container of a service could not be launched.

@@ -158,8 +158,8 @@ impl OrderBook {
         Ok(())
     }
 
-    /// Sets the count of arrivals from a snapshot. The restored orders do not always show it: the
-    /// last order that arrived may have traded in full, or been cancelled.
+    /// Sets the count of arrivals from a snapshot. The count cannot be derived from the restored
+    /// orders: the last order that arrived may have traded in full, or been cancelled.
     pub fn restore_arrivals(&mut self, arrivals: u64) {
         self.arrivals = self.arrivals.max(arrivals);
     }

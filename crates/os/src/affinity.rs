@@ -34,7 +34,8 @@ pub fn check(cpu: usize) -> io::Result<()> {
 }
 
 /// Returns a function that undoes inherited pinning. A parent thread calls `unpinner`, and its new
-/// thread calls the result first. The result does nothing if the parent is not pinned.
+/// thread calls the returned function first. That function does nothing if the parent is not
+/// pinned.
 pub(crate) fn unpinner() -> impl FnOnce() + Send {
     let cpus = CPUS_BEFORE_PINNING.with_borrow(Clone::clone);
     move || {

@@ -16,8 +16,8 @@ use runtime::network::Network;
 
 use crate::{affinity, event_log};
 
-/// Smallest length of a page in bytes: one access in each block of this length loads all pages of a
-/// mapping.
+/// Smallest length of a page in bytes. To load all pages of a mapping, it is enough to access each
+/// block of this length once.
 const PAGE_LENGTH: usize = 4_096;
 /// Blocks are reserved for a new segment of a recording only if the free space is at least this
 /// many times the segment's length. With less free space, other files may need the blocks sooner.
@@ -219,7 +219,7 @@ fn create_zeroed(files: &dyn Files, path: &Path, length: u64, sync: bool) -> io:
             .and_then(|()| file.sync(SyncKind::All))
             .and_then(|()| path.parent().map_or(Ok(()), |parent| files.sync_directory(parent)))
     } else if has_ample_space(files, path, length) {
-        // Recording into reserved blocks takes a tenth less time than into a sparse file.
+        // Recording into reserved blocks takes 10% less time than recording into a sparse file.
         file.reserve(length)
     } else {
         file.set_length(length)

@@ -68,7 +68,7 @@ fn read(clock: libc::clockid_t) -> i64 {
     // SAFETY: the pointer is valid for a write of a timespec.
     let result = unsafe { libc::clock_gettime(clock, time.as_mut_ptr()) };
     assert_eq!(result, 0, "clock {clock} cannot be read");
-    // SAFETY: zeroed bytes are a timespec, and so is what the call wrote.
+    // SAFETY: the timespec is valid, whether it is still zeroed or was written by the call.
     let time = unsafe { time.assume_init() };
     #[allow(clippy::useless_conversion)] // Both are 64 bits wide here, but not on every target.
     let (seconds, nanos) = (i64::from(time.tv_sec), i64::from(time.tv_nsec));

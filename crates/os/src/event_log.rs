@@ -41,16 +41,17 @@ pub struct EventLogWriter {
     end: Receiver<()>,
 }
 
-/// Starts the event log of this process, for the agents whose ports [`crate::ports`] creates
-/// afterwards. So call this before you launch a driver, an archive or a node. From then on, SIGUSR1
-/// switches the log on and off. A program that launches one node after another calls this before
-/// each of them.
+/// Starts the event log of this process, which agents reach through the result of [`crate::ports`].
+/// Only results that are created afterwards have this log. So call this before you launch a driver,
+/// an archive or a node. From then on, SIGUSR1 switches the log on and off. A program that launches
+/// one node after another calls this before each of them.
 ///
 /// # Errors
 /// The file in the options cannot be opened, or the system provides no thread or no signal handler.
 pub fn start(options: &EventOptions) -> io::Result<EventLogWriter> {
     let target: Box<dyn Write + Send> = match &options.file {
-        // As in Aeron. Scripts may take any output on standard error for a failure.
+        // Uses standard output, as Aeron does. Scripts may treat output on standard error as a
+        // failure.
         None => Box::new(io::stdout()),
         Some(path) => {
             // Only the user of the process can read the file, like the other files of a node.

@@ -315,8 +315,8 @@ impl File for OsFile {
         }
         let before = self.length()?;
         if fallocate(&self.0, length).is_err() {
-            // Frees any blocks that `fallocate` reserved before it failed. This function does not
-            // return that error: see `File::reserve`.
+            // Frees any blocks that `fallocate` reserved before it failed. The error of `fallocate`
+            // is ignored: see `File::reserve`.
             self.0.set_len(before.min(length))?;
         }
         self.0.set_len(length)
@@ -331,8 +331,8 @@ impl File for OsFile {
         Ok(EpochNanos(metadata.mtime().saturating_mul(1_000_000_000) + metadata.mtime_nsec()))
     }
 
-    // The system calls in the next two functions do not report errors of earlier writes, so the
-    // next sync still reports these errors.
+    // The system calls in the next two functions do not report errors of earlier writes, so they do
+    // not clear these errors either. The next sync still reports them.
     #[cfg(target_os = "linux")]
     fn begin_writing(&self, range: Range<u64>) {
         let Some((offset, length)) = offset_and_length(range) else { return };

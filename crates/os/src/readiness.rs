@@ -40,7 +40,8 @@ pub(crate) struct Readiness {
     /// For each slot, the number of the last `epoll` call that found its socket readable. Unread
     /// sockets stay readable, so each call reports all of them, whichever thread makes the call.
     ready_at: Box<[AtomicU64]>,
-    /// The number of the last call after which all sockets count as readable.
+    /// The number of the last `epoll` call that failed or had too many sockets to report. After
+    /// such a call, all sockets count as readable.
     all_ready_at: AtomicU64,
     /// Number of `epoll` calls so far.
     epoll_calls: AtomicU64,
@@ -88,8 +89,8 @@ impl Readiness {
         let mut events = [libc::epoll_event { events: 0, u64: 0 }; EVENTS_MAX];
         let (first, length) = (events.as_mut_ptr(), EVENTS_MAX as libc::c_int);
         let (epoll, no_mask) = (self.epoll.as_raw_fd(), ptr::null::<libc::sigset_t>());
-        // A bare system call: the library function also makes the thread cancellable, which can
-        // take a third of the time of the call. Coracle cancels no threads.
+        // Makes the system call directly. The C library's wrapper also makes the thread
+        // cancellable, which can take a third of the time of the call. Coracle cancels no threads.
         // SAFETY: the event array is valid for writes of its length, and no mask is given.
         let count = unsafe {
             libc::syscall(libc::SYS_epoll_pwait, epoll, first, length, 0, no_mask, 0_usize)
@@ -272,7 +273,8 @@ mod tests {
         let (socket, mut watch) = watched(&readiness);
         assert!(!silent.should_read() && !watch.should_read());
         socket.send_to(&[1], socket.local_addr().unwrap()).unwrap();
-        // The first poll may use a result from before the datagram. The second one must not.
+        // The first poll may use an `epoll` result from before the datagram arrived. The second one
+        // must not.
         assert!(watch.should_read() || watch.should_read());
     }
 

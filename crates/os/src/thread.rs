@@ -126,9 +126,9 @@ pub fn run(
     Halt::Terminated
 }
 
-/// Idles until there may be work for an agent without clients, or until `due`. Until a new client
-/// sends a request, such an agent gets work only from sockets, finished background jobs and
-/// deadlines.
+/// Idles until there may be work for an agent without clients, or until `due`. Clients are the
+/// programs that use a driver through shared memory. Until a new client sends a request, such an
+/// agent gets work only from sockets, finished background jobs and deadlines.
 ///
 /// The agent is not polled meanwhile: on few cores, that would take CPU time and cache lines from
 /// busy threads.

@@ -86,8 +86,8 @@ impl Network for OsNetwork {
 
     fn default_buffer_lengths(&self) -> io::Result<BufferLengths> {
         let socket = socket2::Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
-        // Not halved, unlike in `buffer_lengths`: Linux reports twice the length of a buffer only
-        // if the length was set.
+        // Unlike `buffer_lengths`, this function does not halve the lengths. Linux reports twice
+        // the length of a buffer only if the length was set.
         Ok(BufferLengths { send: socket.send_buffer_size()?, receive: socket.recv_buffer_size()? })
     }
 
@@ -349,8 +349,8 @@ pub(crate) fn fault_class(error: &io::Error) -> FaultClass {
     }
 }
 
-/// Replaces the wait for sockets by a sleep of at most a millisecond. The real wait, in
-/// `readiness.rs`, uses `epoll`, which most other systems lack.
+/// On systems other than Linux, sleeps for at most a millisecond instead of waiting for sockets.
+/// The Linux version in `readiness.rs` uses `epoll`, which most other systems lack.
 #[cfg(not(target_os = "linux"))]
 struct Readiness;
 

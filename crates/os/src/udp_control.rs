@@ -1,5 +1,5 @@
-//! Control messages: values that the kernel gets with a message to send, or returns with a received
-//! one.
+//! Control messages (`cmsg(3)`): extra values that are passed to the kernel when a message is sent,
+//! or that the kernel returns when a message is received.
 
 use std::mem;
 
@@ -20,9 +20,9 @@ impl<T> Control<T> {
 }
 
 impl Control<libc::c_int> {
-    /// The length of the datagrams that the kernel joined into a message (UDP_GRO), if it did.
-    /// Before each call that receives, the caller must set `cmsg_len` to 0, because the kernel sets
-    /// it only if it joins datagrams.
+    /// If the kernel joined several datagrams into the message (UDP_GRO), returns the length of one
+    /// datagram. Before each call that receives, the caller must set `cmsg_len` to 0, because the
+    /// kernel sets it only if it joins datagrams.
     pub(crate) fn segment_length(&self) -> Option<usize> {
         let has_segment_length = self.header.cmsg_len >= Self::LENGTH as _
             && self.header.cmsg_level == libc::IPPROTO_UDP
@@ -50,8 +50,8 @@ impl TimedControls {
     /// [`TimedControls::values`] reads control messages until it finds zeros.
     pub(crate) const EMPTY: Self = Self([0; 56]);
 
-    /// The length of the datagrams that the kernel joined into the message, if it did, and when it
-    /// received them.
+    /// Returns two values. The first is the length of one datagram, if the kernel joined several
+    /// into the message. The second is the time at which the kernel received the message.
     pub(crate) fn values(&self) -> (Option<usize>, Option<EpochNanos>) {
         let (mut segment_length, mut received) = (None, None);
         let mut rest = &self.0[..];

@@ -1,5 +1,5 @@
-//! Sockets that pass many datagrams per system call, and several of equal length as one segmented
-//! message (UDP GSO and GRO).
+//! Sockets that pass many datagrams per system call. Several datagrams of equal length are passed
+//! as one segmented message (UDP GSO and GRO).
 //!
 //! When sending, consecutive datagrams of equal length for one destination become one message. The
 //! last datagram may be shorter. The kernel or the network card cuts the message into datagrams
@@ -33,8 +33,8 @@ use crate::udp_plain::{DATAGRAM_LENGTH_MAX, SocketInfo};
 
 /// Maximum number of messages received by one call.
 const RECEIVE_BATCH: usize = 8;
-/// Maximum number of long messages received by one call: so few that they are still in the
-/// processor's cache when they are handled.
+/// Maximum number of long messages received by one call. The number is small, so that the messages
+/// are still in the processor's cache when they are handled.
 const RECEIVE_BATCH_LONG: usize = 2;
 /// A message of at least this length in bytes is long: the kernel joined it from many datagrams.
 const LONG_MESSAGE_LENGTH: usize = 16 << 10;
@@ -88,9 +88,9 @@ pub(crate) struct BatchSocket {
     /// datagram then mostly comes alone.
     batch: usize,
     /// Whether messages may be left in the socket. True if the last call requested several messages
-    /// and got all of them. A request for one message does not count, because such a message mostly
-    /// comes alone. Also true if an error other than [`FaultClass::RetryLater`] ended the read
-    /// after some messages.
+    /// and got all of them. A successful request for only one message does not set it, because that
+    /// message mostly comes alone. It is also true if an error other than
+    /// [`FaultClass::RetryLater`] ended the read after some messages.
     has_more: bool,
     /// Whether the kernel returns the time at which it received each message.
     is_timed: bool,
@@ -359,8 +359,8 @@ impl ReceiveScratch {
             let message = &mut self.messages[0];
             let (socket, header) = (socket.as_raw_fd(), &raw mut message.msg_hdr);
             // SAFETY: the message points to memory of this scratch, valid for writes of the lengths
-            // given; `self` is borrowed until the call ends. A bare system call, because it costs
-            // less: the comment at `epoll_pwait` in `readiness.rs` gives the reason.
+            // given; `self` is borrowed until the call ends. The system call is made directly,
+            // because the C library's wrapper spends time on making the thread cancellable.
             let length = unsafe { libc::syscall(libc::SYS_recvmsg, socket, header, 0) };
             let length = libc::c_uint::try_from(length).map_err(|_| io::Error::last_os_error())?;
             message.msg_len = length;
@@ -558,15 +558,16 @@ impl SendScratch {
         }
         if let [run] = &*self.runs {
             let message = &raw const self.messages[0].msg_hdr;
-            // SAFETY: as below, for the one message. A bare system call, as in `receive`.
+            // SAFETY: as for `sendmmsg` below, but with one message. The system call is made
+            // directly because that costs less.
             let sent = unsafe { libc::syscall(libc::SYS_sendmsg, socket.as_raw_fd(), message, 0) };
             return if sent < 0 { Err(io::Error::last_os_error()) } else { Ok(run.count) };
         }
         let (messages, count) = (self.messages.as_mut_ptr(), self.runs.len() as libc::c_uint);
         // SAFETY: the first `count` messages were just set: names and controls belong to this
         // scratch, pieces are datagrams of the batch that `fill` borrowed and its caller still
-        // borrows. The kernel only reads through them. A bare system call, because the `sendmmsg`
-        // of musl makes a system call for each message.
+        // borrows. The kernel only reads through them. The system call is made directly, because
+        // the `sendmmsg` of musl makes a system call for each message.
         let sent =
             unsafe { libc::syscall(libc::SYS_sendmmsg, socket.as_raw_fd(), messages, count, 0) };
         let sent = usize::try_from(sent).map_err(|_| io::Error::last_os_error())?;
@@ -647,7 +648,7 @@ mod tests {
         assert_eq!(scratch.fill(&batch, 3, true), 0);
     }
 
-    /// Method: the kernel refuses segmented messages from a socket that computes no checksums.
+    /// The test switches off the socket's checksums, so that the kernel refuses segmented messages.
     #[test]
     fn a_socket_whose_segments_are_refused_sends_without_them_until_the_pause_ends() {
         let socket = bound();

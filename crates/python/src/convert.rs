@@ -1,4 +1,4 @@
-//! Converts options from Python, and received values and errors to Python.
+//! Converts Python options to Rust. Converts received values and errors to Python objects.
 
 use std::path::PathBuf;
 use std::time::Duration;

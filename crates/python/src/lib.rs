@@ -174,7 +174,7 @@ impl Connection {
         std::process::id() != self.process_id
     }
 
-    /// The timeout of a call, or else that of the connection.
+    /// The timeout that was passed to a call. If none was passed, the timeout of the connection.
     fn timeout(&self, seconds: Option<f64>) -> PyResult<Duration> {
         seconds.map_or(Ok(self.cluster.timeout()), |seconds| to_duration("timeout", seconds))
     }

@@ -14,8 +14,8 @@ use crate::agent::{Agent, Halt, Work};
 /// timeout would expire before the process reads them: followers would leave a live leader, and a
 /// driver would drop its clients.
 ///
-/// All agents of a process share one clock, because they compare times with each other. Time passes
-/// for all of them while any of their threads runs.
+/// All agents of a process share one clock, because they compare times with each other. The clock
+/// advances normally as long as at least one of their threads runs.
 #[derive(Debug)]
 pub struct ActiveClock {
     /// The longest span between two updates that counts in full. A longer one counts as a pause.
@@ -106,13 +106,14 @@ impl<A: Agent> Agent for ActiveClockAgent<A> {
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         let (now, paused) = self.read(now);
         let work = self.agent.do_work(now)?;
-        // Without a deadline, the runner sleeps only for milliseconds. Such a short sleep does not
-        // count as a pause.
+        // Without a deadline, the thread that runs the agent sleeps only for milliseconds. Such a
+        // short sleep does not count as a pause.
         if work.next_deadline == Nanos::MAX {
             return Ok(work);
         }
-        // A sleep longer than `step_max` would count as a pause. The deadline is in the time of the
-        // host's clock, because the runner compares it with that clock.
+        // Limits the deadline, because a sleep longer than `step_max` would count as a pause. Then
+        // converts the deadline to the host's clock, because the thread compares it with that
+        // clock.
         let deadline_max = now.mono + self.clock.step_max;
         let next_deadline = work.next_deadline.min(deadline_max) + paused;
         Ok(Work { next_deadline, ..work })
@@ -187,13 +188,14 @@ mod tests {
         let mut agent = ActiveClockAgent::new(Sleeping { passes: Vec::new() }, Arc::clone(&clock));
         assert_eq!(agent.do_work(at(5)), Ok(Work::NONE.due(Nanos::from_millis(15))));
         assert_eq!(agent.do_work(at(5_005)), Ok(Work::NONE.due(Nanos::from_millis(5_015))));
-        // Another thread reads the clock at 9,000 ms, before this thread has its pass of 5,006 ms.
+        // Another thread reads the clock at 9,000 ms, before this thread runs its pass for 5,006
+        // ms.
         let _ = clock.read(at(9_000));
         let _ = agent.do_work(at(5_006));
         let passes: Vec<i64> = agent.agent.passes.iter().map(|at| at.as_millis()).collect();
-        // The pass of 5 ms was too early to update the clock: see `ActiveClock::last`. So the pause
-        // that ends with the pass of 5,005 ms is counted from 0, as 100 ms. The pass of 5,006 ms
-        // gets the same time. Without `latest`, it would get an earlier one.
+        // The pass at 5 ms was too early to update the clock: see `ActiveClock::last`. So the pause
+        // that ends with the pass at 5,005 ms begins at 0, and advances the clock to 100 ms. The
+        // pass at 5,006 ms gets the same time. Without `latest`, it would get an earlier one.
         assert_eq!(passes, [5, 100, 100]);
         assert_eq!(agent.do_work(at(9_010)).unwrap().next_deadline, Nanos::from_millis(9_020));
     }

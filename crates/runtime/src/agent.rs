@@ -1,8 +1,8 @@
 //! Agents: state that is owned by one thread and advanced in passes.
 //!
-//! The *runner* of an agent calls its methods in the right order. In `os` the runner is a thread,
-//! and in `sim` the simulated world. [`Together`] combines several agents into one, so that a node
-//! can run on one thread or many without a change to its agents.
+//! The *runner* of an agent calls its methods in the right order. In the crate `os` the runner is a
+//! thread. In the crate `sim` it is the simulator. [`Together`] combines several agents into one,
+//! so that a node can run on one thread or many without a change to its agents.
 
 use wire::time::{Nanos, Now};
 

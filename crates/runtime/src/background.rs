@@ -34,7 +34,7 @@ pub enum Job {
     Sync {
         /// Files whose bytes must be durable.
         files: Vec<Arc<dyn File>>,
-        /// How much of each file.
+        /// Whether to sync only the data of each file, or its metadata too.
         sync: SyncKind,
         /// Directories whose entries must be durable.
         directories: Vec<PathBuf>,

@@ -88,7 +88,7 @@ pub fn variable_name(property: &str) -> String {
     property.replace('.', "_").to_uppercase()
 }
 
-/// Declares a group of options. Each one is a line below its documentation, such as
+/// Declares a group of options. Each option has a doc comment, followed by a line such as
 /// `timeout: Nanos = Nanos::from_secs(5), "sample.timeout";`. See the module's documentation.
 #[macro_export]
 macro_rules! config {

@@ -195,8 +195,8 @@ impl EarlierMark {
     /// deleted by hand, as with Aeron itself.
     ///
     /// # Errors
-    /// The outer error: the file cannot be read or written. The inner one: another process uses the
-    /// directory.
+    /// The outer error means that the file cannot be read or written. The inner error means that
+    /// another process uses the directory.
     pub fn take_over(
         &self,
         files: &dyn Files,
@@ -208,8 +208,9 @@ impl EarlierMark {
         let timeout_ms = if is_dead { DEAD_MS } else { LIVENESS_MS };
         let result = self.activity.take_over_briefly(now.epoch_millis(), timeout_ms);
         if result.is_ok() {
-            // Names the holder of the lock as the owner. If this start fails, the next one need not
-            // wait until the heartbeat expires.
+            // Replaces the process id by a special value that means "the holder of the lock". If
+            // this process then fails to start, the next process need not wait until the heartbeat
+            // expires.
             self.activity.buffer().store_i64(self.process_id_offset, LOCK_HOLDER);
         }
         Ok(result)

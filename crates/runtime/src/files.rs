@@ -261,7 +261,7 @@ pub trait File: Send + Sync {
     fn sync(&self, sync: SyncKind) -> io::Result<()>;
 }
 
-/// How often to try to lock a file before the last attempt: see [`lock_patiently`].
+/// Maximum number of times that [`lock_patiently`] tries again to lock a file.
 const LOCK_ATTEMPTS: usize = 10;
 
 /// Like [`Files::lock`], but tries again for a few milliseconds if the file is locked. The holder

@@ -41,7 +41,8 @@ pub enum IdleStrategy {
     /// Sleep until a socket is readable, a deadline is reached or `span_max` has passed.
     Wait {
         /// Maximum number of idle passes that yield before the thread sleeps. Each pass with work
-        /// allows up to 8 of them, so that a thread that only sends heartbeats sleeps soon.
+        /// adds up to 8 yields to a budget, and this value caps the budget. So a thread that only
+        /// sends heartbeats sleeps soon.
         yields: u32,
         /// Longest span to sleep, and so the longest delay for work that arrives only through
         /// shared memory.
@@ -202,8 +203,8 @@ impl ControlledIdle {
     }
 }
 
-/// Each pass with work allows at most this many idle passes that yield. After long sleeps it allows
-/// fewer: see [`Idle::woke`].
+/// Each pass with work adds at most this number to `Idle::yields_left`, the budget of yields before
+/// the thread sleeps. After long sleeps a pass adds less: see [`Idle::woke`].
 const YIELDS_PER_PASS: u32 = 8;
 /// If work arrives sooner than this after a thread began to sleep, yielding would have been better.
 const SHORT_SLEEP: Nanos = Nanos::from_micros(50);
@@ -237,9 +238,10 @@ impl Idle {
         }
     }
 
-    /// Called when the thread has slept in [`IdleAction::Wait`] for the time `after`. After a short
-    /// sleep, the thread yields more often before it sleeps again. After a long sleep it yields
-    /// less often. If this function is never called, the thread yields as after short sleeps.
+    /// Called when the thread has slept in [`IdleAction::Wait`]. `after` is the length of the
+    /// sleep. After a short sleep, the thread yields more often before it sleeps again. After a
+    /// long sleep it yields less often. If this function is never called, the thread yields as
+    /// after short sleeps.
     pub fn woke(&mut self, after: Nanos) {
         let is_short = after < SHORT_SLEEP;
         self.yields_per_pass = if is_short { YIELDS_PER_PASS } else { self.yields_per_pass / 2 };

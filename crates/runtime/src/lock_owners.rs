@@ -2,7 +2,7 @@
 //!
 //! The operating system releases the lock when its owner ends or crashes. If a process gets the
 //! lock, the processes listed in the file are therefore dead. The new owner need not wait until
-//! their mark files are old, which takes 10 s after the last heartbeat.
+//! their mark files are *old*: a mark file is old 10 s after its last heartbeat.
 //!
 //! This is certain only within one boot of one host, because some network file systems grant the
 //! same lock once on each host. The file therefore also lists the boot id of each process. A
@@ -49,11 +49,11 @@ struct LockOwner {
 
 impl LockOwner {
     /// Whether a mark file with this process id and start time belongs to this process. Both must
-    /// match, because process ids are reused, and each container has a process 1. If one of the two
-    /// values is corrupt, the other one is enough.
+    /// match, because process ids are reused, and each container has a process 1. The exception is
+    /// a value that looks corrupt: then it is enough that the other value matches.
     fn matches(&self, process_id: i64, start_ms: i64) -> bool {
-        // The value in the mark file is impossible, or differs from the recorded one in a single
-        // bit.
+        // A value in the mark file counts as corrupt if it is impossible, or differs from the
+        // recorded one in a single bit.
         let is_corrupt = |from_mark: i64, recorded: i64| {
             from_mark <= 0 || (from_mark ^ recorded).count_ones() == 1
         };

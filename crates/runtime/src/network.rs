@@ -138,8 +138,8 @@ pub trait Network: Send + Sync {
     fn wake(&self) {}
 }
 
-/// Wrappers take a network as a value. With this implementation they can wrap the shared network of
-/// [`crate::Ports`].
+/// Wrappers that inject faults own the network that they wrap. This implementation lets them wrap
+/// an `Arc`, such as the shared network of [`crate::Ports`].
 impl<N: Network + ?Sized> Network for Arc<N> {
     fn bind(&self, options: &SocketOptions) -> io::Result<Box<dyn Socket>> {
         (**self).bind(options)
@@ -198,8 +198,8 @@ pub trait Socket: Send {
     /// Sends a batch in order and returns how many datagrams were accepted. If only some of the
     /// destinations are unreachable, their datagrams count as accepted.
     ///
-    /// If the number is lower than that of the batch, send the rest later: the host's buffer is
-    /// full, or the next datagram failed.
+    /// If fewer datagrams were accepted than the batch has, send the rest later: the host's buffer
+    /// is full, or the next datagram failed.
     ///
     /// # Errors
     /// The socket failed before any datagram was accepted, or no destination of the batch is

@@ -18,7 +18,8 @@ macro_rules! points {
             pub const ALL: [Self; [$(Self::$name),*].len()] = [$(Self::$name),*];
 
             /// Describes the fault in reports and scenario files. The name also seeds the random
-            /// numbers of the point, so a new name would change the faults of every seed.
+            /// numbers of the point, so renaming a point would change which faults each seed
+            /// produces.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {

@@ -19,8 +19,8 @@ pub struct Ports {
     pub files: Arc<dyn Files>,
     /// Background jobs, which may block.
     pub workers: Arc<dyn Workers>,
-    /// Every [`Rng`] of the process is derived from this seed, unless an option sets another one.
-    /// Artificial loss has such an option.
+    /// Every [`Rng`] of the process is derived from this seed, unless an option sets another seed.
+    /// For example, the driver's injection of packet loss has a seed option.
     pub seed: u64,
     /// The id of the process on its host.
     pub process_id: i64,

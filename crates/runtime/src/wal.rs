@@ -9,13 +9,14 @@
 //! - The file has the content that the log describes: nothing is done.
 //! - The last change was not completed, and each differing sector has its old or its new bytes: the
 //!   write was torn. The change is completed.
-//! - The file was modified after the last change: other software has changed it, and it is kept.
-//!   Callers of [`WalFile::open_log_with`] can restore or refuse it instead.
+//! - The file was modified after the last change: other software has changed the file, and the file
+//!   is kept. Callers of [`WalFile::open_log_with`] can restore or refuse it instead.
 //! - The last change was completed, but the file differs: the file is corrupt or an old copy. It is
 //!   restored from the log.
 //! - The last change was not completed, and a differing sector has other bytes: the file or the log
 //!   may be corrupt or old. The start is refused.
-//! - The file differs, and the end of the log is corrupt: the start is refused for the same reason.
+//! - The file differs, and the end of the log is corrupt: it is unknown which of the two is right.
+//!   The start is refused.
 //! - A record between the first and the last one is corrupt: the content that the log no longer has
 //!   is taken from the file.
 //! - There is no log, or its first record is corrupt: the file is used as it is.
@@ -44,8 +45,8 @@ use log::{Change, Log, ReplayedLog};
 
 /// Number of bytes that a disk writes atomically. Changes are logged and compared in such sectors.
 const SECTOR: usize = 512;
-/// Longest usual time in nanoseconds between writing a change to the log and writing it to the
-/// file. Only the sync of the log lies between the two writes.
+/// Longest time in nanoseconds that normally passes between writing a change to the log and writing
+/// it to the file. Only the sync of the log lies between the two writes.
 ///
 /// If the last change was not completed, a file that is newer than the log by more than this time
 /// counts as changed by other software. This does not apply if a torn write explains the

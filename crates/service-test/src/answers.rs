@@ -1,5 +1,7 @@
-//! Checks the answers of a service: that they are neither missing nor repeated, and equal those of
-//! the user's model. Without a model, only repeated answers to numbered requests are found.
+//! Checks that the answers of a service are neither missing nor repeated, and equal those of the
+//! user's model. The model is a function of the test that computes the expected answer to each
+//! request. Without a model, the check finds only repeated answers, and only if the clients number
+//! their requests for exactly-once delivery.
 
 use cluster_service::trace::{LogEvent, Output, Payload};
 use cluster_service::{Admission, ClusterSessionId, ClusteredService, Deduplication};
@@ -16,7 +18,7 @@ use crate::setup::Setup;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Request<'a> {
-    /// The bytes that the generator of messages has returned.
+    /// The message, as the test's function in `Simulation::messages` returned it.
     pub payload: &'a [u8],
     /// The session in which the message came.
     pub session: ClusterSessionId,
@@ -66,8 +68,8 @@ pub(crate) fn numbered_answers(outputs: &[Output]) -> impl Iterator<Item = (i64,
     })
 }
 
-/// Checks the answers of the baseline (see `experiments.rs`). Returns how many were compared with
-/// the model.
+/// Checks the answers in `baseline`, which holds what a new instance of the service did when it
+/// executed the log as the leader. Returns how many answers were compared with the model.
 pub(crate) fn check(
     setup: &Setup,
     baseline: &Baseline<'_>,

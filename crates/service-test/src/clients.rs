@@ -1,4 +1,5 @@
-//! [`Clients`]: the agent with all clients of a run. They share one client of the driver.
+//! [`Clients`]: the agent that runs all cluster clients of a simulated test run. They share one
+//! Aeron client.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -15,10 +16,11 @@ use crate::problem::{FailureKind, Problem};
 
 /// Maximum number of fragments that a client reads in one pass.
 const FRAGMENT_LIMIT: usize = 64;
-/// Shorter than the time for which faults lose answers, so that clients repeat messages.
+/// How long a client waits for an answer before it sends the message again. An injected fault drops
+/// answers for longer than this, so that the test includes repeated messages.
 const RESEND_AFTER: Nanos = Nanos::from_millis(150);
 
-/// The state that the run shares with one client.
+/// The state that the test run shares with one client.
 #[derive(Default)]
 pub(crate) struct Mailbox {
     /// Messages that the client has not sent yet.

@@ -1,9 +1,10 @@
 //! Finds out what a service depends on besides its log.
 //!
-//! A new instance executes the log of a run as the leader: this is the baseline. Each experiment
-//! then executes the log again, with one condition changed, and compares the instance with the
-//! baseline after every event. So the experiment that shows a difference identifies its cause. The
-//! difference is found even if no fault of the run happened to reveal it.
+//! A run on the simulated cluster produces a log. A new instance of the service executes this log
+//! as the leader: this is the *baseline*. Each *experiment* then executes the log on another
+//! instance, with one condition changed, and compares that instance with the baseline after every
+//! event. So the experiment that shows a difference identifies its cause. The difference is found
+//! even if no fault of the run happened to reveal it.
 
 use cluster_service::{Role, SendError};
 use runtime::{EpochNanos, Nanos, Now};
@@ -14,8 +15,8 @@ use crate::instance::{Instance, Observation};
 use crate::offline::{Comparer, Conditions, Offline};
 use crate::problem::{FailureKind, Problem};
 
-/// [`Experiment::Again`] is repeated until it has executed about this many events. So a short,
-/// minimised log is repeated often, and shows a random difference reliably.
+/// [`Experiment::Again`] is repeated until it has executed about this many events. So a short log
+/// is executed many times, and a difference that occurs only by chance is found reliably.
 const REPEATED_EVENTS: usize = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +82,8 @@ impl<'a> Baseline<'a> {
         ];
         for experiment in changed.into_iter().chain(is_exactly_once.then_some(RepeatedMessages)) {
             if let Err(problem) = self.run(experiment, comparer) {
-                // The changed condition is the cause only if the log alone gives no difference.
+                // Runs the log again under unchanged conditions. If that shows a difference too,
+                // the changed condition is not the cause.
                 (0..30).try_for_each(|_| self.run(Again, comparer))?;
                 return Err(problem);
             }
@@ -175,7 +177,8 @@ impl Experiment {
                 *offline = comparer.restore(Conditions::LEADER, entry, &records)?;
             }
             Self::BackgroundWork => offline.at(entry, |instance, cluster| {
-                // One second for each 32 bytes of the log, so that all periodic work is due.
+                // The clock advances one second for each 32 bytes of the log, so that all periodic
+                // work is due.
                 let mono = Nanos::from_secs(cluster.position().0 / 32);
                 let now = Now { mono, epoch: EpochNanos(mono.0) };
                 // Ignores failures: here the method may fail in a correct service, because no
@@ -189,7 +192,8 @@ impl Experiment {
         Ok(())
     }
 
-    /// `lines` are those about the baseline, then those about the instance of this experiment.
+    /// The problem to report if this experiment shows a difference. `lines[0]` describes what the
+    /// baseline did, and `lines[1]` what the instance of this experiment did.
     fn problem(self, lines: [Vec<String>; 2]) -> Problem {
         let (kind, headline, subjects) = self.finding();
         let advice = match self {

@@ -1,5 +1,6 @@
-//! [`History`]: the log of a run, as the services of the members have seen it. Compares each member
-//! with the first one that executed the same event.
+//! [`History`]: the log of a test run, as the services of the members have seen it. For each event,
+//! it compares the outputs and state of each member with those of the member that executed the
+//! event first.
 
 use std::sync::Arc;
 
@@ -92,7 +93,8 @@ impl History {
         self.comparer.aeron = aeron.cloned();
     }
 
-    /// The service of a member has failed at this entry. Adds the entry if it is new.
+    /// Called when the service of a member has failed at this entry. Adds the entry to the log if
+    /// no member has executed it before.
     pub(crate) fn on_failed_event(&mut self, member: usize, entry: Entry) {
         if self.members[member].is_some_and(|progress| progress.executed == self.log.len()) {
             self.log.push(entry);

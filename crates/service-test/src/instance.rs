@@ -54,7 +54,7 @@ impl Instance {
         self.call("on_snapshot", cluster, |service, cluster| service.on_snapshot(cluster, record))
     }
 
-    /// Calls a method that does not belong to an event of the log.
+    /// Calls a method of the service that does not handle an event of the log, such as `on_start`.
     pub(crate) fn call(
         &mut self,
         method: &str,
@@ -103,8 +103,8 @@ impl Instance {
         })
     }
 
-    /// The result of the function given to `Simulation::state`. Without such a function, a
-    /// snapshot.
+    /// Reads the state with the function that the user gave to `Simulation::state`. If there is no
+    /// such function, takes a snapshot instead.
     pub(crate) fn state(&mut self, cluster: &mut Cluster<'_>) -> Result<State, Problem> {
         let Some(read) = &self.setup.state else {
             return Ok(State::Snapshot(Arc::new(self.snapshot(cluster)?)));

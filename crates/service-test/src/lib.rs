@@ -6,8 +6,9 @@
 //! ```text
 //! seed -> plan: messages and faults -> three nodes in a simulated world -> log
 //!                                      (members are compared after each event)
-//! log -> experiments: new instances of the service execute the log, each under one changed
-//!        condition -> model
+//! log -> new instances of the service execute the log, each under one changed
+//!        condition, such as the role; their outputs and states are compared
+//! log -> the service's answers are compared with the expected ones from the user's model
 //! problem -> the plan is minimised -> report
 //! ```
 //!

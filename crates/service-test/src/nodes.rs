@@ -77,7 +77,8 @@ impl Nodes {
         let mut settings = Settings::new(NODE_DIRECTORY, id, members);
         settings.aeron_directory = Some(DRIVER_DIRECTORY.into());
         settings.term_length = Some(self.setup.term_length);
-        // Sessions that faults leave behind stay open until their timeout.
+        // Raises the limit, because sessions that clients abandon after faults stay open until
+        // their timeout.
         settings.properties.push(("aeron.cluster.max.sessions".into(), "200".into()));
         settings.properties.extend(self.setup.properties.iter().cloned());
         settings
@@ -179,7 +180,7 @@ impl Nodes {
             }
             Fault::IsolateLeader => {
                 self.world.partition(&[leader_host]);
-                // Often long enough for an election.
+                // With this addition, the partition often lasts long enough for an election.
                 span_ms += 500;
             }
             Fault::IsolateFollower => self.world.partition(&[follower_host]),
@@ -224,8 +225,8 @@ fn address(member: usize) -> IpAddr {
     IpAddr::from([10, 0, 0, 1 + u8::try_from(member).unwrap_or_default()])
 }
 
-/// Sets the control toggle of the member, as `coracle snapshot` does. `None` if that is not
-/// possible now.
+/// Requests a snapshot through the member's control toggle, as `coracle snapshot` does. Returns
+/// `None` if the toggle is missing or not neutral.
 fn request_snapshot(ports: &Ports) -> Option<()> {
     let mapping = ports.files.map(&Path::new(DRIVER_DIRECTORY).join(cnc::FILE_NAME)).ok()?;
     let file = AtomicBuffer::new(mapping.region().clone());

@@ -87,9 +87,10 @@ impl Offline {
 /// Creates offline instances, and compares observations.
 pub(crate) struct Comparer {
     setup: Arc<Setup>,
-    /// Never executes events. It only describes payloads.
+    /// An instance that never executes events. It only turns payloads into text for reports.
     describer: Instance,
-    /// A member's client of the driver, because a service may rely on `Cluster::aeron`.
+    /// The Aeron client of one member. Offline instances get it, because a service may rely on
+    /// `Cluster::aeron`.
     pub(crate) aeron: Option<Handle>,
     /// Whether the service writes different snapshots for one state. They are then not compared.
     pub(crate) has_unstable_snapshots: bool,
@@ -155,7 +156,8 @@ impl Comparer {
     /// Whether two different snapshots may stand for one state. A correct service may write a hash
     /// map in its iteration order, or add a note that it ignores when it restores the snapshot.
     fn may_be_same_state(&mut self, entry: &Entry, pair: [&Records; 2], is_restored: bool) -> bool {
-        // The order of a map with a fixed hasher depends on the history of its insertions.
+        // Even with a fixed hasher, the order of a map depends on the order of its insertions. So a
+        // restored instance may write the same bytes in another order.
         if self.has_unstable_snapshots || (is_restored && state::has_same_bytes(pair[0], pair[1])) {
             return true;
         }
@@ -177,9 +179,9 @@ impl Comparer {
     }
 }
 
-/// Timers and service messages must be equal. So must outputs that concern clients, with two
-/// exceptions: a follower may leave them out, and a service may react to a message that could not
-/// be sent, for example by closing the session.
+/// Timers and service messages must be equal. Outputs that concern clients must be equal too, with
+/// two exceptions. A follower may leave them out. And a service may react to a message that could
+/// not be sent, for example by closing the session.
 fn has_same_outputs(one: &Observation, two: &Observation) -> bool {
     if one.outputs == two.outputs {
         return true;

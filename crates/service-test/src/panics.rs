@@ -1,5 +1,6 @@
-//! Turns panics of the user's code into text, without printing them. A failing service panics in
-//! many runs while its plan is minimised, but the user should read about it once.
+//! Turns panics of the user's code into text, without printing them. A failing test is run many
+//! times to find the fewest steps that still fail. The service may panic in each of these runs, but
+//! the user should see the panic only once.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe};

@@ -81,7 +81,8 @@ impl fmt::Display for Fault {
     }
 }
 
-/// One step of a plan. A minimised plan has some of the steps of its seed.
+/// One step of a plan. After a failure, the plan is minimised: steps that the failure does not need
+/// are removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PlanStep {
     /// Position in the complete plan, counted from 1. Also seeds the details of a fault.
@@ -125,7 +126,8 @@ pub(crate) fn draw(
 
 fn draw_faults(setup: &Setup, rng: &mut Rng) -> Vec<Fault> {
     let mut allowed = setup.faults.clone();
-    // Every run has a snapshot, so that many restarts begin with one.
+    // If snapshots are allowed, every run takes one, so that restarted members often load a
+    // snapshot.
     let mut faults = Vec::from_iter(allowed.iter().copied().find(|it| *it == Fault::Snapshot));
     for _ in 0..setup.message_count.div_ceil(MESSAGES_PER_FAULT) {
         let Some(&fault) = allowed.get(draw_index(rng, allowed.len())) else { break };

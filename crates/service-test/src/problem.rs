@@ -20,13 +20,14 @@ pub enum FailureKind {
     Snapshot,
     /// A message that a client has repeated is executed again.
     ExecutedTwice,
-    /// An answer is missing, repeated, or differs from that of the model.
+    /// An answer is missing, repeated, or differs from the one that the test's model expects.
     WrongAnswer,
     /// An invariant of the test is violated.
     Invariant,
     /// The service panicked, or called `Cluster::fail`.
     ServiceFailed,
-    /// The service made a request to the cluster outside of an event of the log.
+    /// The service made a request to the cluster, such as setting a timer, while it was not
+    /// handling an event of the log.
     ForbiddenRequest,
     /// The cluster made no progress, or members got different logs.
     Cluster,
@@ -46,7 +47,8 @@ pub(crate) struct Problem {
     pub(crate) evidence: Vec<(String, Vec<String>)>,
     /// Sentences about the usual causes, and what to do.
     pub(crate) advice: String,
-    /// Whether the problem shows only when the wall clock has moved on.
+    /// Whether the problem shows only if the log is executed again in a later second of the wall
+    /// clock.
     pub(crate) needs_later_clock: bool,
 }
 

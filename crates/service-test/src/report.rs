@@ -21,11 +21,11 @@ const WIDTH: usize = 96;
 pub struct Summary {
     /// Seeds that were run.
     pub seeds: u64,
-    /// Events of all kinds in the logs. Members were compared after each.
+    /// Events of all kinds in the logs. The members were compared with each other after each event.
     pub events: u64,
     /// Messages of clients in the logs, including repeated ones.
     pub messages: u64,
-    /// Answers that were compared with those of the model.
+    /// Answers that were compared with the expected ones from `Simulation::model`.
     pub answers_compared: u64,
     /// Timers that expired.
     pub timers: u64,
@@ -106,7 +106,8 @@ impl Failure {
         let line = |step: &PlanStep| match &step.action {
             Action::Send { client, payload } => {
                 let request = Payload::Request(payload).text(service);
-                // Letters, because numbers would look like the ids of sessions.
+                // Clients are named by letters, because numbers would look like the ids of
+                // sessions.
                 let name = ('A'..='Z').nth(*client).unwrap_or('?');
                 format!("{:>4}  client {name} sends {request}", step.number)
             }

@@ -1,4 +1,6 @@
-//! One run: executes a plan on the simulated cluster, and then checks its log.
+//! One run: executes a plan on the simulated cluster, and then checks the cluster's log. A plan is
+//! a list of client messages and faults. The checks include *experiments*: new instances of the
+//! service execute the log again, each under one changed condition, and are compared.
 //!
 //! Faults come one at a time, while messages are in flight. Before the next fault, all members must
 //! have caught up. So the cluster survives every plan, and also every part of a plan.
@@ -23,7 +25,8 @@ const RECOVERY_TIMEOUT: Nanos = Nanos::from_secs(30);
 /// Simulated time between two checks of the cluster while the run waits.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 
-/// Runs a plan. With `waits_for_clock`, also runs [`Experiment::Later`]: that takes up to 1 s.
+/// Runs a plan. With `waits_for_clock`, also runs [`Experiment::Later`], which first waits for the
+/// next second of the wall clock.
 pub(crate) fn run(
     setup: &Arc<Setup>,
     seed: u64,
@@ -35,7 +38,7 @@ pub(crate) fn run(
     let in_cluster = run.execute(plan, setup.idle_time);
     let mut summary = run.summary;
     let history = &mut *lock(&run.nodes.history);
-    // The experiments come first even if the cluster has shown a problem, because they can identify
+    // Runs the experiments before it reports a problem from `in_cluster`, because they can identify
     // the cause of that problem.
     let baseline = Baseline::new(&history.log, &history.comparer)?;
     let next_second = Nanos::from_secs(1).0 - os::clock::now().epoch.0 % Nanos::from_secs(1).0;
@@ -88,7 +91,7 @@ impl Run {
                 Action::Inject(fault) => {
                     let leader = self.recover()?;
                     let mut rng = self.nodes.world.rng(&format!("step {}", step.number));
-                    // The next messages are then in flight when the fault begins.
+                    // Delays the fault, so that the next messages are in flight when it begins.
                     let delay = Nanos::from_micros(rng.below(10_000).cast_signed());
                     let at = self.nodes.world.elapsed() + delay;
                     self.fault = FaultPhase::Scheduled { at, fault: *fault, leader, rng };
@@ -141,6 +144,7 @@ impl Run {
         }
         let deadline = self.nodes.world.elapsed() + RECOVERY_TIMEOUT;
         // The log may grow without end, for example by timers, so members need not reach its end.
+        // They only have to reach `target`, its length when the clients became idle.
         let mut target = None;
         while self.nodes.world.elapsed() < deadline {
             if self.are_clients_idle() {
@@ -165,7 +169,8 @@ impl Run {
         has_started && mailboxes.iter().all(|it| it.unsent.is_empty() && it.unanswered.is_none())
     }
 
-    /// The leader, if it is the only one, and every member has executed `length` entries.
+    /// Returns the leader if no other member acts as leader, and every member has executed at least
+    /// `length` entries.
     fn leader_of_whole_cluster(&self, length: usize) -> Option<usize> {
         let history = lock(&self.nodes.history);
         let leader = history.leader?;

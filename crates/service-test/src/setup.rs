@@ -17,7 +17,7 @@ pub(crate) trait AnyService: ClusteredService + Any {}
 
 impl<S: ClusteredService + Any> AnyService for S {}
 
-/// Creates a new value for each seed, member or experiment.
+/// Creates a new service, generator or model each time the test needs one.
 pub(crate) type Factory<T> = Arc<dyn Fn() -> T + Send + Sync>;
 /// Reads something from a service, which it converts to the user's type first.
 pub(crate) type Reader<T> = Arc<dyn Fn(&dyn Any) -> T + Send + Sync>;

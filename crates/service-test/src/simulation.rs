@@ -89,9 +89,9 @@ impl<S: ClusteredService + 'static> Simulation<S> {
         self
     }
 
-    /// Compares members by what `read` returns, instead of by their snapshots. This also finds
-    /// state that is missing in the snapshot and has not changed an answer yet, and the report
-    /// shows the values in their `Debug` format.
+    /// Compares members by what `read` returns, instead of by their snapshots. The test then
+    /// detects a field that the snapshot omits, even before that field affects an answer. The
+    /// report shows the values in their `Debug` format.
     pub fn state<T: PartialEq + Debug + Send + Sync + 'static>(
         mut self,
         read: impl Fn(&S) -> T + Send + Sync + 'static,
@@ -107,8 +107,8 @@ impl<S: ClusteredService + 'static> Simulation<S> {
         self
     }
 
-    /// The clients use `ExactlyOnce`, so the service must use `Deduplication`. Every message must
-    /// then be executed and answered once.
+    /// Makes the clients use `ExactlyOnce`, so the service must use `Deduplication`. Every message
+    /// must then be executed and answered once.
     ///
     /// Without this, clients send each message once, and a fault may lose it before it is in the
     /// log.
@@ -136,7 +136,7 @@ impl<S: ClusteredService + 'static> Simulation<S> {
         self
     }
 
-    /// The faults from which each seed draws its own; [`Fault::ALL`] by default.
+    /// The kinds of faults from which each run chooses at random; [`Fault::ALL`] by default.
     pub fn faults(mut self, faults: &[Fault]) -> Self {
         self.setup.faults = faults.to_vec();
         self
@@ -170,7 +170,7 @@ impl<S: ClusteredService + 'static> Simulation<S> {
     /// # Panics
     /// If a check fails. The message is the text of the [`Failure`].
     #[track_caller]
-    #[allow(clippy::print_stdout)] // `cargo test` shows the line on request.
+    #[allow(clippy::print_stdout)] // `cargo test -- --nocapture` shows the summary.
     pub fn run(self) -> Summary {
         match self.check() {
             Ok(summary) => {
@@ -184,7 +184,7 @@ impl<S: ClusteredService + 'static> Simulation<S> {
     /// Like [`Simulation::run`], but prints nothing and does not panic.
     ///
     /// # Errors
-    /// The minimised failure of the lowest seed that fails.
+    /// The failure of the lowest seed that fails, reduced to the messages and faults that cause it.
     pub fn check(self) -> Result<Summary, Failure> {
         let selection = Selection::from_environment(self.setup.seeds)?;
         sweep::run(&Arc::new(self.setup), &selection)

@@ -1,4 +1,6 @@
-//! Runs the seeds of a test on all cores, and minimises the first failure.
+//! Runs the seeds of a test on all cores. Each seed generates a *plan*, whose steps are client
+//! messages and faults. The first plan that fails is *minimised*: steps that the failure does not
+//! need are removed.
 
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -98,9 +100,10 @@ pub(crate) fn run(setup: &Arc<Setup>, selection: &Selection) -> Result<Summary, 
     }
     if selection.steps.is_none() {
         if problem.kind == FailureKind::Nondeterministic && !problem.needs_later_clock {
-            // The failure may have occurred only because the wall clock happened to reach its next
-            // second. Shorter plans would then have to wait for the next second to fail too. This
-            // run waits, and sets `needs_later_clock` if the wait causes a failure.
+            // A service that reads the wall clock may have failed only because a new second began
+            // during the run. A shorter plan would then fail only if its run waits for the next
+            // second. So the plan is run again with such a wait. If the wait causes a failure, the
+            // problem has `needs_later_clock` set.
             problem = run::run(setup, seed, &plan, true).err().unwrap_or(problem);
         }
         let deadline = os::clock::now().mono + MINIMISING_TIME;
@@ -138,8 +141,9 @@ fn run_seeds(setup: &Arc<Setup>, selection: &Selection) -> Result<Summary, (u64,
     };
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
-        // One more thread than cores, because the first seed sleeps until the wall clock reaches
-        // its next second.
+        // Uses one more thread than there are cores, because one thread sleeps: the run of the
+        // first seed waits for the next second, to check that the service does not read the wall
+        // clock.
         for _ in (first..last).take(cores) {
             scope.spawn(work);
         }

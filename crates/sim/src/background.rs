@@ -245,8 +245,8 @@ impl JobContext {
     }
 }
 
-/// Fills a new file with `length` zeros. One write of a single byte is enough for injected write
-/// faults to take effect. The new length adds the other zeros.
+/// Fills a new file with `length` zeros. Writes only the first byte, which is enough to trigger
+/// injected write faults. Setting the length then adds the other zeros.
 fn fill(file: &dyn File, length: u64) -> io::Result<()> {
     write_all_at(file, &[0], 0)?;
     file.set_length(length)

@@ -69,7 +69,7 @@ impl Clock {
     }
 
     /// Makes `world` the new `base`, without a change of what the clocks show. Frozen clocks keep
-    /// their `base`, at which they continue.
+    /// their `base`, the world time at which they start to run again.
     fn rebase(&mut self, world: Nanos) {
         let Now { mono, epoch } = self.now(world);
         (self.base, self.mono, self.epoch) = (self.base.max(world), mono, epoch.0);

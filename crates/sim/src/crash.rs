@@ -7,8 +7,8 @@
 //! - Each creation, renaming and removal of a path since the last sync of its directory is kept or
 //!   lost.
 //!
-//! Writes of one sector and renames are atomic. Real file systems lose no more than this.
-//! Journaling file systems, such as ext4, lose less.
+//! Writes of one sector and renames are atomic. Real file systems lose no more than this model
+//! allows. Journaling file systems, such as ext4, lose less.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -96,8 +96,8 @@ pub struct Disk {
 struct Unit(Vec<usize>);
 
 /// One possible result of a power cut. It has one number for each change of a path, and for each
-/// file length and sector that changed since the last sync. 0 leaves the durable state, 1 the state
-/// after the first change, and so on.
+/// file length and sector that changed since the last sync. The number 0 selects the durable state,
+/// 1 selects the state after the first change, and so on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Cut(Vec<usize>);
 
@@ -217,9 +217,9 @@ impl Disk {
         (0..total).map(nth).collect()
     }
 
-    /// A hash that identifies the image of a result. Results with equal hashes have equal images,
-    /// even if the power was cut after different events of a run. So only one of them needs a
-    /// check.
+    /// A hash that identifies the disk image that `cut` produces. Cuts with equal hashes have equal
+    /// images, even if the power was cut after different events of a run. So only one of them needs
+    /// a check.
     #[must_use]
     pub fn key(&self, cut: &Cut) -> u64 {
         let mut hasher = DefaultHasher::new();
@@ -284,8 +284,8 @@ impl Disk {
     }
 }
 
-/// Returns one result. Index 0 loses all changes since the last sync, index 1 keeps all of them.
-/// Further results are random, and keep one of these by turns:
+/// Returns one possible result of a power cut. Index 0 loses all changes since the last sync, index
+/// 1 keeps all of them. Further results are random. They take turns in keeping:
 ///
 /// - all changes before one event,
 /// - all changes before one event, and some of the units that this event changed,

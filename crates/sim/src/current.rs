@@ -1,5 +1,6 @@
-//! The agent that is being stepped. An agent owns the sockets and job queues that it opens. When a
-//! datagram or the outcome of a job arrives at one of them, only the owner is woken.
+//! Tracks which agent the simulator is stepping, that is, whose `do_work` is running. An agent owns
+//! the sockets and job queues that it opens. When a datagram or the outcome of a job arrives at one
+//! of them, only the owner is woken.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,8 +12,8 @@ use crate::world::{HostId, ProcessId};
 #[derive(Clone, Debug)]
 pub(crate) struct CurrentAgent(Arc<AtomicUsize>);
 
-/// The value while no agent is being stepped: a test uses the ports itself, or a process is being
-/// started.
+/// The value while no agent is being stepped: a test opens sockets or job queues itself, or a
+/// process is being started.
 const NO_AGENT: usize = usize::MAX;
 
 /// The owner of a socket or job queue: the agent to wake when a datagram or the outcome of a job

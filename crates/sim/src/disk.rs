@@ -133,15 +133,16 @@ impl Store {
     }
 
     /// Keeps everything on the disk that was synced, and a random part of the other changes.
-    /// Removes all files in shared memory. No process may be running on the host. For the two
-    /// generators see [`Inode::power_cut`].
+    /// Removes all files in shared memory. No process may be running on the host. `appends` decides
+    /// about bytes that were appended to the last durable block of a file, and `rng` about
+    /// everything else: see [`Inode::power_cut`].
     pub(crate) fn power_cut(&self, rng: &mut Rng, appends: &mut Rng) {
         self.boots.fetch_add(1, Ordering::Relaxed);
         let mut names = lock(&self.names);
         let mut durable = lock(&self.durable);
         let mut remaining = durable.clone();
-        // New paths first: the old path of a renamed file can be removed only if the new path is
-        // kept, so that the file stays at one of the two.
+        // Decides first which new paths are kept. The old path of a renamed file may be removed
+        // only if its new path is kept, so that the file stays at one of the two.
         for (path, node) in names.iter() {
             let is_new = !durable.get(path).is_some_and(|old| old.is_same(node));
             if is_new && expect_parent(&remaining, path).is_ok() && rng.chance(0.5) {
@@ -198,8 +199,8 @@ impl Store {
     }
 
     /// Flips one bit in one of the files that `suits` selects. Never changes a zero byte, because
-    /// most of them are unused space. Returns the path of the file and the offset of the byte, or
-    /// `None` if these files contain only zeros.
+    /// most zero bytes are unused space. Returns the path of the file and the offset of the byte,
+    /// or `None` if these files contain only zeros.
     pub(crate) fn corrupt_file(
         &self,
         rng: &mut Rng,
@@ -218,9 +219,10 @@ impl Store {
         candidates.iter().find_map(|(path, inode)| Some(((*path).clone(), inode.corrupt(rng)?)))
     }
 
-    /// If a file on the disk would have grown beyond 256 MiB, returns the path of the longest file,
-    /// and the length that was refused. The longest file is probably the one that would have grown.
-    /// Such growth is a bug: see [`LENGTH_MAX`](crate::disk_faults::LENGTH_MAX).
+    /// The disk refuses to let a file grow beyond 256 MiB. If that has happened, returns the path
+    /// of the longest file and the refused length. The disk does not record which file it refused,
+    /// but it was probably the longest one. Such growth is a bug: see
+    /// [`LENGTH_MAX`](crate::disk_faults::LENGTH_MAX).
     pub(crate) fn overgrown(&self) -> Option<(PathBuf, u64)> {
         let refused = Some(self.faults.overgrown()).filter(|&length| length > 0)?;
         let names = lock(&self.names);

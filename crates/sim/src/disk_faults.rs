@@ -13,7 +13,8 @@ pub struct DiskFaults {
     space: AtomicU64,
     /// Bytes that all files take.
     used: AtomicU64,
-    // How many of the next operations get each fault.
+    // Each of the next fields, except `passing_syncs`, is the number of operations that will still
+    // get the fault in its name.
     failing_syncs: AtomicU32,
     /// How many syncs succeed before those that fail.
     passing_syncs: AtomicU32,
@@ -128,7 +129,7 @@ impl DiskFaults {
     }
 
     /// Makes the next `count` writes go to a place 4 KiB after their offset. Writes that would then
-    /// end beyond the end of the file are not affected, and do not count.
+    /// end beyond the end of the file are not affected, and do not count towards `count`.
     pub fn misdirect_writes(&self, count: u32) {
         self.misdirected.store(count, Ordering::Relaxed);
     }
@@ -155,7 +156,8 @@ impl DiskFaults {
     }
 
     /// Ends all faults except those of [`ignore_syncs`](Self::ignore_syncs) and
-    /// [`tear_blocks`](Self::tear_blocks), and sets the size of the disk to 1 TiB. The totals stay.
+    /// [`tear_blocks`](Self::tear_blocks), and sets the size of the disk to 1 TiB. The counts of
+    /// past faults and syncs are not reset.
     pub fn repair(&self) {
         self.set_space(1 << 40);
         self.fail_syncs(0);

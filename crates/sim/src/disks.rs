@@ -79,9 +79,9 @@ impl World {
         self.hosts[host.0].store.memory_faults()
     }
 
-    /// If a file on the disk of a host would have grown beyond 256 MiB, returns the path of the
-    /// longest file, and the length that was refused. The longest file is probably the one that
-    /// would have grown.
+    /// A disk refuses to let a file grow beyond 256 MiB. If that has happened on this host, returns
+    /// the path of the longest file and the refused length. The disk does not record which file it
+    /// refused, but it was probably the longest one.
     #[must_use]
     pub fn overgrown(&self, host: HostId) -> Option<(PathBuf, u64)> {
         self.hosts[host.0].store.overgrown()
@@ -99,7 +99,8 @@ impl World {
     pub fn stall_disk(&mut self, host: HostId, span: Nanos) {
         let until = self.now + span;
         self.hosts[host.0].stalled_until = until;
-        // The stall blocks only agents whose disk access takes time, so each access takes 1 ns.
+        // Makes each disk access take 1 ns. The scheduler applies the stall only to agents that
+        // have spent time on the disk, so it would miss an access that takes no time.
         self.disk_faults(host).slow(Nanos(1));
         lock(&self.background).stall(host, until);
     }

@@ -77,7 +77,8 @@ impl<N: Network> Lossy<N> {
     }
 }
 
-/// `has_news` keeps its default, true: a socket may hold back datagrams while the network has none.
+/// `has_news` is not forwarded, so it always returns true. A socket may still have held-back
+/// datagrams to deliver when the inner network has nothing to read.
 impl<N: Network> Network for Lossy<N> {
     fn bind(&self, options: &SocketOptions) -> io::Result<Box<dyn Socket>> {
         let number = self.sockets.fetch_add(1, Ordering::Relaxed);

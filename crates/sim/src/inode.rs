@@ -26,14 +26,14 @@ enum Content {
 /// [`DiskFaults::tear_blocks`] is set.
 const BLOCK_LENGTH: u64 = 4_096;
 
-/// What the disk holds, as far as it differs from the current content.
+/// What the disk holds, where that may differ from the current content.
 #[derive(Default)]
 struct Durable {
     /// Length of the file on the disk, in bytes.
     length: u64,
-    /// Durable content by block number. For a plain file: of the blocks that were written since the
-    /// last sync, and of those in `lost`. For a mapped file: of all blocks that were ever synced,
-    /// because stores to a mapping cannot be observed.
+    /// Durable content by block number. A plain file has entries for the blocks that were written
+    /// since the last sync, and for those in `lost`. A mapped file has entries for all blocks that
+    /// were ever synced, because stores to a mapping cannot be observed.
     blocks: BTreeMap<u64, Box<[u8]>>,
     /// Numbers of the blocks of a plain file that a failed sync did not write. No later sync writes
     /// them, unless a process writes to them again. Reads return their new content until their
@@ -415,8 +415,8 @@ impl State {
         if !matches!(content, Content::Plain(_)) {
             return;
         }
-        // Blocks that were appended since the last sync have no saved content yet. The disk has at
-        // most the beginning of the first one.
+        // Blocks that were appended since the last sync have no saved content yet. Of these blocks,
+        // only the first can be partly on the disk: it may contain the old end of the file.
         for block in blocks_of(durable.length..content.length()) {
             let on_disk = durable.length.saturating_sub(block * BLOCK_LENGTH);
             durable.blocks.entry(block).or_insert_with(|| {

@@ -3,8 +3,8 @@
 //!
 //! The journal has only files that are created after [`World::watch`](crate::World::watch). Stores
 //! to mapped files cannot be observed, so the journal compares the content of these files with what
-//! it has recorded. At each mark it compares all of them; at each sync, write and change of length,
-//! only the file concerned.
+//! it has recorded. It compares all mapped files whenever a test calls `Journal::mark`. It compares
+//! a single file when that file is synced, written or resized.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};

@@ -119,13 +119,14 @@ pub struct NetworkTotals {
     pub late: u64,
     /// Datagrams lost because they were longer than the MTU.
     pub oversized: u64,
-    /// Datagrams sent on a clogged link. Some of them may be lost.
+    /// Datagrams sent on a clogged link, which delays them until the clog ends. Includes those that
+    /// another fault then drops.
     pub clogged: u64,
     /// Datagrams lost on a link that was cut, or on which a firewall refuses them.
     pub cut: u64,
     /// Datagrams lost on a flapping link while it was down.
     pub flapped: u64,
-    /// Datagrams dropped by the filter.
+    /// Datagrams dropped by the test's filter (`World::set_filter`).
     pub filtered: u64,
     /// Datagrams dropped because the buffer of a socket was full.
     pub overflowed: u64,
@@ -226,8 +227,9 @@ impl Link {
         (self.clog, self.flap) = (None, None);
     }
 
-    /// Whether the link is neither cut nor clogged nor down, so that ICMP notifications pass. They
-    /// also pass a firewall that refuses datagrams.
+    /// Whether the link is neither cut nor clogged nor down, so that ICMP notifications pass.
+    /// `is_refusing` is ignored, because a firewall that refuses datagrams lets these notifications
+    /// pass.
     pub(crate) fn is_open(&self, now: Nanos) -> bool {
         let is_clogged = self.clog.is_some_and(|(begin, end)| (begin..end).contains(&now));
         !self.cut && !is_clogged && !self.is_down(now)

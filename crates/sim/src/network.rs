@@ -1,9 +1,9 @@
 //! The simulated network: the sockets of all hosts, and the datagrams between them.
 //!
 //! The network delivers datagrams by address and port, as the kernel does. When a datagram is sent,
-//! first the filter of the test decides about it, then the faults of the link are applied. The
-//! loopback addresses of a host have no faults, unless a test sets them for the link from the host
-//! to itself.
+//! the test's filter, if there is one, first decides whether to pass, drop, duplicate or delay it.
+//! Then the faults of the link are applied. The loopback addresses of a host have no faults, unless
+//! a test sets them for the link from the host to itself.
 //!
 //! If no socket is bound to the port of a datagram, its sender learns that, as with ICMP.
 
@@ -42,8 +42,8 @@ struct HostNetwork {
     /// Sockets by port, in the order in which they were bound.
     ports: FxHashMap<u16, Vec<usize>>,
     next_ephemeral: u16,
-    /// False from a power cut until a process starts. Such a host does not refuse datagrams, it
-    /// ignores them.
+    /// False from a power cut until a process starts. A host without power drops datagrams
+    /// silently: their senders get no notice.
     has_power: bool,
 }
 
@@ -118,8 +118,8 @@ pub(crate) struct NetworkCore {
     packets: Vec<Packet>,
     /// Indices of `packets` whose buffers can be reused.
     free: Vec<usize>,
-    /// The owners of sockets to which something came since the last delivery: a datagram, or the
-    /// notice that a datagram was refused.
+    /// The agents that the next call of `deliver` wakes. A socket of each has received a datagram,
+    /// or the notice that its own datagram was refused.
     agents_to_wake: Vec<Addressee>,
     filter: Option<Filter>,
     totals: NetworkTotals,

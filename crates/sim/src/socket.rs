@@ -113,8 +113,9 @@ impl Socket for SimSocket {
             let Some(datagram) = ({ lock(&self.core).receive(self.id, handled.take()) }) else {
                 return Ok(count);
             };
-            // The arrival time is based on world time, not on the host's wall clock, which tests
-            // can shift or make drift. The same is true of the modification times of files.
+            // The arrival time is based on the simulator's global time, not on the host's wall
+            // clock, which tests can shift or make drift. The same is true of the modification
+            // times of files.
             let arrival = EpochNanos(datagram.arrival.0.saturating_add(EPOCH_START));
             let received = self.is_timed.then_some(arrival);
             on(Datagram { source: datagram.source, bytes: &datagram.bytes, received });

@@ -126,8 +126,8 @@ pub struct World {
     pub(crate) options: WorldOptions,
     pub(crate) now: Nanos,
     pub(crate) rng: Rng,
-    /// Used only for bytes that were appended to the last durable block of a file. Decides which of
-    /// them a power cut loses.
+    /// Decides whether a power cut loses bytes that were appended to the last durable block of a
+    /// file. It is used for nothing else.
     pub(crate) append_rng: Rng,
     pub(crate) hosts: Vec<Host>,
     pub(crate) processes: Vec<Option<Process>>,
@@ -216,9 +216,9 @@ impl World {
         id
     }
 
-    /// Starts a process. `build` gets the ports of the process and returns its agents. The agents
-    /// are stepped from the world's next step on, each as if it had its own thread. On a frozen
-    /// host they are stepped only when the freeze has ended.
+    /// Starts a process. `build` gets the `Ports` of the process (its network, files and background
+    /// jobs), and returns its agents. The agents are stepped from the world's next step on, each as
+    /// if it had its own thread. On a frozen host they are stepped only when the freeze has ended.
     ///
     /// If `build` returns no agents, a test can use the ports itself while the world is not
     /// running. The test then steps its own agents with the time from [`World::now`], and calls
@@ -357,7 +357,7 @@ impl World {
             .collect()
     }
 
-    /// The ports of a running process.
+    /// The `Ports` of a running process: its access to network, files and background jobs.
     ///
     /// # Panics
     /// When the process has ended.

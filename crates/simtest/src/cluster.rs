@@ -69,15 +69,15 @@ use simulation::SimulationRun;
 
 /// Shortest virtual length of one run.
 const RUN_LENGTH_MIN: Nanos = Nanos::from_secs(60);
-/// Longest virtual time without a leader, in leader heartbeat timeouts. This time counts only after
-/// faults have ended and more than half of the members have recovered.
+/// Longest allowed virtual time without a leader, in leader heartbeat timeouts. This time counts
+/// only after faults have ended and more than half of the members have recovered.
 const LEADERLESS_TIMEOUTS_MAX: i64 = 3;
-/// Longest virtual time from the end of faults until all messages are answered and all members are
-/// equal.
+/// Longest allowed virtual time from the end of faults until all messages are answered and all
+/// members have the same log and state.
 const HEAL_BOUND: Nanos = Nanos::from_secs(30);
 
-/// Totals of a sweep over many seeds that must reach this average per seed. With lower averages the
-/// test would hardly test anything.
+/// Names of event counts, each with the average per seed that it must reach when many seeds are
+/// run. With lower averages the test would hardly test anything.
 pub const TOTALS_PER_SEED_MIN: [(&str, u64); 2] = [("leaders", 2), ("messages acknowledged", 200)];
 
 /// A bug that is injected into a simulation test.
@@ -90,9 +90,10 @@ pub enum InjectedBug {
     VoteNotSaved,
     /// Leaders commit messages that their own archive has not recorded.
     CommitBeyondRecorded,
-    /// Members purge their log because of a snapshot that no quorum has.
+    /// Members purge their log up to a snapshot before a quorum has that snapshot.
     PurgeWithoutQuorum,
-    /// Members list a copied snapshot under the recording ids of the member that took it.
+    /// Members that copy a snapshot put the source member's recording ids into their recording log,
+    /// instead of the ids of their own copy.
     CopyWithForeignIds,
     /// Leaders hand over their leadership before their whole log is committed.
     HandOverUndrained,
@@ -104,8 +105,8 @@ pub enum InjectedBug {
 impl InjectedBug {
     const fn apply_to(self, mut rules: Rules) -> Rules {
         match self {
-            // `JoinWithoutOlderTerms` is outside the consensus core: see
-            // `Plan::joins_without_older_terms`.
+            // `JoinWithoutOlderTerms` changes no rule, because that bug is injected outside the
+            // consensus core: see `Plan::joins_without_older_terms`.
             Self::None | Self::JoinWithoutOlderTerms => {}
             Self::VoteNotSaved => rules.vote_saved = false,
             Self::CommitBeyondRecorded => rules.commit_within_recorded = false,

@@ -34,7 +34,8 @@ fn options_are_copied_to_all_parts_that_need_them() {
     let any_port = "aeron:udp?endpoint=10.0.0.2:0";
     assert_eq!(config.archive.control.replication_channel, any_port);
     assert_eq!(config.cluster.channels.replication_channel, any_port);
-    // 3 * 100 + 100, plus the default of the option, 20: see `Config::set_response_stream`.
+    // The id is cluster id * 100 + 100 + 20, where 20 is the default of
+    // `aeron.archive.control.response.stream.id`: see `Config::set_response_stream`.
     assert_eq!(config.archive_client.response_stream_id, 420);
     assert_eq!(config.archive_client.control_channel, config.archive.control.local_channel);
     config.driver.check().unwrap();
@@ -100,8 +101,8 @@ fn the_stream_id_of_archive_responses_can_be_set() {
     config.set("aeron.archive.control.response.stream.id", "50").unwrap();
     // Setting any other option calculates the id again, which must not change it.
     config.set("aeron.archive.message.timeout", "3s").unwrap();
-    // The consensus module uses the id 3 * 100 + 100 + 50. The service has only the option itself,
-    // and calculates its id when it connects to the archive.
+    // The consensus module uses the id 3 * 100 + 100 + 50. The service stores the value 50
+    // unchanged, and calculates its id from that value when it connects to the archive.
     assert_eq!(config.archive_client.response_stream_id, 450);
     assert_eq!(config.services[0].archive_response_stream_id, 50);
 }

@@ -15,7 +15,7 @@ pub struct StallTracker {
 }
 
 /// What [`StallTracker::on_pass`] found about the cycle that has just ended. If no cycle has ended,
-/// this is the default.
+/// both fields have their default values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stall {
     /// Length of the cycle, if it is the longest so far.

@@ -14,11 +14,11 @@ pub struct EventCode {
     name: &'static str,
 }
 
-/// The part of the events in [`driver`].
+/// Identifies the driver as the part to which the events in [`driver`] belong.
 pub const DRIVER: usize = 0;
-/// The part of the events in [`archive`].
+/// Identifies the archive as the part to which the events in [`archive`] belong.
 pub const ARCHIVE: usize = 1;
-/// The part of the events in [`cluster`].
+/// Identifies the cluster as the part to which the events in [`cluster`] belong.
 pub const CLUSTER: usize = 2;
 
 /// All codes of each part.
@@ -31,7 +31,7 @@ impl EventCode {
         self.name
     }
 
-    /// The number that Aeron gives the event, which options accept too.
+    /// The number that Aeron gives the event. Options accept it in place of the name.
     #[must_use]
     pub const fn number(self) -> u32 {
         self.number
@@ -113,7 +113,7 @@ pub mod driver {
         PUBLICATION_IMAGE_REVOKE = 60,
     }
 
-    /// The events of single frames. Coracle does not log them.
+    /// The events that occur for each frame that is sent or received. Coracle does not log them.
     pub const OF_FRAMES: [EventCode; 5] = [FRAME_IN, FRAME_OUT, NAK_SENT, RESEND, NAK_RECEIVED];
 }
 

@@ -8,8 +8,9 @@ use crate::config::Setting;
 
 /// The value of an option that lists events of one part: `all`, `admin`, or names or numbers of
 /// events separated by commas, in any case. The option of the driver also accepts a mask such as
-/// `0x3`. `admin` leaves out the events of single frames. Their names are accepted, but they are
-/// never logged: see [`EventOptions::unavailable`]. As in Aeron, other words have no effect: see
+/// `0x3`. `admin` means all events except those that occur for each frame. The names of such
+/// per-frame events are accepted, but the events are never logged: see
+/// [`EventOptions::unavailable`]. As in Aeron, other words have no effect: see
 /// [`EventOptions::unknown`].
 ///
 /// `PART` is [`DRIVER`], [`ARCHIVE`] or [`CLUSTER`].
@@ -67,8 +68,8 @@ impl EventOptions {
         self.without_disabled([self.driver.bits, self.archive.bits, self.cluster.bits])
     }
 
-    /// The events to log once an operator switches the log on: the chosen ones, or those of `admin`
-    /// of all parts if none were chosen.
+    /// The events to log once an operator switches the log on: the chosen ones. If none were
+    /// chosen, each part logs the events that the word `admin` stands for.
     #[must_use]
     pub fn on_demand(&self) -> Events {
         let chosen = self.chosen();
@@ -86,8 +87,8 @@ impl EventOptions {
         ])
     }
 
-    /// The names of events that the user has listed although they are never logged, because there
-    /// is one for each frame. Empty if the user has chosen `all`.
+    /// The names of the per-frame events that the user has listed. Such events are never logged.
+    /// Empty if the user has chosen `all`.
     #[must_use]
     pub fn unavailable(&self) -> Vec<&'static str> {
         let is_listed = |code: &EventCode| self.driver.bits & bit(*code) != 0;
@@ -137,7 +138,7 @@ const GROUPS: [(u64, &str); 5] = [
     (0x80, "UNTETHERED_"),
 ];
 
-/// The driver's events that a mask stands for. From `0xffff` on, that is all.
+/// The driver's events that a mask stands for. A mask of `0xffff` or more stands for all events.
 fn bits_of_mask(mask: u64) -> u64 {
     let is_included = |code: &&EventCode| {
         let mut prefixes = GROUPS.iter().filter(|group| mask & group.0 != 0).map(|group| group.1);

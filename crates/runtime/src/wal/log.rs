@@ -173,7 +173,7 @@ impl Log {
         change: &Change,
     ) -> io::Result<PendingSync> {
         // If the last call created this log, the log is still at `new_path`. The caller has synced
-        // its content since then, so it gets its final name now.
+        // the log since then, so the log gets its final name now.
         let is_renamed = self.is_new;
         if is_renamed {
             self.rename(files)?;
@@ -197,7 +197,8 @@ impl Log {
         Ok(PendingSync { files: vec![self.file.clone()], directories })
     }
 
-    /// Appends the record that the file has all changes, with its modification time.
+    /// Appends a record which states that the file has all changes. The record contains the file's
+    /// modification time.
     pub(super) fn on_applied(&mut self, modified: EpochNanos) -> io::Result<()> {
         if self.is_applied {
             return Ok(());
@@ -258,14 +259,15 @@ pub(super) struct ReplayedLog {
     /// Whether a record before the last valid one is corrupt or missing, or was replaced by an
     /// older one.
     pub(super) has_corrupt_record: bool,
-    /// The sectors whose content is known, because changes after a corrupt one contain them. `None`
-    /// if no change is corrupt, so that all sectors are known.
+    /// After a corrupt change, only the sectors that later changes wrote have a known content. This
+    /// is the set of these sectors. `None` if no change is corrupt, so that all sectors are known.
     known_sectors: Option<BTreeSet<usize>>,
 }
 
 impl ReplayedLog {
-    /// Reads both logs of a file and returns the one with the higher sequence number. Ignores a log
-    /// whose first record is corrupt. `None` if no valid log is left.
+    /// Reads the logs at `<name>.sum` and `<name>.sum.new`, and returns the one with the higher
+    /// sequence number. Ignores a log whose first record is corrupt. `None` if no valid log is
+    /// left.
     pub(super) fn newest(files: &dyn Files, file_path: &Path) -> io::Result<Option<Self>> {
         let mut newest: Option<Self> = None;
         for path in [path(file_path), new_path(file_path)] {

@@ -21,8 +21,8 @@ struct Arguments {
     /// The first seed.
     #[arg(long, alias = "first", default_value_t = 1)]
     seed: u64,
-    /// Do only the damage with this number, to the files of the first seed. The report of a failure
-    /// contains this number.
+    /// Each seed has numbered cases of damage. Run only the case with this number, for the first
+    /// seed. The report of a failure contains this number.
     #[arg(long, value_parser = clap::value_parser!(u64).range(..DAMAGES_PER_SEED))]
     number: Option<u64>,
 }
@@ -41,7 +41,8 @@ fn main() -> ExitCode {
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// What the run should have damaged, but has not. `number` is the selected damage, if there is one.
+/// Describes a gap in the run: the case that `--number` selected damaged no file, or a full run
+/// left out one kind of file. `None` if there is no gap.
 fn describe_missing(totals: &Totals, number: Option<u64>) -> Option<String> {
     if let Some(number) = number {
         let has_run = totals.count() > 0 || !totals.failures.is_empty();
@@ -57,7 +58,8 @@ fn print_totals(totals: &Totals) {
         totals.rows.keys().map(|(file_kind, damage, _)| (*file_kind, *damage)).collect();
     rows.dedup();
     for (file_kind, damage) in rows {
-        // Begins at the first row of this kind: `NoEffect` is the lowest outcome.
+        // Begins at the first entry for this kind of file and damage, because `NoEffect` sorts
+        // before all other outcomes.
         let outcomes = totals.rows.range((file_kind, damage, Outcome::NoEffect)..);
         let outcomes = outcomes.take_while(|((row_file_kind, row_damage, _), _)| {
             (*row_file_kind, *row_damage) == (file_kind, damage)

@@ -1,6 +1,8 @@
 //! Checks that archives, clusters and nodes recover their files after a kill or a power cut. `cargo
-//! xtask check crash` starts this program. [`crash_images`] explains protocols and images. An event
-//! is one operation on a file, such as a write or a sync.
+//! xtask check crash` starts this program. A *protocol* is one way in which an archive or a member
+//! changes its files, such as the truncation of a recording. An *event* is one operation on a file,
+//! such as a write or a sync. An *image* is one state in which a kill or a power cut can leave the
+//! disk. [`crash_images`] has the details.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)] // A program for a terminal.
@@ -72,9 +74,9 @@ fn describe((outcome, count): (&Outcome, &u64)) -> String {
     }
 }
 
-/// Rewrites the failure of a run, which has the form `PROTOCOL SEED: CAUSE`: adds the word `seed`
-/// and the command that repeats the run. The failure of an image already has both and is returned
-/// as it is.
+/// If the run of a protocol itself fails, the message has the form `PROTOCOL SEED: CAUSE`. This
+/// function adds the word `seed` to it, and the command that repeats the run. The message for an
+/// image that fails its check already has both, and is returned as it is.
 fn with_seed(failure: &str) -> String {
     let rewritten = PROTOCOLS.iter().find_map(|Protocol { name, .. }| {
         let (seed, cause) = failure.strip_prefix(name)?.split_once(": ")?;

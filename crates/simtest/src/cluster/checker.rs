@@ -48,7 +48,7 @@ struct MemberRecord {
     /// Term and append position of the member when its disk was replaced. The leader of that term
     /// may still count this position for the quorum.
     lost_log: Option<(i64, i64)>,
-    /// Number of members in the list with which the member started.
+    /// Number of cluster members in the configuration with which this member started.
     listed: usize,
 }
 
@@ -120,8 +120,8 @@ impl MemberChecker {
         }
     }
 
-    /// Called before a member starts with a list of `listed` members. Returns the state that the
-    /// consensus module of the member will update.
+    /// Called before a member starts. `listed` is the number of cluster members in its
+    /// configuration. Returns the state that the consensus module of the member will update.
     pub(super) fn on_starting(&mut self, member: usize, listed: usize) -> Arc<Mutex<CoreView>> {
         lock(&self.oracle).reset(member);
         let record = &mut self.members[member];
@@ -154,7 +154,8 @@ impl MemberChecker {
         oracle.totals.truncations += truncations;
         oracle.totals.replications += replications;
         oracle.totals.catchups += catchups;
-        // Before the module runs, the counters in the driver may be those of an earlier process.
+        // Adds the driver's counters only if the module has run. Before that, they may be those of
+        // an earlier process.
         if self.members[member].last.is_recovered {
             retention::add_counts(self.members[member].disk.ports(), &mut oracle.totals);
         }
@@ -168,7 +169,8 @@ impl MemberChecker {
 
     /// Checks the terms and snapshots in the `recording.log` of a member (I-17).
     fn check_records(&mut self, member: usize) {
-        // Corrupt records are repaired from the write-ahead log only when the member opens them.
+        // Skips a corrupt disk: its records are repaired from the write-ahead log only when the
+        // member opens them.
         if self.is_corrupt(member) {
             return;
         }
@@ -227,7 +229,7 @@ impl MemberChecker {
 
     /// Clears `corrupt_since` of disks that are intact again. Returns the members whose disks may
     /// still be corrupt. A disk counts as intact again when it has the whole committed log, the
-    /// member is in service, and its archive has had the time to read all files.
+    /// member's election is complete, and its archive has had the time to read all files.
     pub(super) fn update_corrupt_members(&mut self, now: Nanos) -> Vec<usize> {
         let end = as_position(self.committed.len());
         let mut corrupt = Vec::new();
@@ -253,8 +255,8 @@ impl MemberChecker {
         record.lost_log = Some((record.term_at_end, record.append_at_end));
     }
 
-    /// Sets the ports through which the test reads the disk of a member. Call this after a power
-    /// cut, because the power cut ends the process of the old ports.
+    /// Sets the `Ports` (access to files) through which the test reads the disk of a member. Call
+    /// this after a power cut, because the power cut ends the process of the old ports.
     pub(super) fn set_disk(&mut self, member: usize, ports: Ports) {
         self.members[member].disk = Disk::new(ports);
     }
@@ -426,15 +428,16 @@ impl MemberChecker {
             lost_copies += usize::from(copy.is_none() && had_entries);
             copies.extend(copy);
         }
-        // The bytes that `member` commits. If the disk of `member` may be corrupt, they come from
-        // another member in the same term, unless none has them.
+        // The bytes that `member` commits. If the disk of `member` may be corrupt, they are read
+        // from another member in the same term. If no such member has them, they are read from the
+        // disk of `member` after all.
         let own = copy_of_term
             .filter(|_| is_corrupt)
             .or_else(|| self.members[member].disk.log(known, to));
         let own = own.unwrap_or_default();
         let copies = copies.iter().filter(|it| **it == own).count() + unread_copies + lost_copies;
         let mut oracle = lock(&self.oracle);
-        // The leader counts a quorum of the list of members with which it started.
+        // The size of the quorum follows from the number of members in the leader's configuration.
         let listed = self.members[self.leader().unwrap_or(member)].listed;
         if copies < listed / 2 + 1 {
             oracle.fail(format!(

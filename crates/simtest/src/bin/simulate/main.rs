@@ -47,7 +47,7 @@ struct ClusterTest {
     /// Print the events before each failure.
     #[arg(long)]
     story: bool,
-    /// Print the scenario of this seed without the faults and settings that are not needed for its
+    /// Print the scenario of this failing seed, reduced to the faults and settings that cause the
     /// failure.
     #[arg(long, value_name = "SEED")]
     minimise: Option<u64>,
@@ -60,8 +60,8 @@ struct ClusterTest {
     /// Inject this bug, and pass only if the test finds it.
     #[arg(long, alias = "plant", value_enum, value_name = "BUG")]
     inject: Option<ClusterBug>,
-    /// Schedule user events of this kind in every seed instead of one seed in three. May be
-    /// repeated. docs/simulation.md lists the kinds.
+    /// Schedule user events (operational events, such as replace-disk) of this kind in every seed.
+    /// By default, one seed in three has them. May be repeated. docs/simulation.md lists the kinds.
     #[arg(long, value_name = "KIND", value_parser = parse_kind)]
     with: Vec<cluster::FaultKind>,
 }
@@ -121,9 +121,10 @@ enum ClusterBug {
     VoteNotSaved,
     /// Leaders commit messages that their own archive has not recorded.
     CommitBeyondRecorded,
-    /// Members purge their log because of a snapshot that no quorum has.
+    /// Members purge their log up to a snapshot before a quorum has that snapshot.
     PurgeWithoutQuorum,
-    /// Members list a copied snapshot under the recording ids of the member that took it.
+    /// Members that copy a snapshot put the source member's recording ids into their recording log,
+    /// instead of the ids of their own copy.
     CopyWithForeignIds,
     /// Leaders hand over their leadership before their whole log is committed.
     HandOverUndrained,

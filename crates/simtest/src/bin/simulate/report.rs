@@ -4,7 +4,9 @@ use std::process::ExitCode;
 
 use crate::sweep::{Results, Totals};
 
-/// With fewer seeds than this, low totals are no failure: rare faults may then not occur at all.
+/// A total counts how often one kind of event, such as a crash, occurred in all seeds together.
+/// Totals are checked only with at least this many seeds. With fewer, rare faults may not occur at
+/// all.
 const SEEDS_TO_CHECK_TOTALS: u64 = 50;
 
 /// What a check needs to pass.
@@ -51,8 +53,8 @@ pub(crate) fn print(results: Results, with_traces: bool, expectation: Expectatio
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Describes the totals that are zero or below their minimum; none if there are only a few seeds.
-/// `totals_min` has the minimum average per seed for some totals.
+/// Describes the totals that are zero or below their minimum. Returns nothing if `seeds` is below
+/// `SEEDS_TO_CHECK_TOTALS`. `totals_min` has the minimum average per seed for some totals.
 fn low_totals(totals: &Totals, seeds: u64, totals_min: &[(&str, u64)]) -> Vec<String> {
     if seeds < SEEDS_TO_CHECK_TOTALS {
         return Vec::new();

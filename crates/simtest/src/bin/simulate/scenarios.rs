@@ -1,4 +1,5 @@
-//! Runs the scenario in a file, and minimises scenarios.
+//! Runs and minimises scenarios. A scenario lists the settings and faults of one simulated run. To
+//! minimise a failing scenario means to remove what its failure does not need.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -13,7 +14,8 @@ pub(crate) fn describe_failure(failure: &Failure, story: bool) -> String {
     format!("{lines}seed {seed}: after {millis} ms: {}", failure.what)
 }
 
-/// Runs the scenario in a file. With a bug, the program succeeds only if the scenario fails.
+/// Runs the scenario in a file. If a bug is injected, the program succeeds only if the scenario
+/// fails.
 pub(crate) fn run_file(path: &Path, bug: InjectedBug, story: bool) -> ExitCode {
     #[allow(clippy::disallowed_methods)] // The path comes from the command line.
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
@@ -37,7 +39,7 @@ pub(crate) fn run_file(path: &Path, bug: InjectedBug, story: bool) -> ExitCode {
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Whether the check has passed, and what to add to its result.
+/// Whether the check has passed, and the text to append to the printed result line.
 const fn check_outcome(has_failed: bool, bug: InjectedBug) -> (bool, &'static str) {
     match (bug, has_failed) {
         (InjectedBug::None, _) => (!has_failed, ""),
