@@ -170,6 +170,13 @@ impl Drop for Machine {
     }
 }
 
+/// Removes the two files that libfaketime leaves in shared memory if its process is killed.
+pub(crate) fn remove_clock_files(process_id: u32) {
+    for name in ["faketime_shm", "sem.faketime_sem"] {
+        let _ = fs::remove_file(format!("/dev/shm/{name}_{process_id}"));
+    }
+}
+
 fn find_libfaketime() -> Option<&'static str> {
     LIBFAKETIME_PATHS.into_iter().find(|path| Path::new(path).exists())
 }

@@ -14,7 +14,7 @@ use coracle::os::process::bind_to_parent;
 use coracle::runtime::Nanos;
 use order_book::service::{GAUGE_TYPE, GAUGES};
 
-use crate::machine::Machine;
+use crate::machine::{Machine, remove_clock_files};
 use crate::network::{MEMBERS, Network, run};
 use crate::operator::Operator;
 
@@ -263,6 +263,7 @@ impl Nodes {
         let node = &mut self.nodes[id];
         let Some(mut child) = node.child.take() else { return Ok(()) };
         child.kill().and_then(|()| child.wait()).map_err(|error| error.to_string())?;
+        remove_clock_files(child.id());
         node.remove_driver();
         Ok(())
     }
@@ -353,6 +354,7 @@ impl Nodes {
         for (id, node) in self.nodes.iter_mut().enumerate() {
             let Some(child) = &mut node.child else { continue };
             if let Ok(Some(status)) = child.try_wait() {
+                remove_clock_files(child.id());
                 node.child = None;
                 if node.is_terminating && status.success() {
                     node.remove_driver();
