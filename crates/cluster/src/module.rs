@@ -227,9 +227,6 @@ impl Module {
                 return Ok(self.state.full_pass_timer.after_short_pass(work));
             }
             self.core.handle(now, Input::Tick);
-        } else {
-            // Completes a change of snapshot entries, which the last records would wait for.
-            self.persister.bind(None).map_err(failed)?;
         }
         work = work.and(Work::done(self.perform_actions(now)?)).due(self.next_timer(now));
         work = work.and(Work::done(self.perform_transfer_actions())).due(self.core.transfer_due());

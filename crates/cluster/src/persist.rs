@@ -140,11 +140,11 @@ impl Persister {
             }
         }
         self.poll()?;
-        if matches!(self.state, State::Durable(RecordKind { is_internal: false, .. })) {
-            self.state = State::Idle;
-            return Ok(Outcome::Done);
-        }
-        Ok(Outcome::BackPressured)
+        let State::Durable(kind) = self.state else { return Ok(Outcome::BackPressured) };
+        // Also completes an internal record, because a module that has halted no longer calls
+        // `bind`. The next call then begins `record`.
+        self.state = State::Idle;
+        Ok(if kind.is_internal { Outcome::BackPressured } else { Outcome::Done })
     }
 
     /// Writes the id of the log's recording into the terms that were stored before the recording
@@ -426,6 +426,20 @@ mod tests {
         }
         assert!(!persister.recording_log().is_unbound());
         assert_eq!(persister.recording_log().recording_id(), Some(id));
+    }
+
+    #[test]
+    fn a_record_follows_a_change_of_snapshots_without_a_call_of_bind() {
+        let (mut world, process) = world();
+        let mut persister = persister(&world, process);
+        assert_eq!(persister.edit_snapshots(|_| Ok(())).unwrap(), Outcome::Done);
+        let (term, log_position) = (LeadershipTermId(4), Position(64));
+        let record = Persist::CandidateTerm { term, log_position };
+        let is_done = (0..100).any(|_| {
+            world.run_for(Nanos::from_millis(1));
+            persister.perform(Now::default(), &record, RecordingId(0), 0).unwrap() == Outcome::Done
+        });
+        assert!(is_done);
     }
 
     #[test]

@@ -107,3 +107,27 @@ impl MemberList {
         self.files.entry(&path)?.map_or(Ok(()), |_| self.files.remove(&path))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+
+    use sim::World;
+
+    use super::*;
+
+    #[test]
+    fn the_list_is_written_again_after_a_failed_write() {
+        let mut world = World::new(1);
+        let host = world.add_host("backup", &[IpAddr::from([10, 0, 0, 1])]);
+        let process = world.spawn(host, |_| Vec::new());
+        let (files, directory) = (world.ports(process).files, Path::new("/backup"));
+        files.create_directory(directory).unwrap();
+        let members = members::parse("0,a:1,a:2,a:3,a:4,a:5").unwrap();
+        let mut list = MemberList::open(&files, directory).unwrap();
+        world.disk_faults(host).fail_writes(1);
+        assert!(list.update(&members).is_err());
+        list.update(&members).unwrap();
+        assert_eq!(read_members(&*files, directory).unwrap(), members);
+    }
+}
