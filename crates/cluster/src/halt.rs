@@ -49,10 +49,15 @@ pub fn describe(reason: &Halt) -> String {
 pub fn describe_clock(notice: &ClockNotice) -> String {
     let seconds = |nanos: i64| nanos / 1_000_000_000;
     match notice {
+        // The monotonic time of a node leaves out pauses, so a pause looks like a step forward.
+        ClockNotice::Step(step) if step.0 > 0 => format!(
+            "the wall clock of this host was set forward by {} s, or this process was paused for \
+             that long: see docs/node.md, \"Clocks\"",
+            seconds(step.0)
+        ),
         ClockNotice::Step(step) => format!(
-            "the wall clock of this host was set {} by {} s: clocks of members should be slewed, \
+            "the wall clock of this host was set back by {} s: clocks of members should be slewed, \
              not stepped (docs/node.md, \"Clocks\")",
-            if step.0 < 0 { "back" } else { "forward" },
             seconds(step.0.saturating_abs())
         ),
         ClockNotice::Behind(behind) => format!(
@@ -97,7 +102,7 @@ mod tests {
     fn notices_of_the_clock_name_direction_and_seconds() {
         let step = |seconds| describe_clock(&ClockNotice::Step(Nanos::from_secs(seconds)));
         assert!(step(-3_600).contains("set back by 3600 s"));
-        assert!(step(37).contains("set forward by 37 s"));
+        assert!(step(37).contains("set forward by 37 s, or this process was paused"));
         let behind = describe_clock(&ClockNotice::Behind(Nanos::from_secs(86_400)));
         assert!(behind.contains("86400 s behind"), "{behind}");
     }
