@@ -43,5 +43,5 @@ grep JOIN "$home/$replaced.log"
 "$bin/coracle" cluster transfer-leadership "$home/$(leader)" --to $replaced
 send_million
 for id in 0 1 2; do
-    "$bin/coracle" stat "$home/$id" | grep 'echo: messages'
+    "$bin/coracle" stat "$home/$id" 2>&1 | grep 'echo: messages'
 done
