@@ -49,7 +49,7 @@ pub enum DirectoryError {
     /// The member has taken part in elections, but the file with its votes is missing.
     #[error(
         "{}: node-state.dat is missing, so the terms in which this member has voted are unknown: \
-         put the file back, or start with an empty directory while a leader is in service",
+         put the file back, or start with an empty directory while the others have a leader",
         .0.display()
     )]
     VoteLost(PathBuf),

@@ -59,7 +59,7 @@ pub enum WalError {
     /// There is a log, but no file.
     #[error(
         "{0} is missing, but its write-ahead log {0}.sum exists: put {0} back. A member of a \
-         cluster can also start with an empty directory while the others are in service"
+         cluster can also start with an empty directory while the others have a leader"
     )]
     Missing(String),
     /// File and log differ, and it is unknown which of them is right.

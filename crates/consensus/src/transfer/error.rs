@@ -65,7 +65,8 @@ impl fmt::Display for TransferError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
             Self::NotLeader => {
-                "this member is not a leader in service: repeat the request on the leader's host"
+                "this member is not the leader, or its election is not complete: repeat the \
+                 request on the leader's host"
             }
             Self::OnlyMember => "the cluster has only one member",
             Self::AppointedLeader => "aeron.cluster.appointed.leader.id allows no other leader",
@@ -79,7 +80,8 @@ impl fmt::Display for TransferError {
             }
             Self::NoQuorum => "too few other members are running to form a quorum",
             Self::Behind => {
-                "the successor, or a quorum with it, has not caught up within 5 s: try again later"
+                "the successor has not caught up within 5 s, or too few members for a quorum \
+                 have: try again later"
             }
             Self::NotDrained => {
                 "leader and successor have not applied the whole log within 500 ms, so the leader \

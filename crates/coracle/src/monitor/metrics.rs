@@ -35,7 +35,7 @@ type Labels<'a> = &'a [(&'a str, &'a dyn Display)];
 pub(super) fn render(sample: &Sample, losses: &[LossRecord]) -> String {
     let (Sample { status, counters }, mut metrics) = (sample, Metrics::default());
     metrics.add("healthy", "1 if all parts run.", &[], u8::from(status.is_healthy));
-    let help = "1 if all parts run, and the member, if there is one, is in service.";
+    let help = "1 if all parts run, and the member, if there is one, leads or follows.";
     metrics.add("ready", help, &[], u8::from(status.is_ready));
     metrics.add("driver_up", "1 if the driver runs.", &[], u8::from(status.driver.is_running));
     if status.driver.is_running {

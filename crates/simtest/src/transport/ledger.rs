@@ -169,7 +169,10 @@ impl Ledger {
         }
         let same = self.scratch.iter().zip(payload).take_while(|(left, right)| left == right);
         let count = same.count();
-        Err(format!("{} bytes were published, which differ from byte {count} on", entry.length))
+        Err(format!(
+            "the payload differs from the published {} bytes, first at offset {count}",
+            entry.length
+        ))
     }
 
     /// The stream on which a publisher last published a fresh message; `None` if there is none.
