@@ -36,7 +36,7 @@ pub(crate) enum PayloadStatus {
 pub(crate) struct PayloadCheck {
     /// The algorithm of the last valid checksum, which is tried first.
     checksum: Checksum,
-    /// Known session ids of the recording. That of the last frame without a checksum comes first.
+    /// Known session ids of the recording. The id that matched most recently comes first.
     sessions: Vec<i32>,
     /// Whether the recording was extended. If so, session ids of earlier images may be unknown,
     /// because Aeron's archive does not store them.

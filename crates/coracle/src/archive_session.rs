@@ -362,7 +362,8 @@ impl ArchiveSession {
         while request.poll(&mut self.step())?.is_none() {
             os::thread::sleep(INTERVAL);
         }
-        // `request` must exist until the replay is connected.
+        // `request` must not be dropped before the subscription has an image: the drivers need its
+        // publication to connect the replay.
         self.wait_for("connection of the replay", || {
             subscription.update();
             (subscription.image_count() > 0).then_some(())
@@ -443,7 +444,7 @@ impl ArchiveSession {
     /// [`ArchiveSession::request`] instead of this method.
     ///
     /// # Errors
-    /// The archive refuses, the replication fails, or the time is over. After the timeout, the
+    /// The archive refuses, the replication fails, or `timeout` expires. After the timeout, the
     /// replication is stopped.
     pub fn replicate(
         &self,

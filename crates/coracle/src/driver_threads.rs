@@ -16,8 +16,8 @@ pub(crate) use layout::ThreadLayout;
 /// Why a driver could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum DriverStartError {
-    /// The system provides no random numbers, no sockets or no thread, or not the CPU that an
-    /// option names.
+    /// The operating system could not set up socket polling or start a thread, or a CPU affinity
+    /// option names a CPU that this process cannot use.
     #[error("driver cannot start: {0}")]
     System(#[from] io::Error),
     /// See [`LaunchError`].

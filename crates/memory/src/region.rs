@@ -38,8 +38,8 @@ impl Region {
     pub fn heap(length: usize) -> Arc<Self> {
         assert!(length > 0, "a region needs at least one byte");
         // For alignments above `ALLOCATOR_ALIGNMENT`, the allocator writes the zeros itself, and
-        // every page takes up memory at once. So this function requests one page more than needed,
-        // and aligns the base here.
+        // every page takes up memory at once. So this function requests only that alignment, adds
+        // one page to the length, and aligns the base itself.
         let layout = length
             .checked_add(PAGE_LENGTH)
             .and_then(|length| Layout::from_size_align(length, ALLOCATOR_ALIGNMENT).ok())

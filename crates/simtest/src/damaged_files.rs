@@ -74,7 +74,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// How often a file was damaged, without the failures.
+    /// How often a file was damaged. Cases that ended in `failures` are not counted.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.rows.values().sum()

@@ -201,8 +201,8 @@ impl Reader {
             return Ok(false);
         }
         // A frame with a header checksum was recorded by Coracle, which stores the session ids of
-        // all images. The field contains none of them, so it contains a payload checksum that does
-        // not match.
+        // all images. The frame's session id field contains none of these ids, so it must be a
+        // payload checksum that does not match.
         let has_checksum =
             open.checksums.as_ref().is_some_and(|checksums| checksums.has_checksum(position));
         if has_checksum || !check.may_have_unknown_sessions() {

@@ -1,5 +1,5 @@
-//! Performs the I/O for [`Replacements`]: passes on the notices of other machines, sends the
-//! answers, and stores the endpoints of the new machines in a file.
+//! Performs the I/O for [`Replacements`]: gives it the notices that arrive from other machines,
+//! sends its answers, and stores the endpoints of the new machines in a file.
 
 use std::io;
 
