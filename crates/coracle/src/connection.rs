@@ -122,8 +122,8 @@ impl ClusterConnection {
     /// [window](ConnectOptions::window) is full.
     ///
     /// # Errors
-    /// The message is too long, the window stayed full, the connection has ended, or it does not
-    /// number its messages. The message was not sent.
+    /// The message is too long, the window stayed full, the connection has ended, or the option
+    /// `ConnectOptions::numbered` is false. In each case, the message was not sent.
     pub fn start_request(&self, message: &[u8]) -> Result<PendingAnswer, ConnectionError> {
         self.block_until_accepted(self.start_request_async(message))
     }
@@ -252,7 +252,7 @@ impl fmt::Debug for ClusterConnection {
     }
 }
 
-/// The answer to a message that is on its way: await it, or call [`PendingAnswer::wait`].
+/// The future answer to a request. Await it, or call [`PendingAnswer::wait`].
 ///
 /// Dropping it discards the answer. The message is still executed.
 #[must_use = "dropping it discards the answer"]
@@ -262,8 +262,8 @@ pub struct PendingAnswer {
 }
 
 impl PendingAnswer {
-    /// Blocks until the answer has arrived. After a timeout, call it again to wait longer: a new
-    /// request with the same content would be executed a second time.
+    /// Blocks until the answer has arrived. After a timeout, call `wait` again to wait longer. Do
+    /// not repeat the request, because the service would execute it a second time.
     ///
     /// # Errors
     /// No answer arrived in time, the service has forgotten the client, or the connection has

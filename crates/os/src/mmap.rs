@@ -38,9 +38,11 @@ fn mapping(mapped: MmapRaw) -> io::Result<Mapping> {
     let Some(base) = NonNull::new(mapped.as_mut_ptr()) else {
         return Err(io::Error::other("the system mapped a file at address zero"));
     };
-    // SAFETY: 1. the pages are readable and writable, page-aligned, and mapped until the owner is
-    // dropped; 2. `MmapRaw` returns only pointers, never references, and only the region and the
-    // backing below own it.
+    // SAFETY: the two conditions of `from_owner` hold.
+    // 1. The pages are readable, writable and page-aligned. They stay mapped while the region holds
+    //    its clone of `mapped`.
+    // 2. `MmapRaw` returns only pointers, never references. Only the region and the `MappedFile`
+    //    below own `mapped`.
     let region = unsafe { Region::from_owner(base, mapped.len(), Box::new(Arc::clone(&mapped))) };
     Ok(Mapping::new(region, Arc::new(MappedFile(mapped))))
 }

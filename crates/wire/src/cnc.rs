@@ -204,8 +204,8 @@ impl BufferLengths {
     /// The places of the buffers, which follow each other in the file.
     ///
     /// # Errors
-    /// [`HeaderError::Length`] for a length that its buffer cannot have. If only the sum of the
-    /// lengths is too large, because it exceeds `i32::MAX`, the error names the last buffer.
+    /// [`HeaderError::Length`] for a length that its buffer cannot have. If each length is valid
+    /// but the buffers end beyond offset `i32::MAX`, the error names the last buffer.
     pub fn sections(&self) -> Result<Sections, HeaderError> {
         let ring_length = |buffer, length: i32, trailer| {
             positive(length)

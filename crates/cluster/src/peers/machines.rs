@@ -22,7 +22,7 @@ use crate::replacement::{Machines, Notice, is_endpoint};
 const EVENTS_MAX: usize = 64;
 /// Maximum number of publications for answers to machines that are not in the list of members.
 const OUTSIDERS_MAX: usize = 4;
-/// The publication to such a machine is closed if no answer was sent on it for this time.
+/// The publication to such a machine is closed this long after the last answer sent on it.
 const OUTSIDER_TIMEOUT: Nanos = Nanos::from_secs(5);
 
 /// What [`Peers::receive`] has found out about machines.

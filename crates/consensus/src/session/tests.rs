@@ -210,9 +210,9 @@ fn a_session_opens_again_once_the_rest_of_its_event_is_read() {
     assert_eq!(sessions.session(id).unwrap().principal, b"p");
 }
 
-/// A "rest" is the remaining fragments of an open event that was only partly committed. A new
-/// leader has read its whole log, so no rest of an earlier event can follow. What is read later at
-/// the same position belongs to another event.
+/// `on_rest` is called for the remaining fragments of an event that was only partly committed. A
+/// member that begins to lead has read its whole log, so no fragments of an earlier event can
+/// follow. Fragments that later end at the same position belong to another event.
 #[test]
 fn a_rest_does_not_open_a_session_from_before_the_last_leadership() {
     let mut sessions = Sessions::new(10, TIMEOUT);

@@ -223,7 +223,7 @@ pub struct Follower {
     pub log_position: i64,
     /// How far `log_position` is behind the log that the leader has recorded.
     pub lag_bytes: i64,
-    /// How long the observer has seen no new message of the member. 0 in the observer's first
-    /// [`Status`].
+    /// Time since the `Observer`, which produces each [`Status`], last saw a new message from this
+    /// member. 0 in the first `Status` that an `Observer` produces.
     pub silence_ms: i64,
 }

@@ -47,8 +47,8 @@ impl CountersManager {
     /// is in epoch milliseconds.
     ///
     /// # Errors
-    /// Each record is in use or was freed too recently, or the key or the label is too long.
-    /// Nothing is changed then.
+    /// The key or the label is too long, or no record is available: all are in use or were freed
+    /// too recently. After an error, nothing has changed.
     pub fn allocate(
         &mut self,
         type_id: CounterTypeId,

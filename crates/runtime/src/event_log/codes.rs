@@ -1,5 +1,5 @@
-//! The events that can be chosen, with the names and numbers from Aeron's logging agent. Each event
-//! belongs to one *part*: driver, archive or cluster.
+//! The events that an operator can enable in the event log, with the names and numbers from Aeron's
+//! logging agent. Each event belongs to one *part*: driver, archive or cluster.
 //!
 //! Coracle does not log all of them. The crates `driver`, `archive` and `cluster` each have a
 //! module that says which event has which code.
