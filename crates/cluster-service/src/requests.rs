@@ -6,7 +6,7 @@ use wire::cluster::state_hash::StateHash;
 use wire::message::Message;
 use wire::position::Position;
 
-/// Longest message in bytes, whatever the term length of the log is: 16 MiB minus a header.
+/// Longest message in bytes that any term length of the log allows: 16 MiB minus a header.
 pub(crate) const PAYLOAD_LENGTH_MAX: usize = payload_length_max(i32::MAX);
 
 /// A service offered a message that is too long for the log. All members refuse the message with

@@ -215,8 +215,9 @@ impl SnapshotJoin {
                 let was_needed = fetch.is_needed();
                 match fetch.poll(context, || directory.recording_log.recording_ids(), now) {
                     None => return Next::Pass,
-                    // The leader's archive does not answer. If the running module later receives no
-                    // log, it checks again whether it needs a snapshot.
+                    // The leader's archive did not report where its log begins, so it is unknown
+                    // whether this member needs a snapshot. The module starts without fetching one,
+                    // and checks again if it then receives no log.
                     Some(FetchResult::Failed(_)) if !was_needed => FetchResult::Unnecessary,
                     Some(result) => result,
                 }

@@ -115,7 +115,8 @@ impl Removal {
         }
     }
 
-    /// Forgets the description of the log. Call this while its recording may be replaced.
+    /// Discards the cached description of the log's recording. Call this whenever that recording
+    /// may have been replaced.
     pub(crate) fn forget_log(&mut self) {
         self.log = None;
     }
@@ -198,8 +199,9 @@ impl Removal {
             let mut ids = old.iter().map(|entry| entry.recording_id);
             persister.edit_snapshots(|log| ids.try_for_each(|id| log.invalidate(id).map(drop)))?;
             let count = old.iter().filter(|entry| entry.service_id == -1).count();
-            // Searches all recordings again: a copied snapshot may have overwritten the entry of a
-            // recording that an earlier search has passed.
+            // Restarts the search for snapshots that recording.log does not name. A snapshot copied
+            // from another member replaces the entries of a local one at the same position. No
+            // entry names the local recordings then, and their ids may be below `search_from`.
             self.search_from = 0;
             return Ok(Some(Event::Removed(count)));
         }

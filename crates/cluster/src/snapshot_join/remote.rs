@@ -89,8 +89,9 @@ pub(super) struct SnapshotSearch {
 }
 
 impl SnapshotSearch {
-    /// The leader is asked first. Each failed attempt moves the start of the search to the next
-    /// member, because the snapshot of the earlier source may be unreadable.
+    /// Begins the search. `failed_attempts` is the number of earlier fetches that have failed. If
+    /// it is 0, the leader is asked first. After each failed fetch the search begins one member
+    /// later, because the snapshot of the member that was asked first may be unreadable.
     pub(super) fn begin(
         context: &JoinContext<'_>,
         leader: MemberId,

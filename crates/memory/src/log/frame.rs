@@ -131,8 +131,8 @@ pub(crate) fn at(term: &AtomicBuffer, offset: usize) -> Option<PublishedFrame> {
     })
 }
 
-/// Length in bytes of the shortest frames for which later headers are prefetched here. If frames
-/// are shorter, the processor prefetches the next headers by itself.
+/// A later header is prefetched only if the current frame takes up at least this many bytes. If
+/// frames are shorter, the processor prefetches the next headers by itself.
 const PREFETCH_LENGTH_MIN: usize = 256;
 /// How many frames ahead to prefetch for callers that process each frame.
 const FRAMES_AHEAD: usize = 4;

@@ -1,5 +1,5 @@
-//! Computes from the known facts what the recordings of an archive must contain after a kill or a
-//! power cut.
+//! Computes what the recordings of an archive must contain after a kill or a power cut. The input
+//! is a list of facts: what clients have requested, and what the archive has reported to them.
 
 use std::path::Path;
 use std::rc::Rc;

@@ -1,7 +1,7 @@
 //! [`QueryWorker`]: the part of a connection's thread that runs a [`QueryClient`].
 //!
-//! It starts with the first query, and has its own client of the driver. So queries continue while
-//! the connection replaces its session.
+//! The worker connects when the first query is made. It has its own client of the media driver, so
+//! queries continue while the connection replaces its cluster session.
 
 use std::collections::BTreeMap;
 
