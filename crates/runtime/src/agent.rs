@@ -78,7 +78,7 @@ pub trait Agent: Send {
     /// not wake the runner. So the runner may skip passes only if the number is 0.
     ///
     /// With 0 clients, the runner may skip passes until a socket is readable, a background job has
-    /// finished, a deadline is reached, or [`Agent::is_called`] returns true.
+    /// finished, a deadline is reached, or a request may be waiting ([`Agent::is_called`]).
     fn clients(&self) -> Option<usize> {
         None
     }

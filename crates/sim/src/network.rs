@@ -180,8 +180,8 @@ impl NetworkCore {
         self.names.insert(name.to_owned(), addresses.to_vec());
     }
 
-    /// Resolves a host name, or an address in text form. The best address comes first. `None` if
-    /// the name is unknown.
+    /// Resolves a host name, or an address in text form. The addresses of a name keep the order in
+    /// which they were set. `None` if the name is unknown.
     pub(crate) fn resolve(&self, name: &str) -> Option<Vec<IpAddr>> {
         if let Ok(literal) = name.parse::<IpAddr>() {
             return Some(vec![literal]);

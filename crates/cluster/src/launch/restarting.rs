@@ -22,7 +22,8 @@ const SERVICES_TIMEOUT: Nanos = Nanos::from_secs(60);
 pub(super) struct Restarting {
     client: Client,
     services: Services,
-    /// Kept because its counters tell the services that they must end for a restart.
+    /// Kept for its phase counter. A service that ends reads that counter to distinguish a restart
+    /// from a shutdown.
     progress: Progress,
     authenticator: Box<dyn Authenticator>,
     mark: MarkFile,
@@ -31,7 +32,8 @@ pub(super) struct Restarting {
 }
 
 impl Restarting {
-    /// Closes all parts of the module that the stage does not need.
+    /// Closes all parts of the module that the stage does not need, including the commit position
+    /// counter.
     pub(super) fn new(module: Module, now: Now) -> Self {
         let Module { client, services, snapshot_join, authenticator, mark, _lock, mut log, .. } =
             module;

@@ -110,8 +110,8 @@ impl<'a> Entry<'a> {
             _ => EntryKind::Unknown(code),
         };
         // Only the type of an entry shows whether an endpoint follows, and so how long the entry
-        // is. Removing an entry overwrites its type. For removed entries, `used` is therefore the
-        // length without an endpoint, as in Aeron 1.51.0.
+        // is. Removing an entry overwrites its type. A removed entry is therefore skipped as if it
+        // had no endpoint, even if it was a standby snapshot. Aeron 1.51.0 does the same.
         let used = entry_bytes.len() - ahead.rest().len();
         reader.take(used.next_multiple_of(ENTRY_ALIGNMENT))?;
         let entry = Self {

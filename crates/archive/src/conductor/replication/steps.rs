@@ -222,7 +222,7 @@ impl Replication {
     /// instead.
     fn await_subscription(&mut self, archive: &Conductor) -> Result<usize, Refusal> {
         let Some(id) = self.subscription_id else { return Ok(0) };
-        // `is_subscribed` is already true while the driver still adds the subscription.
+        // A pending subscription counts as subscribed, so false means that it failed or was closed.
         if !archive.is_subscribed(id) {
             return Err(Refusal::generic("cannot subscribe to the replay of the source archive"));
         }
