@@ -119,16 +119,16 @@ impl Resources {
         self.close_counters_if(id, |record| record.counter_id == counter_id);
     }
 
-    /// Closes and removes those counters with this registration id for which `is_meant` is true.
-    /// Returns whether there were any.
+    /// Closes and removes those counters with this registration id for which `should_close` is
+    /// true. Returns whether there were any.
     fn close_counters_if(
         &mut self,
         id: CorrelationId,
-        is_meant: impl Fn(&CounterRecord) -> bool,
+        should_close: impl Fn(&CounterRecord) -> bool,
     ) -> bool {
         let Some(records) = self.counters.get_mut(&id) else { return false };
         let count = records.len();
-        close_counters(records.extract_if(.., |record| is_meant(record)));
+        close_counters(records.extract_if(.., |record| should_close(record)));
         let is_any_closed = records.len() < count;
         if records.is_empty() {
             self.counters.remove(&id);

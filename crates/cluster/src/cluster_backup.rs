@@ -43,7 +43,7 @@ use wire::uri::{ChannelUri, UriError, key};
 
 use crate::directory::LOCK_FILE_NAME;
 use crate::log_archive::LogFault;
-use crate::log_archive::environment::{Cleanup, LOOK_INTERVAL};
+use crate::log_archive::environment::{Cleanup, POLL_INTERVAL};
 use crate::recording_log::{RecordingLog, RecordingLogError};
 use gauges::Gauges;
 use member_list::MemberList;
@@ -361,7 +361,7 @@ impl ClusterBackup {
         }
         if joining.replies.is_none() || joining.archive.is_none() {
             self.stage = Stage::Joining(joining);
-            return Ok(work.due(now.mono + LOOK_INTERVAL));
+            return Ok(work.due(now.mono + POLL_INTERVAL));
         }
         let Joining { client, opened, replies: Some(replies), archive: Some(archive), .. } =
             *joining

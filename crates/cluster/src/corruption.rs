@@ -10,7 +10,7 @@ use runtime::{Nanos, Now};
 use wire::archive::corruption::{CorruptionKey, TYPE_ID};
 
 /// How often [`CorruptionWatch`] reads the counters.
-const LOOK_INTERVAL: Nanos = Nanos::from_millis(200);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(200);
 
 /// The corrupt recordings of the archive `archive_id`, by the registration ids of their counters.
 /// If `archive_id` is `None`, returns the corrupt recordings of all archives that use this driver.
@@ -46,7 +46,7 @@ pub(crate) struct CorruptionWatch {
 
 impl CorruptionWatch {
     /// Returns the reports that are new since the last look. Returns nothing if the last look was
-    /// less than [`LOOK_INTERVAL`] ago.
+    /// less than [`POLL_INTERVAL`] ago.
     pub(crate) fn take_new(
         &mut self,
         handle: &Handle,
@@ -56,7 +56,7 @@ impl CorruptionWatch {
         if now.mono < self.next_look {
             return Vec::new();
         }
-        self.next_look = now.mono + LOOK_INTERVAL;
+        self.next_look = now.mono + POLL_INTERVAL;
         let corruptions = find_all(handle, archive_id);
         let unreported = corruptions.iter().filter(|(id, _)| !self.reported.contains_key(id));
         let new_keys = unreported.map(|(_, key)| *key).collect();

@@ -49,7 +49,7 @@ const ARCHIVE_RESPONSE_STREAM: i32 = 120;
 const STREAMS_PER_CLUSTER: i32 = 100;
 /// How often the module checks whether the driver has freed the counters of an earlier module,
 /// whether a recording has stopped, and whether the archive reports a recording as corrupt.
-const LOOK_INTERVAL: Nanos = Nanos::from_millis(10);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 /// How long to wait until the archive reports a recording as corrupt. The module waits for this
 /// report if the archive does not list the log's recording, or if a snapshot cannot be read.
 const CORRUPTION_REPORT_TIMEOUT: Nanos = Nanos::from_secs(2);

@@ -52,7 +52,8 @@ struct MappedFile(Arc<MmapRaw>);
 impl Backing for MappedFile {
     fn sync(&self, range: Range<usize>) -> io::Result<()> {
         if range.start > range.end || range.end > self.0.len() {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "beyond the mapped file"));
+            let text = "the range to sync is not within the mapped file";
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         self.0.flush_range(range.start, range.end - range.start)
     }

@@ -114,7 +114,7 @@ fn reports_arrive_once_and_in_order_despite_losses_new_sessions_and_snapshots() 
 }
 
 #[test]
-fn a_new_process_continues_after_the_acknowledged_reports_or_after_its_own_number() {
+fn a_new_client_resumes_after_the_last_acknowledged_report_or_the_number_it_requests() {
     for (after, expected) in [(0, &["b", "c"][..]), (2, &["c"])] {
         let mut fixture = Fixture::new(OutboxLimits::default());
         fixture.send("a").unwrap();
@@ -179,7 +179,7 @@ fn a_wrong_number_or_a_session_that_is_not_allowed_deletes_nothing() {
 }
 
 #[test]
-fn only_recipients_without_reports_and_sessions_make_room_by_themselves() {
+fn a_full_outbox_evicts_only_recipients_that_never_had_a_report_and_have_no_session() {
     let mut fixture = Fixture::new(OutboxLimits { recipients: 1, ..Default::default() });
     fixture.settle(&mut Client::new(1, 0));
     let no_room = |recipient| Err(OutboxError::TooManyRecipients { recipient, limit: 1 });

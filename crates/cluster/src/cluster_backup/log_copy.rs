@@ -15,7 +15,7 @@ use wire::uri::key;
 
 use super::plan::Source;
 use super::{BackupError, Config};
-use crate::log_archive::environment::LOOK_INTERVAL;
+use crate::log_archive::environment::POLL_INTERVAL;
 use crate::log_archive::recording::{PendingRecording, RecordedPosition, StartedRecording};
 
 /// Maximum number of copies of the log that are listed.
@@ -136,7 +136,7 @@ impl LogCopy {
             }
             State::Stop(request) => match own.take(*request).transpose()? {
                 None => return Ok(()),
-                Some(_) => State::FindAt(now.mono + LOOK_INTERVAL),
+                Some(_) => State::FindAt(now.mono + POLL_INTERVAL),
             },
             State::FindAt(at) if now.mono < *at => return Ok(()),
             State::FindAt(_) => State::Find(find(own, config)),

@@ -28,7 +28,7 @@ use super::snapshots::SnapshotCopies;
 use super::source_archive::SourceArchive;
 use super::term_scan::TermScan;
 use super::{BackupError, Config, Report};
-use crate::log_archive::environment::{Cleanup, LOOK_INTERVAL};
+use crate::log_archive::environment::{Cleanup, POLL_INTERVAL};
 use crate::recording_log::RecordingLog;
 
 /// How often the leadership terms in an incomplete copy of the log are written to recording.log.
@@ -156,7 +156,7 @@ impl Running {
         // The scan of a long log must not wait between its passes.
         let read = if let Phase::Scan(scan) = &self.phase { scan.done() } else { 0 };
         let fed = self.feed_services(now)?;
-        Ok(work.and(polled).and(Work::done(read + fed)).due(now.mono + LOOK_INTERVAL))
+        Ok(work.and(polled).and(Work::done(read + fed)).due(now.mono + POLL_INTERVAL))
     }
 
     /// Passes the copied log to the services, if this is a standby (a backup that runs services).

@@ -7,7 +7,7 @@ use runtime::{Nanos, Now, Work};
 
 use super::error::StartError;
 use super::replacing::Replacing;
-use super::{ConsensusModule, LOOK_INTERVAL, Stage, StartupContext};
+use super::{ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::config::{ChannelsConfig, Settings};
 use crate::counters::{self, Gauge, Gauges, Labels};
 use crate::peers::{self, Peers};
@@ -82,7 +82,7 @@ impl ConsensusModule {
                     return Err(StartError::Duplicate(cluster_id));
                 }
                 self.stage = Stage::Joining(joining);
-                return Ok(work.due(now.mono + LOOK_INTERVAL));
+                return Ok(work.due(now.mono + POLL_INTERVAL));
             }
             joining.pending =
                 Some(self.request_streams(&joining.client, &joining.startup.settings));

@@ -17,7 +17,7 @@ use runtime::{Nanos, Now, Work};
 
 use super::error::StartError;
 use super::joining::Joined;
-use super::{CORRUPTION_REPORT_TIMEOUT, ConsensusModule, LOOK_INTERVAL, Stage};
+use super::{CORRUPTION_REPORT_TIMEOUT, ConsensusModule, POLL_INTERVAL, Stage};
 use crate::corruption;
 use crate::directory::LogRecording;
 use crate::snapshot::Provenance;
@@ -127,7 +127,7 @@ impl ConsensusModule {
             Err(error) => loading.failed_load = Some((error, now.mono + CORRUPTION_REPORT_TIMEOUT)),
         }
         self.stage = Stage::Loading(loading);
-        Ok(work.due(now.mono + LOOK_INTERVAL))
+        Ok(work.due(now.mono + POLL_INTERVAL))
     }
 
     /// Called while a snapshot cannot be read. Uses an older set if the archive reports the
@@ -152,7 +152,7 @@ impl ConsensusModule {
             None => {}
         }
         self.stage = Stage::Loading(loading);
-        Ok(work.due(now.mono + LOOK_INTERVAL))
+        Ok(work.due(now.mono + POLL_INTERVAL))
     }
 
     /// Marks a missing or corrupt snapshot as invalid, and starts from an older set.

@@ -9,7 +9,7 @@ use wire::position::Position;
 
 use super::error::StartError;
 use super::joining::Joined;
-use super::{CORRUPTION_REPORT_TIMEOUT, ConsensusModule, LOOK_INTERVAL, Stage, StartupContext};
+use super::{CORRUPTION_REPORT_TIMEOUT, ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::corruption;
 
 /// The stage that finds the recording of the log, and waits until it has stopped.
@@ -90,7 +90,7 @@ impl ConsensusModule {
                         )
                     }
                     None if now.mono >= *deadline => return Err(StartError::NoRecording(id.0)),
-                    None => (Some(LookUpStep::Pause { until: now.mono + LOOK_INTERVAL }), 0),
+                    None => (Some(LookUpStep::Pause { until: now.mono + POLL_INTERVAL }), 0),
                 },
                 Some(Some(recording)) if recording.stop_position.is_some() => {
                     let LookUp { joined, archive, .. } = *lookup;
@@ -103,11 +103,11 @@ impl ConsensusModule {
             },
             LookUpStep::Stop(request) => match archive.take(*request).transpose()? {
                 None => (None, 0),
-                Some(_) => (Some(LookUpStep::Pause { until: now.mono + LOOK_INTERVAL }), 1),
+                Some(_) => (Some(LookUpStep::Pause { until: now.mono + POLL_INTERVAL }), 1),
             },
             LookUpStep::Truncate(request) => match archive.take(*request).transpose()? {
                 None => (None, 0),
-                Some(_) => (Some(LookUpStep::Pause { until: now.mono + LOOK_INTERVAL }), 1),
+                Some(_) => (Some(LookUpStep::Pause { until: now.mono + POLL_INTERVAL }), 1),
             },
             LookUpStep::Pause { until } if now.mono >= *until => {
                 (Some(LookUpStep::List(archive.list_recording(id.0))), 1)
@@ -118,7 +118,7 @@ impl ConsensusModule {
             *step = next;
         }
         self.stage = Stage::LookUp(lookup);
-        Ok(work.and(Work::done(done)).due(now.mono + LOOK_INTERVAL))
+        Ok(work.and(Work::done(done)).due(now.mono + POLL_INTERVAL))
     }
 }
 

@@ -6,7 +6,7 @@ use runtime::{Nanos, Now, Work};
 
 use super::error::StartError;
 use super::joining::Joined;
-use super::{ConsensusModule, LOOK_INTERVAL, Stage, StartupContext};
+use super::{ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::counters::Gauge;
 
 /// How long this stage continues after the consent, so that the members can connect to the new
@@ -52,6 +52,6 @@ impl ConsensusModule {
             return self.begin_archive(stage.joined, now);
         }
         self.stage = Stage::Replacing(stage);
-        Ok(work.and(Work::done(fragments)).due(now.mono + LOOK_INTERVAL))
+        Ok(work.and(Work::done(fragments)).due(now.mono + POLL_INTERVAL))
     }
 }

@@ -9,7 +9,7 @@ use runtime::files::FileLock;
 use runtime::{Halt, Nanos, Now, Work};
 
 use super::error::StartError;
-use super::{ConsensusModule, LOOK_INTERVAL, Stage};
+use super::{ConsensusModule, POLL_INTERVAL, Stage};
 use crate::authentication::Authenticator;
 use crate::mark_file::MarkFile;
 use crate::module::Module;
@@ -61,7 +61,7 @@ impl ConsensusModule {
         let has_services = stage.services.watch(now, |_| {}) != Nanos::MAX;
         if has_services && now.mono < stage.deadline {
             self.stage = Stage::Restarting(stage);
-            return Ok(work.and(Work::done(fragments)).due(now.mono + LOOK_INTERVAL));
+            return Ok(work.and(Work::done(fragments)).due(now.mono + POLL_INTERVAL));
         }
         let authenticator = stage.close();
         if has_services {

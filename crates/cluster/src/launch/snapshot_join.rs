@@ -14,7 +14,7 @@ use wire::cluster::snapshot_join::JoinPhase;
 
 use super::error::StartError;
 use super::joining::Joined;
-use super::{ConsensusModule, LOOK_INTERVAL, Stage, StartupContext};
+use super::{ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::config::Config;
 use crate::snapshot_join::{
     Deletions, Fetch, FetchResult, JoinContext, Journal, JournalFile, LeaderSearch, Listing,
@@ -116,7 +116,7 @@ impl ConsensusModule {
         stage.joined.startup.progress.show(&stage.joined.client.handle());
         if matches!(next, Next::Pass) {
             self.stage = Stage::SnapshotJoin(stage);
-            return Ok(work.due(now.mono + LOOK_INTERVAL));
+            return Ok(work.due(now.mono + POLL_INTERVAL));
         }
         let SnapshotJoin { joined, archive, recording, .. } = *stage;
         match next {

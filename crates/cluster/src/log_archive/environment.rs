@@ -12,7 +12,7 @@ use crate::config::{ChannelsConfig, Settings};
 /// Time limit for an event that follows a request, such as the start of a recording.
 pub(crate) const EVENT_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// How often to check for changes that cause no event, such as a new counter.
-pub(crate) const LOOK_INTERVAL: Nanos = Nanos::from_millis(10);
+pub(crate) const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 
 pub(crate) struct Environment {
     pub(crate) archive: ArchiveClient,

@@ -7,7 +7,7 @@ use runtime::{Nanos, Now};
 use wire::position::SessionId;
 
 use super::LogFault;
-use super::environment::{Environment, LOOK_INTERVAL};
+use super::environment::{Environment, POLL_INTERVAL};
 use super::publication::next_tags;
 use super::reader::Reader;
 use crate::channels;
@@ -113,7 +113,7 @@ impl Join {
     /// polled until it is known.
     pub(super) fn due(&self, now: Now) -> Nanos {
         if self.catchup.is_some() && self.endpoint.is_none() {
-            now.mono + LOOK_INTERVAL
+            now.mono + POLL_INTERVAL
         } else {
             Nanos::MAX
         }

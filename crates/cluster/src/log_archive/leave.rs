@@ -7,7 +7,7 @@ use consensus::RecordingId;
 use runtime::{Nanos, Now};
 use wire::position::{Position, SessionId};
 
-use super::environment::{Environment, LOOK_INTERVAL};
+use super::environment::{Environment, POLL_INTERVAL};
 use super::join::Closing;
 use super::recording::{Description, LogRecording};
 use super::replication::{Replication, Truncation};
@@ -88,7 +88,7 @@ impl Leave {
             State::Describe(_, description) => description.due(),
             State::Replication(_) | State::Stop(..) | State::Find(_) | State::Done(_) => Nanos::MAX,
         };
-        if self.closing.is_some() { state_due.min(now.mono + LOOK_INTERVAL) } else { state_due }
+        if self.closing.is_some() { state_due.min(now.mono + POLL_INTERVAL) } else { state_due }
     }
 
     /// Returns `None` until everything has stopped, then the recording of the log, if there is one.

@@ -10,7 +10,7 @@ use wire::bytes::{Field, Reader};
 use wire::position::{Position, SessionId};
 
 use super::LogFault;
-use super::environment::{Deadline, Environment, LOOK_INTERVAL, take_response};
+use super::environment::{Deadline, Environment, POLL_INTERVAL, take_response};
 
 /// Type of the archive's counter for the position of a recording.
 const RECORDING_POSITION: CounterTypeId = CounterTypeId(100);
@@ -133,7 +133,7 @@ impl PendingRecording {
         if now.mono < self.next_look {
             return Ok(None);
         }
-        self.next_look = now.mono + LOOK_INTERVAL;
+        self.next_look = now.mono + POLL_INTERVAL;
         let counter = RecordedPosition::find(handle, archive.archive_id(), recording_id, self.id());
         Ok(counter.map(|counter| StartedRecording { recording_id, position, counter }))
     }
@@ -253,7 +253,7 @@ impl LogRecording {
 pub(super) struct Description {
     recording_id: RecordingId,
     state: DescriptionState,
-    /// The pause before the next request. It doubles each time, up to [`LOOK_INTERVAL`].
+    /// The pause before the next request. It doubles each time, up to [`POLL_INTERVAL`].
     pause: Nanos,
     deadline: Deadline,
 }
@@ -292,7 +292,7 @@ impl Description {
                     }
                     self.deadline.check(now)?;
                     self.state = DescriptionState::RetryAt(now.mono + self.pause);
-                    self.pause = (self.pause + self.pause).min(LOOK_INTERVAL);
+                    self.pause = (self.pause + self.pause).min(POLL_INTERVAL);
                 }
             },
         }

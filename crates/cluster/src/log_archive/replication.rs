@@ -11,7 +11,7 @@ use wire::position::{Position, SessionId};
 use wire::uri::key;
 
 use super::LogFault;
-use super::environment::{Deadline, Environment, LOOK_INTERVAL};
+use super::environment::{Deadline, Environment, POLL_INTERVAL};
 use super::recording::{Description, RecordedPosition};
 use crate::channels;
 use crate::members::ClusterMember;
@@ -245,7 +245,7 @@ impl Progress {
             Self::Began { position, next_look } => {
                 let archive_id = environment.archive.archive_id();
                 match RecordedPosition::find(handle, archive_id, recording_id, after) {
-                    None => *next_look = now.mono + LOOK_INTERVAL,
+                    None => *next_look = now.mono + POLL_INTERVAL,
                     Some(counter) => *self = Self::Counted { counter, reported: *position },
                 }
                 None

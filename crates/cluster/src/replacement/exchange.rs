@@ -30,8 +30,8 @@ impl MachineExchange {
             && config.member.replace
         {
             let text = format!(
-                "cannot replace a member with the endpoint {endpoint}: the other members take over \
-                 this member's endpoints, so these must be host:port as the others reach them"
+                "cannot replace a member with the endpoint {endpoint}: the other members cannot \
+                 send to it; configure each endpoint as a host:port that they can reach"
             );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }

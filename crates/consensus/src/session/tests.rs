@@ -214,7 +214,7 @@ fn a_session_opens_again_once_the_rest_of_its_event_is_read() {
 /// member that begins to lead has read its whole log, so no fragments of an earlier event can
 /// follow. Fragments that later end at the same position belong to another event.
 #[test]
-fn a_rest_does_not_open_a_session_from_before_the_last_leadership() {
+fn remaining_fragments_do_not_reopen_a_session_from_an_earlier_leadership() {
     let mut sessions = Sessions::new(10, TIMEOUT);
     let id = open(&mut sessions, 4_096);
     sessions.roll_back(Position(1_408), CLUSTER, NOW);

@@ -32,7 +32,7 @@ const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// Time to wait after a standby has unlocked its directories, because the standby then still closes
 /// its sockets and removes files.
 const CLOSING_TIME: Nanos = Nanos::from_millis(500);
-const LOOK_INTERVAL: Nanos = Nanos::from_millis(20);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(20);
 /// Type of a backup's counter for the end of its copy of the log.
 const COPIED_POSITION: CounterTypeId = CounterTypeId(209);
 
@@ -193,7 +193,7 @@ fn probe<'a>(
     let find = || links.iter().find(|(_, link)| link.is_connected()).map(|(member, _)| *member);
     let deadline = os::clock::now().mono + ANSWER_TIMEOUT;
     while !links.is_empty() && find().is_none() && os::clock::now().mono < deadline {
-        os::thread::sleep(LOOK_INTERVAL);
+        os::thread::sleep(POLL_INTERVAL);
     }
     Ok(find())
 }
@@ -211,7 +211,7 @@ fn stop_standby(config: &Config) -> io::Result<()> {
     let deadline = os::clock::now().mono + STOP_TIMEOUT;
     for path in [directory, &config.archive.storage.directory, &config.driver.directory.path] {
         while is_locked(path)? && os::clock::now().mono < deadline {
-            os::thread::sleep(LOOK_INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
         }
     }
     OsFiles.remove(&request)?;

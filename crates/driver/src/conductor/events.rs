@@ -124,7 +124,11 @@ impl Conductor {
         // `None` if a client has set the name's counter to -1, to simulate an unknown host: see
         // docs/udp.md, "Host names in tests".
         let Some(ticket) = self.look_up(host) else {
-            return self.report_failed_lookup(endpoint, &name, "a client has made it unknown");
+            return self.report_failed_lookup(
+                endpoint,
+                &name,
+                "unknown host (simulated by a client)",
+            );
         };
         self.reresolutions.insert(ticket, Reresolution { endpoint, name, port });
     }
