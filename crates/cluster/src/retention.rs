@@ -23,7 +23,7 @@ pub(crate) mod status;
 
 use client::Handle;
 use consensus::{
-    Consensus, Control, ElectionState, Input, ModuleState, Outcome, SnapshotSet, Toggle,
+    Consensus, Control, ElectionState, Input, MemberId, ModuleState, Outcome, SnapshotSet, Toggle,
 };
 use runtime::{Nanos, Now, Work};
 use wire::position::Position;
@@ -32,6 +32,7 @@ use crate::config::Settings;
 use crate::log_archive::LogArchive;
 use crate::peers::Peers;
 use crate::persist::{PersistError, Persister};
+use crate::state_comparison::StateComparison;
 use config::SnapshotConfig;
 use copy::Copier;
 use counters::{
@@ -55,8 +56,18 @@ pub(crate) struct Parts<'a> {
     pub(crate) peers: &'a mut Peers,
     pub(crate) persister: &'a mut Persister,
     pub(crate) settings: &'a Settings,
+    /// `None` until a service has reported a state hash.
+    pub(crate) states: Option<&'a StateComparison>,
     /// Messages for the error log.
     pub(crate) findings: &'a mut Vec<String>,
+}
+
+impl Parts<'_> {
+    /// Whether the state hashes show that this member and the other one have different states. One
+    /// of them is wrong, and copies of its snapshots would spread its state to correct members.
+    fn differs_from(&self, other: MemberId) -> bool {
+        self.states.is_some_and(|states| states.differs_from(other.0))
+    }
 }
 
 /// One member's state of automatic snapshots, copies and removals.
@@ -212,6 +223,7 @@ impl Retention {
         let core = &*parts.core;
         let term_base = |set: &SnapshotSet| core.terms().base_of(set.term).unwrap_or(Position(0));
         let is_durable = core.is_persisted() && parts.persister.is_idle();
+        let differs_from_leader = core.leader().is_some_and(|leader| parts.differs_from(leader));
         Status {
             member: parts.settings.own.id,
             term: is_in_service(core).then(|| core.leadership_term_id()),
@@ -219,7 +231,7 @@ impl Retention {
             recorded: core.append_position(),
             newest: self.snapshots.first().map(|set| (set.clone(), term_base(set))),
             wants_status,
-            can_take: core.can_snapshot_alone(),
+            can_take: core.can_snapshot_alone() && !differs_from_leader,
             is_taking: core.module_state() == ModuleState::Snapshot || !is_durable,
             is_copying: self.copier.is_copying(),
         }
@@ -317,6 +329,7 @@ impl Retention {
         others.retain(|it| {
             it.newest.as_ref().is_some_and(|(set, _)| set.services.len() == service_count)
         });
+        others.retain(|it| !parts.differs_from(it.member));
         let committed = parts.core.commit_position();
         if let Some(source) =
             self.copier.choose(own, &others, (committed, parts.core.leader()), now.mono)

@@ -74,6 +74,11 @@ impl StateComparison {
         }
     }
 
+    /// Whether any service of this other member differed from ours in its last comparison.
+    pub(crate) fn differs_from(&self, member_id: i32) -> bool {
+        self.differing.iter().any(|&(member, _)| member == member_id)
+    }
+
     fn find(&self, source: Source, log_position: i64) -> Option<i64> {
         let history = self.histories.get(&source)?;
         let index = history.binary_search_by_key(&log_position, |&(position, _)| position).ok()?;

@@ -5,14 +5,19 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use coracle::cluster_control::ClusterControl;
 use coracle::connection::DriverChoice;
 use coracle::directory::DriverDirectory;
 use coracle::monitor::Place;
 use coracle::node::{EchoService, Members, Settings};
+use coracle::runtime::Nanos;
 use coracle::service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
+use coracle::wire::cluster::Role;
 use coracle::{ClusterConnection, ConnectOptions, Node};
 
 const BASE_PORT: u16 = 28_040;
+const SNAPSHOTS_TAKEN_ALONE: i32 = 913;
+const SNAPSHOTS_COPIED: i32 = 914;
 const MISMATCHES: i32 = 940;
 const COMPARISONS: i32 = 941;
 
@@ -65,8 +70,18 @@ fn differences(place: &Place) -> Vec<String> {
     texts.filter(|text| text.contains("the state of service 1 differs")).collect()
 }
 
+/// Requests a snapshot by a follower. Without the difference, member 2 would be the first choice.
+fn assert_member_2_shares_no_snapshot(members: &[(Node, Place); 3]) {
+    let controls =
+        members.iter().map(|(node, _)| ClusterControl::open(node.directory(), 0).unwrap());
+    let mut leaders = controls.filter(|control| control.role() == Some(Role::Leader));
+    leaders.next().unwrap().snapshot_by_follower(Nanos::from_secs(60)).unwrap();
+    let (node, _) = &members[2];
+    assert_eq!([SNAPSHOTS_TAKEN_ALONE, SNAPSHOTS_COPIED].map(|it| counter(node, it)), [0, 0]);
+}
+
 #[test]
-fn a_member_that_differs_is_named_and_counted_by_all_members() {
+fn a_member_that_differs_is_named_and_counted_by_all_members_and_shares_no_snapshot() {
     let directory = std::env::temp_dir().join(format!("coracle-hash-{}", std::process::id()));
     std::fs::create_dir_all(&directory).unwrap();
     let members = [0, 1, 2].map(|id| launch(&directory, id));
@@ -94,6 +109,8 @@ fn a_member_that_differs_is_named_and_counted_by_all_members() {
     assert!(
         errors[0][0].contains("member 0 has the hash") && errors[0][0].contains("member 2 has")
     );
+
+    assert_member_2_shares_no_snapshot(&members);
     drop((cluster, members));
     std::fs::remove_dir_all(directory).unwrap();
 }

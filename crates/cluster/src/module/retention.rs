@@ -6,6 +6,7 @@ use consensus::{Outcome, SnapshotCommand};
 use runtime::{Halt, Now, Work};
 use wire::cluster::retention::{self as wire_retention, CancelSnapshot, TakeSnapshot};
 
+use super::state_hashes::StateHashes;
 use super::{Module, failed};
 use crate::retention::Parts;
 
@@ -13,7 +14,8 @@ impl Module {
     pub(super) fn step_retention(&mut self, now: Now) -> Result<Work, Halt> {
         let Self { core, log, peers, persister, settings, state, retention, .. } = self;
         let findings = &mut state.findings;
-        let mut parts = Parts { core, log, peers, persister, settings, findings };
+        let states = state.state_hashes.as_ref().map(StateHashes::comparison);
+        let mut parts = Parts { core, log, peers, persister, settings, states, findings };
         retention.do_work(&mut parts, now).map_err(failed)
     }
 

@@ -30,6 +30,12 @@ pub(super) struct StateHashes {
     next_send: Nanos,
 }
 
+impl StateHashes {
+    pub(super) const fn comparison(&self) -> &StateComparison {
+        &self.comparison
+    }
+}
+
 impl Module {
     /// Compares the hashes that have arrived from services and other members, and sends those of
     /// the services to the other members. Call this in full passes. A full pass is a duty cycle in
