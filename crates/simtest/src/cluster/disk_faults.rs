@@ -104,6 +104,7 @@ impl SimulationRun {
             let Some((path, at)) = self.world.corrupt_file(host, is_on_disk) else { return };
             self.log(format_args!("bit flipped in {} at {at}", path.display()));
             self.checker.mark_corrupt(member, self.world.elapsed());
+            self.members[member].has_corrupt_mark |= path.to_string_lossy().contains("-mark");
             return self.count_fault(kind);
         }
         let image = if kind == FaultKind::Wipe {

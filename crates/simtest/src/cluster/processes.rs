@@ -28,6 +28,8 @@ const SNAPSHOT_TIME_MAX: Nanos = Nanos::from_secs(3);
 /// other processes may have expired. In a hostile run ([`Plan::is_hostile`]), a member that refused
 /// to start is started again after this time.
 const LONG_PAUSE: Nanos = Nanos::from_secs(3);
+/// Time after which the last heartbeat in a mark file has expired, even with a clock that drifts.
+const MARK_EXPIRY: Nanos = Nanos::from_secs(11);
 
 /// A member of the cluster, over all its restarts.
 pub(super) struct Member {
@@ -57,6 +59,9 @@ pub(super) struct Member {
     /// Whether a hand-written scenario allows the process to end by itself.
     pub(super) may_end: bool,
     pub(super) start_count: u64,
+    /// Whether a bit of a mark file was flipped since the last start. The file may then no longer
+    /// identify its owner, so the next start may be refused until the last heartbeat has expired.
+    pub(super) has_corrupt_mark: bool,
     /// Set when the disk of the member is replaced or loses data, and when the member joins the
     /// list of members. Cleared when all members have every committed entry again.
     pub(super) has_lost_disk: bool,
@@ -86,6 +91,7 @@ impl Member {
             backup: None,
             may_end: false,
             start_count: 0,
+            has_corrupt_mark: false,
             has_lost_disk: false,
             options: None,
             memory_faults: MemoryFaults::default(),
@@ -149,9 +155,14 @@ impl SimulationRun {
 
     fn start_member(&mut self, member: usize) -> Result<(), Failure> {
         self.repair(member);
+        let has_corrupt_mark = std::mem::take(&mut self.members[member].has_corrupt_mark);
         match self.try_start(member) {
             Err(_) if self.plan.is_hostile => {
                 self.members[member].start_at = self.world.elapsed() + LONG_PAUSE;
+                Ok(())
+            }
+            Err(Refusal(what)) if has_corrupt_mark && what.contains("active") => {
+                self.members[member].start_at = self.world.elapsed() + MARK_EXPIRY;
                 Ok(())
             }
             Err(Refusal(what)) => {
