@@ -54,7 +54,7 @@ fn first_violation(bug: InjectedBug, first_seed: u64) -> String {
 /// have two leaders (I-1).
 #[test]
 fn a_vote_that_is_not_saved_is_found() {
-    let violation = first_violation(InjectedBug::VoteNotSaved, 97);
+    let violation = first_violation(InjectedBug::VoteNotSaved, 16);
     assert!(violation.starts_with("I-12") || violation.starts_with("I-1:"), "{violation}");
 }
 
