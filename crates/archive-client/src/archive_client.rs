@@ -98,7 +98,7 @@ impl ArchiveClient {
         if !self.subscription.is_connected() {
             return Err(self.end(Disconnected::Responses));
         }
-        done += self.inbox.time_out(now, &mut self.outbox);
+        done += self.inbox.fail_overdue(now, &mut self.outbox);
         Ok(Work::done(done).due(self.inbox.next_deadline()))
     }
 
@@ -133,7 +133,7 @@ impl ArchiveClient {
     /// Like [`ArchiveClient::take`], but fails if the request has no result and is not open either.
     /// The caller then made the request in an earlier session. `name` is the request's name in the
     /// error message.
-    pub(crate) fn take_open<T: FromAnswer>(
+    pub(crate) fn take_or_fail<T: FromAnswer>(
         &mut self,
         request: Request<T>,
         name: &'static str,
@@ -244,8 +244,8 @@ impl ArchiveClient {
             self.inbox.fail(id, RequestError::Disconnected { request });
         } else if length > max {
             self.inbox.fail(id, RequestError::TooLong { request, length, max });
-        } else if self.inbox.expect(id, request, expected, self.now) {
-            // `expect` returns false only for a listing of zero entries, whose result is known
+        } else if self.inbox.register(id, request, expected, self.now) {
+            // `register` returns false only for a listing of zero entries, whose result is known
             // without a request.
             self.outbox.push(id, bytes);
         }
@@ -262,7 +262,7 @@ impl ArchiveClient {
         if self.ended.is_some() {
             self.inbox.fail(id, RequestError::Disconnected { request });
         } else {
-            self.inbox.expect(id, request, Expected::Value, self.now);
+            self.inbox.register(id, request, Expected::Value, self.now);
         }
         Request::new(id)
     }

@@ -35,7 +35,7 @@ const FRAGMENT_LIMIT: usize = 10;
 const NAME_LENGTH_MAX: usize = 100;
 /// How long to wait before the publication is requested again if the driver has no space for its
 /// log. The driver logs an error for each attempt.
-const SPACE_INTERVAL: Nanos = Nanos::from_millis(500);
+const NO_SPACE_RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
 
 /// A client that is connecting to its archive.
 #[must_use]
@@ -148,7 +148,7 @@ impl Connecting {
             let phase = std::mem::replace(&mut self.phase, Phase::Ended);
             match self.advance(phase, now)? {
                 Step::Wait(phase) => {
-                    let waiting_for = phase.waiting_for();
+                    let waiting_for = phase.timeout_reason();
                     self.phase = phase;
                     return self.check_deadline(now, waiting_for);
                 }
@@ -173,7 +173,8 @@ impl Connecting {
             return Ok(None);
         }
         self.phase = Phase::Ended;
-        let (channel, stream_id) = (describe(&self.control_channel), self.config.control_stream_id);
+        let (channel, stream_id) =
+            (channel_for_errors(&self.control_channel), self.config.control_stream_id);
         Err(ConnectError::Timeout { channel, stream_id, waiting_for, waited })
     }
 
@@ -194,9 +195,9 @@ impl Connecting {
                 Ok(self.connect(subscription, publication))
             }
             Phase::Exchange(exchange) => self.exchange(exchange, now),
-            Phase::Ended => {
-                Err(ConnectError::Disconnected { channel: describe(&self.control_channel) })
-            }
+            Phase::Ended => Err(ConnectError::Disconnected {
+                channel: channel_for_errors(&self.control_channel),
+            }),
         }
     }
 
@@ -222,7 +223,7 @@ impl Connecting {
                 return Ok(Step::Wait(Phase::Subscription(retry)));
             }
             Err(cause) => {
-                let channel = describe(&self.response_channel);
+                let channel = channel_for_errors(&self.response_channel);
                 return Err(ConnectError::Driver { channel, cause });
             }
         };
@@ -252,7 +253,7 @@ impl Connecting {
                 Ok(Step::Wait(Phase::Publication(subscription, self.add_publication())))
             }
             Err(error) if error.is_no_space() => {
-                Ok(Step::Wait(Phase::NoSpace(subscription, now.mono + SPACE_INTERVAL)))
+                Ok(Step::Wait(Phase::NoSpace(subscription, now.mono + NO_SPACE_RETRY_INTERVAL)))
             }
             Err(error) => Err(self.control_error(error)),
         }
@@ -267,7 +268,7 @@ impl Connecting {
         };
         let correlation_id = self.handle.next_correlation_id();
         let credentials = self.credentials.credentials();
-        let credentials = self.or_secret(credentials);
+        let credentials = self.credentials_or_secret(credentials);
         let info = client_info(&self.config.client_name);
         let message = encode(&AuthConnectRequest {
             correlation_id: correlation_id.0,
@@ -287,7 +288,7 @@ impl Connecting {
     }
 
     /// Returns `credentials`, or the configured secret if `credentials` is empty.
-    fn or_secret(&self, credentials: Vec<u8>) -> Vec<u8> {
+    fn credentials_or_secret(&self, credentials: Vec<u8>) -> Vec<u8> {
         if credentials.is_empty() { self.config.secret.bytes().to_vec() } else { credentials }
     }
 
@@ -310,7 +311,7 @@ impl Connecting {
                 }
                 Err(_) => {
                     return Err(ConnectError::Disconnected {
-                        channel: describe(&self.control_channel),
+                        channel: channel_for_errors(&self.control_channel),
                     });
                 }
             }
@@ -344,7 +345,7 @@ impl Connecting {
             (DecodedResponse::Failed(error), _) => Err(error),
             (DecodedResponse::Challenge { control_session_id, challenge }, _) => {
                 let credentials = self.credentials.answer(&challenge);
-                let credentials = self.or_secret(credentials);
+                let credentials = self.credentials_or_secret(credentials);
                 let correlation_id = self.handle.next_correlation_id();
                 let message = encode(&ChallengeResponse {
                     control_session_id,
@@ -358,7 +359,7 @@ impl Connecting {
                 AwaitedResponse::Session,
             ) => {
                 if !supports_archive_id {
-                    return Ok(self.done(exchange, control_session_id, None, now));
+                    return Ok(self.finish(exchange, control_session_id, None, now));
                 }
                 let correlation_id = self.handle.next_correlation_id();
                 let correlation = correlation_id.0;
@@ -370,11 +371,11 @@ impl Connecting {
             (
                 DecodedResponse::Ok { relevant_id, .. },
                 AwaitedResponse::ArchiveId { control_session_id },
-            ) => Ok(self.done(exchange, control_session_id, Some(relevant_id), now)),
+            ) => Ok(self.finish(exchange, control_session_id, Some(relevant_id), now)),
         }
     }
 
-    fn done(
+    fn finish(
         &mut self,
         exchange: Exchange,
         control_session_id: i64,
@@ -390,7 +391,7 @@ impl Connecting {
     }
 
     fn control_error(&self, cause: AddError) -> ConnectError {
-        ConnectError::Driver { channel: describe(&self.control_channel), cause }
+        ConnectError::Driver { channel: channel_for_errors(&self.control_channel), cause }
     }
 }
 
@@ -404,7 +405,7 @@ enum Step {
 
 impl Phase {
     /// The event that has not happened yet, as a clause for the message of a timeout.
-    fn waiting_for(&self) -> &'static str {
+    fn timeout_reason(&self) -> &'static str {
         match self {
             Self::SessionId(_) => "the driver assigned no session id",
             Self::Subscription(_) => "the driver added no response subscription",
@@ -458,7 +459,7 @@ fn decode_control_response(
     response: &ControlResponse<'_>,
     control: &ChannelUri,
 ) -> DecodedResponse {
-    let channel = describe(control);
+    let channel = channel_for_errors(control);
     if response.code == ControlResponseCode::Ok {
         return DecodedResponse::Ok {
             control_session_id: response.control_session_id,
@@ -477,7 +478,7 @@ fn decode_control_response(
 
 /// The channel for error messages, without the ids that differ in each attempt. Repeated errors
 /// then have the same text, and an error log counts them in one entry.
-fn describe(channel: &ChannelUri) -> String {
+fn channel_for_errors(channel: &ChannelUri) -> String {
     channel.clone().without("session-id").without("response-correlation-id").to_string()
 }
 
@@ -545,7 +546,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_with_a_field_that_is_too_long_keeps_its_length() {
+    fn encoding_an_oversized_field_returns_the_full_length() {
         let channel = vec![0; VARIABLE_LENGTH_MAX + 1];
         let (control_session_id, correlation_id, stream_id) = (1, 2, 3);
         let channel = channel.as_slice();

@@ -15,17 +15,17 @@ use crate::outbox::Outbox;
 
 /// Maximum number of results, of signals and of failures that are kept until they are taken. The
 /// oldest are dropped first.
-const UNTAKEN_MAX: usize = 1024;
+const QUEUE_LENGTH_MAX: usize = 1024;
 
 /// The expected kind of response.
 #[derive(Clone, Debug)]
 pub(crate) enum Expected {
     /// A single response, whose field `relevant_id` is the answer.
     Value,
-    /// At most `left` more recordings, in addition to those `found`.
-    Recordings { left: usize, found: Vec<Recording> },
-    /// At most `left` more subscriptions, in addition to those `found`.
-    Subscriptions { left: usize, found: Vec<RecordingSubscription> },
+    /// A listing of recordings: those `received` so far, and at most `remaining` more.
+    Recordings { remaining: usize, received: Vec<Recording> },
+    /// A listing of subscriptions: those `received` so far, and at most `remaining` more.
+    Subscriptions { remaining: usize, received: Vec<RecordingSubscription> },
     /// Whether the object of the request exists: 1 if the archive accepts the request, 0 if the
     /// archive refuses it with this code. Any other refusal is an error.
     Existence(ArchiveErrorCode),
@@ -33,19 +33,19 @@ pub(crate) enum Expected {
 
 impl Expected {
     pub(crate) const fn recordings(count: usize) -> Self {
-        Self::Recordings { left: count, found: Vec::new() }
+        Self::Recordings { remaining: count, received: Vec::new() }
     }
 
     pub(crate) const fn subscriptions(count: usize) -> Self {
-        Self::Subscriptions { left: count, found: Vec::new() }
+        Self::Subscriptions { remaining: count, received: Vec::new() }
     }
 
     /// The answer, if it is known without a request: a listing of zero entries is empty. Such a
     /// request must not be sent, because some archives do not respond to it.
     const fn immediate_answer(&self) -> Option<Answer> {
         match self {
-            Self::Recordings { left: 0, .. } => Some(Answer::Recordings(Vec::new())),
-            Self::Subscriptions { left: 0, .. } => Some(Answer::Subscriptions(Vec::new())),
+            Self::Recordings { remaining: 0, .. } => Some(Answer::Recordings(Vec::new())),
+            Self::Subscriptions { remaining: 0, .. } => Some(Answer::Subscriptions(Vec::new())),
             _ => None,
         }
     }
@@ -89,7 +89,7 @@ impl Inbox {
 
     /// Registers a request. Returns whether the caller has to send it: a listing of zero entries is
     /// not sent.
-    pub(crate) fn expect(
+    pub(crate) fn register(
         &mut self,
         id: CorrelationId,
         request: &'static str,
@@ -112,7 +112,7 @@ impl Inbox {
     }
 
     pub(crate) fn take(&mut self, id: CorrelationId) -> Option<Result<Answer, RequestError>> {
-        let at = self.results.iter().position(|(done, _)| *done == id)?;
+        let at = self.results.iter().position(|(completed, _)| *completed == id)?;
         self.results.remove(at).map(|(_, answer)| answer)
     }
 
@@ -151,9 +151,9 @@ impl Inbox {
     }
 
     /// Fails requests that have waited for too long; returns how many.
-    pub(crate) fn time_out(&mut self, now: Now, outbox: &mut Outbox) -> usize {
+    pub(crate) fn fail_overdue(&mut self, now: Now, outbox: &mut Outbox) -> usize {
         let mut count = 0;
-        while let Some(id) = self.overdue(now)
+        while let Some(id) = self.first_overdue(now)
             && let Some(open) = self.open.remove(&id)
         {
             let (request, waited) = (open.request, self.timeout);
@@ -164,7 +164,7 @@ impl Inbox {
         count
     }
 
-    fn overdue(&self, now: Now) -> Option<CorrelationId> {
+    fn first_overdue(&self, now: Now) -> Option<CorrelationId> {
         self.open.iter().find(|(_, open)| open.deadline <= now.mono).map(|(id, _)| *id)
     }
 
@@ -183,20 +183,22 @@ impl Inbox {
     /// another client, unknown or malformed.
     pub(crate) fn on_message(&mut self, bytes: &[u8], now: Now) -> bool {
         let Ok(Some(message)) = Response::decode(bytes) else { return false };
-        let own = self.control_session_id;
+        let session_id = self.control_session_id;
         match message {
-            Response::ControlResponse(response) if response.control_session_id == own => {
+            Response::ControlResponse(response) if response.control_session_id == session_id => {
                 self.on_response(&response);
             }
-            Response::RecordingDescriptor(descriptor) if descriptor.control_session_id == own => {
+            Response::RecordingDescriptor(descriptor)
+                if descriptor.control_session_id == session_id =>
+            {
                 self.on_recording(&descriptor, now);
             }
             Response::RecordingSubscriptionDescriptor(descriptor)
-                if descriptor.control_session_id == own =>
+                if descriptor.control_session_id == session_id =>
             {
                 self.on_subscription(&descriptor, now);
             }
-            Response::RecordingSignalEvent(signal) if signal.control_session_id == own => {
+            Response::RecordingSignalEvent(signal) if signal.control_session_id == session_id => {
                 push_bounded(&mut self.signals, signal);
             }
             _ => return false,
@@ -223,12 +225,12 @@ impl Inbox {
         let id = CorrelationId(descriptor.correlation_id);
         let deadline = now.mono + self.timeout;
         let Some(open) = self.open.get_mut(&id) else { return };
-        let Expected::Recordings { left, found } = &mut open.expected else { return };
+        let Expected::Recordings { remaining, received } = &mut open.expected else { return };
         open.deadline = deadline;
-        found.push(Recording::from(descriptor));
-        *left = left.saturating_sub(1);
-        if *left == 0 {
-            let list = std::mem::take(found);
+        received.push(Recording::from(descriptor));
+        *remaining = remaining.saturating_sub(1);
+        if *remaining == 0 {
+            let list = std::mem::take(received);
             self.open.remove(&id);
             self.store_result(id, Ok(Answer::Recordings(list)));
         }
@@ -238,12 +240,12 @@ impl Inbox {
         let id = CorrelationId(descriptor.correlation_id);
         let deadline = now.mono + self.timeout;
         let Some(open) = self.open.get_mut(&id) else { return };
-        let Expected::Subscriptions { left, found } = &mut open.expected else { return };
+        let Expected::Subscriptions { remaining, received } = &mut open.expected else { return };
         open.deadline = deadline;
-        found.push(RecordingSubscription::from(descriptor));
-        *left = left.saturating_sub(1);
-        if *left == 0 {
-            let list = std::mem::take(found);
+        received.push(RecordingSubscription::from(descriptor));
+        *remaining = remaining.saturating_sub(1);
+        if *remaining == 0 {
+            let list = std::mem::take(received);
             self.open.remove(&id);
             self.store_result(id, Ok(Answer::Subscriptions(list)));
         }
@@ -267,11 +269,11 @@ fn convert_response(
         }
         (Code::Error, _) => Err(RequestError::Refused { request, cause: archive_error(response) }),
         // These codes end a listing that has fewer entries than requested.
-        (Code::RecordingUnknown, Expected::Recordings { found, .. }) => {
-            Ok(Answer::Recordings(found.clone()))
+        (Code::RecordingUnknown, Expected::Recordings { received, .. }) => {
+            Ok(Answer::Recordings(received.clone()))
         }
-        (Code::SubscriptionUnknown, Expected::Subscriptions { found, .. }) => {
-            Ok(Answer::Subscriptions(found.clone()))
+        (Code::SubscriptionUnknown, Expected::Subscriptions { received, .. }) => {
+            Ok(Answer::Subscriptions(received.clone()))
         }
         (Code::RecordingUnknown, _) => {
             Err(RequestError::RecordingUnknown { request, id: response.relevant_id })
@@ -290,7 +292,7 @@ pub(crate) fn archive_error(response: &ControlResponse<'_>) -> ArchiveError {
 
 /// Appends a value, and drops the oldest one if the queue is full.
 fn push_bounded<T>(queue: &mut VecDeque<T>, value: T) {
-    if queue.len() == UNTAKEN_MAX {
+    if queue.len() == QUEUE_LENGTH_MAX {
         queue.pop_front();
     }
     queue.push_back(value);

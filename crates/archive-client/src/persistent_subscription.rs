@@ -34,7 +34,7 @@ use crate::error::RequestError;
 use archive_link::ArchiveLink;
 use counters::Counters;
 pub use error::PersistentSubscriptionError;
-use error::Problem;
+use error::StepError;
 pub use parameters::{PersistentParameters, StartPosition};
 use parameters::{parse_replay_channel, replay_position};
 use replay::{Replay, ReplayStart};
@@ -44,7 +44,7 @@ use stream::Stream;
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(100);
 /// How often the archive may refuse a replay before the subscription fails. With one attempt per
 /// `RETRY_INTERVAL`, that takes 10 s.
-const REFUSALS_MAX: u32 = 100;
+const REFUSED_REPLAYS_MAX: u32 = 100;
 /// Maximum number of events that are kept until they are taken. The oldest are dropped first.
 const EVENTS_MAX: usize = 64;
 /// Value of the counter `join_difference` while a replay has not joined the live stream yet.
@@ -118,9 +118,9 @@ pub struct PersistentSubscription {
     state: State,
     /// Where to continue reading. At first this is the requested start. Once the position of the
     /// first message is known, it is [`StartPosition::At`] with the position of the next fragment.
-    next: StartPosition,
+    next_position: StartPosition,
     /// How many replays the archive has refused since it last started one.
-    refusals: u32,
+    refused_replays: u32,
     /// The live stream is added once the replay is at most this many bytes behind the recording.
     join_window: i64,
     /// One assembler for both the replays and the live stream. They have the same frames, so a
@@ -145,7 +145,7 @@ enum State {
 
 struct Replaying {
     replay: Replay,
-    /// When to give up if the replay does not connect.
+    /// Time by which the replay must have connected.
     deadline: Nanos,
     recorded: RecordedPosition,
     /// Added once the replay has nearly caught up.
@@ -213,8 +213,8 @@ impl PersistentSubscription {
             handle: handle.clone(),
             link,
             state: State::Connect { at: now.mono },
-            next: parameters.start,
-            refusals: 0,
+            next_position: parameters.start,
+            refused_replays: 0,
             join_window: 0,
             assembler: ImageAssembler::new(),
             events: VecDeque::new(),
@@ -260,12 +260,12 @@ impl PersistentSubscription {
                 self.state = state;
                 Ok(done)
             }
-            Err(Problem::Retry(cause)) => {
+            Err(StepError::Retry(cause)) => {
                 self.report(PersistentSubscriptionEvent::Retry(cause));
                 self.state = State::Connect { at: now.mono + RETRY_INTERVAL };
                 Ok(1)
             }
-            Err(Problem::Fatal(error)) => {
+            Err(StepError::Fatal(error)) => {
                 self.state = State::Failed(error.clone());
                 Err(error)
             }
@@ -278,8 +278,8 @@ impl PersistentSubscription {
     /// Whether messages come from the live stream.
     #[must_use]
     pub fn is_live(&self) -> bool {
-        // `next` stays `StartPosition::Live` until the live stream has a publisher.
-        matches!(self.state, State::Live(_)) && self.next != StartPosition::Live
+        // `next_position` stays `StartPosition::Live` until the live stream has a publisher.
+        matches!(self.state, State::Live(_)) && self.next_position != StartPosition::Live
     }
 
     /// Whether messages come from the recording.
@@ -313,26 +313,26 @@ impl PersistentSubscription {
         limit: usize,
         now: Now,
         on_message: &mut impl FnMut(Fragment<'_>) -> Action,
-    ) -> Result<(State, usize), Problem> {
+    ) -> Result<(State, usize), StepError> {
         if self.handle.is_closed() {
             return Err(AddError::Client(ClientError::Closed).into());
         }
-        let linked = self.link.poll(now).unwrap_or_else(|cause| {
+        let link_work = self.link.poll(now).unwrap_or_else(|cause| {
             self.report(PersistentSubscriptionEvent::Retry(cause));
             1
         });
         let (state, done) = match state {
-            State::Connect { at } => self.describe(at, now),
+            State::Connect { at } => self.request_description(at, now),
             State::Describe(request) => self.await_description(request, now)?,
             State::StartReplay(start) => self.start_replay(start, now)?,
             State::Replay(replaying) => self.replay(replaying, limit, now, on_message)?,
             State::Live(live) => self.read_live(live, limit, now, on_message)?,
-            State::Failed(error) => return Err(Problem::Fatal(error)),
+            State::Failed(error) => return Err(StepError::Fatal(error)),
         };
-        Ok((state, linked + done))
+        Ok((state, link_work + done))
     }
 
-    fn describe(&mut self, at: Nanos, now: Now) -> (State, usize) {
+    fn request_description(&mut self, at: Nanos, now: Now) -> (State, usize) {
         match self.link.archive() {
             Some(archive) if at <= now.mono => {
                 let request = archive.list_recording(self.parameters.recording_id);
@@ -346,7 +346,7 @@ impl PersistentSubscription {
         &mut self,
         request: Request<Option<Recording>>,
         now: Now,
-    ) -> Result<(State, usize), Problem> {
+    ) -> Result<(State, usize), StepError> {
         let begin_again = State::Connect { at: now.mono };
         let Some(archive) = self.link.archive() else { return Ok((begin_again, 1)) };
         let Some(answer) = archive.take(request) else {
@@ -359,10 +359,11 @@ impl PersistentSubscription {
         let recording = answer?.ok_or(PersistentSubscriptionError::RecordingUnknown(id))?;
         self.join_window = i64::from(recording.term_length) / 4;
         let live_stream_id = self.parameters.live_stream_id;
-        let Some(position) = replay_position(self.next, live_stream_id, &recording)? else {
+        let Some(position) = replay_position(self.next_position, live_stream_id, &recording)?
+        else {
             return Ok((State::Live(Box::new(self.add_live(now))), 1));
         };
-        self.next = StartPosition::At(position);
+        self.next_position = StartPosition::At(position);
         let channel = (&self.replay_channel, self.parameters.replay_stream_id);
         let deadline = now.mono + self.timeout;
         let start = ReplayStart::new((id, position), channel, &self.handle, deadline);
@@ -373,21 +374,21 @@ impl PersistentSubscription {
         &mut self,
         mut start: Box<ReplayStart>,
         now: Now,
-    ) -> Result<(State, usize), Problem> {
+    ) -> Result<(State, usize), StepError> {
         let Some(archive) = self.link.archive() else {
             return Ok((State::Connect { at: now.mono }, 1));
         };
         let replay = match start.poll(archive, &self.handle, now) {
-            Err(Problem::Fatal(PersistentSubscriptionError::Archive(error)))
-                if may_succeed_later(&error) && self.refusals < REFUSALS_MAX =>
+            Err(StepError::Fatal(PersistentSubscriptionError::Archive(error)))
+                if may_succeed_later(&error) && self.refused_replays < REFUSED_REPLAYS_MAX =>
             {
-                self.refusals += 1;
-                return Err(Problem::Retry(error.to_string()));
+                self.refused_replays += 1;
+                return Err(StepError::Retry(error.to_string()));
             }
             result => result?,
         };
         let Some(replay) = replay else { return Ok((State::StartReplay(start), 0)) };
-        self.refusals = 0;
+        self.refused_replays = 0;
         self.counters.join_difference.set(NOT_JOINED);
         let deadline = now.mono + self.timeout;
         let recorded = RecordedPosition::Unknown;
@@ -401,7 +402,7 @@ impl PersistentSubscription {
         limit: usize,
         now: Now,
         on_message: &mut impl FnMut(Fragment<'_>) -> Action,
-    ) -> Result<(State, usize), Problem> {
+    ) -> Result<(State, usize), StepError> {
         let session = replaying.replay.session;
         let result = self.read_replay(replaying, limit, now, on_message);
         // Stops a replay that is no longer read, because the archive needs seconds to notice that
@@ -422,28 +423,28 @@ impl PersistentSubscription {
         limit: usize,
         now: Now,
         on_message: &mut impl FnMut(Fragment<'_>) -> Action,
-    ) -> Result<(State, usize), Problem> {
+    ) -> Result<(State, usize), StepError> {
         let session_id = replaying.replay.session.session_id();
-        let Some(image) = replaying.replay.stream.join(Some(session_id))? else {
+        let Some(image) = replaying.replay.stream.poll_image(Some(session_id))? else {
             if now.mono < replaying.deadline {
                 return Ok((State::Replay(replaying), 0));
             }
-            return Err(Problem::Retry("the replay has not connected in time".to_string()));
+            return Err(StepError::Retry("the replay has not connected in time".to_string()));
         };
         // After an interruption, the driver may have joined the replay at a later position than the
         // requested one. The messages in between would be missing.
-        if self.next != StartPosition::At(image.position()) {
-            return Err(Problem::Retry("the beginning of the replay was lost".to_string()));
+        if self.next_position != StartPosition::At(image.position()) {
+            return Err(StepError::Retry("the beginning of the replay was lost".to_string()));
         }
-        let joined = self.join_live(&mut replaying.live, image.position(), limit, now)?;
-        let bound = joined.unwrap_or(Position(i64::MAX));
+        let live_position = self.join_live(&mut replaying.live, image.position(), limit, now)?;
+        let bound = live_position.unwrap_or(Position(i64::MAX));
         let assembler = &mut self.assembler;
         let done = image.bounded_controlled_poll(bound, limit, |fragment| {
             assembler.on_fragment_controlled(fragment, &mut *on_message)
         });
         let (position, is_closed) = (image.position(), image.is_closed());
-        self.next = StartPosition::At(position);
-        if joined == Some(position)
+        self.next_position = StartPosition::At(position);
+        if live_position == Some(position)
             && let Some(live) = replaying.live.take()
         {
             self.on_live_joined(position);
@@ -463,19 +464,19 @@ impl PersistentSubscription {
     /// yet.
     fn join_live(
         &mut self,
-        added: &mut Option<LiveStream>,
+        live_stream: &mut Option<LiveStream>,
         replayed: Position,
         limit: usize,
         now: Now,
-    ) -> Result<Option<Position>, Problem> {
-        let Some(live) = added else { return Ok(None) };
-        let Some(image) = live.stream.join(None)? else {
-            self.check_overdue(live, now);
+    ) -> Result<Option<Position>, StepError> {
+        let Some(live) = live_stream else { return Ok(None) };
+        let Some(image) = live.stream.poll_image(None)? else {
+            self.report_missing_publisher(live, now);
             return Ok(None);
         };
         if image.is_closed() {
             // The live stream is added again once the replay has caught up.
-            *added = None;
+            *live_stream = None;
             self.counters.join_difference.set(NOT_JOINED);
             return Ok(None);
         }
@@ -494,7 +495,7 @@ impl PersistentSubscription {
         &mut self,
         recorded: &mut RecordedPosition,
         position: Position,
-    ) -> Result<bool, Problem> {
+    ) -> Result<bool, StepError> {
         // The replay continues while there is no session with the archive.
         let Some(archive) = self.link.archive() else { return Ok(false) };
         match recorded {
@@ -527,14 +528,14 @@ impl PersistentSubscription {
         limit: usize,
         now: Now,
         on_message: &mut impl FnMut(Fragment<'_>) -> Action,
-    ) -> Result<(State, usize), Problem> {
-        let Some(image) = live.stream.join(None)? else {
-            self.check_overdue(&mut live, now);
+    ) -> Result<(State, usize), StepError> {
+        let Some(image) = live.stream.poll_image(None)? else {
+            self.report_missing_publisher(&mut live, now);
             return Ok((State::Live(live), 0));
         };
-        if self.next == StartPosition::Live {
+        if self.next_position == StartPosition::Live {
             let position = image.position();
-            self.next = StartPosition::At(position);
+            self.next_position = StartPosition::At(position);
             self.counters.join_difference.set(0);
             self.on_live_joined(position);
         }
@@ -543,7 +544,7 @@ impl PersistentSubscription {
             assembler.on_fragment_controlled(fragment, &mut *on_message)
         });
         let position = image.position();
-        self.next = StartPosition::At(position);
+        self.next_position = StartPosition::At(position);
         if done == 0 && image.is_closed() {
             self.counters.live_left.increment();
             self.report(PersistentSubscriptionEvent::LiveLeft(position));
@@ -559,7 +560,7 @@ impl PersistentSubscription {
     }
 
     /// Reports once that the live stream has no publisher. The subscription continues to wait.
-    fn check_overdue(&mut self, live: &mut LiveStream, now: Now) {
+    fn report_missing_publisher(&mut self, live: &mut LiveStream, now: Now) {
         if now.mono >= live.overdue_at {
             live.overdue_at = Nanos::MAX;
             let cause = format!(

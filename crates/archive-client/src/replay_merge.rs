@@ -24,9 +24,10 @@ use crate::parameters::{ReplayLength, ReplayParameters};
 /// The live stream is added once the replay is close to the recorded position. The distance may be
 /// at most this many bytes, and at most a quarter of a term.
 const JOIN_WINDOW_MAX: i64 = 32 << 20;
-/// The first interval between requests for the recorded position, and the longest. The interval
-/// doubles with each request until it reaches the longest.
-const REQUEST_INTERVALS: (Nanos, Nanos) = (Nanos::from_millis(8), Nanos::from_millis(500));
+/// The first interval between requests for the recorded position. The interval doubles with each
+/// request until it reaches [`REQUEST_INTERVAL_MAX`].
+const REQUEST_INTERVAL_MIN: Nanos = Nanos::from_millis(8);
+const REQUEST_INTERVAL_MAX: Nanos = Nanos::from_millis(500);
 /// Default for the time without progress after which a merge fails.
 const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(5);
 
@@ -140,14 +141,15 @@ pub struct ReplayMerge {
     replay_channel: ChannelUri,
     state: State,
     /// The recorded position in the archive's last response.
-    target: Position,
+    recorded_position: Position,
     /// Destinations that the driver is still adding.
     pending_destinations: Vec<Pending<()>>,
     replay: Option<ReplaySession>,
     is_live_added: bool,
     is_replay_active: bool,
-    /// Highest position of the image, -1 until it exists, and the time of the last progress.
-    progress: (Position, Nanos),
+    /// Highest position of the image so far; -1 until the image exists.
+    highest_position: Position,
+    last_progress_at: Nanos,
     request_interval: Nanos,
     next_request: Nanos,
 }
@@ -184,13 +186,14 @@ impl ReplayMerge {
         Ok(Self {
             replay_channel,
             state: State::Resolve,
-            target: parameters.start_position,
+            recorded_position: parameters.start_position,
             pending_destinations,
             replay: None,
             is_live_added: false,
             is_replay_active: false,
-            progress: (Position(-1), now.mono),
-            request_interval: REQUEST_INTERVALS.0,
+            highest_position: Position(-1),
+            last_progress_at: now.mono,
+            request_interval: REQUEST_INTERVAL_MIN,
             next_request: now.mono,
             parameters,
         })
@@ -234,7 +237,7 @@ impl ReplayMerge {
             _ => self
                 .next_request
                 .max(now.mono)
-                .min(self.progress.1 + self.parameters.progress_timeout),
+                .min(self.last_progress_at + self.parameters.progress_timeout),
         };
         Ok(Work::done(done).due(due))
     }
@@ -275,7 +278,7 @@ impl ReplayMerge {
     ) -> Result<(), MergeError> {
         self.poll_destinations()?;
         match self.state {
-            State::Resolve => self.resolve(subscription),
+            State::Resolve => self.resolve_replay_port(subscription),
             State::Position(None) if now.mono >= self.next_request => {
                 let request = archive.max_recorded_position(self.parameters.recording_id);
                 self.state = State::Position(Some(request));
@@ -288,7 +291,7 @@ impl ReplayMerge {
                     self.state = State::Position(None);
                 }
                 Some(position) => {
-                    self.target = position;
+                    self.recorded_position = position;
                     self.request_replay(archive, subscription);
                 }
             },
@@ -300,7 +303,9 @@ impl ReplayMerge {
             }
             State::CatchUp => {
                 let position = self.position(subscription)?;
-                if position.is_some_and(|it| it >= self.target) && now.mono >= self.next_request {
+                if position.is_some_and(|it| it >= self.recorded_position)
+                    && now.mono >= self.next_request
+                {
                     let request = archive.max_recorded_position(self.parameters.recording_id);
                     self.state = State::Join(request);
                 }
@@ -313,8 +318,8 @@ impl ReplayMerge {
                     self.schedule_next_request(now);
                     self.state = State::CatchUp;
                 }
-                Some(target) => {
-                    self.target = target;
+                Some(recorded_position) => {
+                    self.recorded_position = recorded_position;
                     self.join(archive, subscription, now)?;
                 }
             },
@@ -336,7 +341,7 @@ impl ReplayMerge {
     }
 
     /// Sets the port of the replay, which is known once its destination is open.
-    fn resolve(&mut self, subscription: &Subscription) {
+    fn resolve_replay_port(&mut self, subscription: &Subscription) {
         if !self.pending_destinations.is_empty() {
             return;
         }
@@ -358,7 +363,7 @@ impl ReplayMerge {
         };
         let (id, channel) = (self.parameters.recording_id, self.replay_channel.to_string());
         let request = archive.replay(id, &channel, subscription.stream_id(), &parameters);
-        self.request_interval = REQUEST_INTERVALS.0;
+        self.request_interval = REQUEST_INTERVAL_MIN;
         self.state = State::Replay(request);
     }
 
@@ -368,7 +373,7 @@ impl ReplayMerge {
             Some(image) if image.is_closed() => Err(MergeError::ImageClosed),
             Some(image) => Ok(Some(image.position())),
             // The image existed earlier.
-            None if self.progress.0 >= Position(0) => Err(MergeError::ImageClosed),
+            None if self.highest_position >= Position(0) => Err(MergeError::ImageClosed),
             None => Ok(None),
         }
     }
@@ -385,15 +390,15 @@ impl ReplayMerge {
         self.state = State::CatchUp;
         let Some(position) = self.position(subscription)? else { return Ok(()) };
         let Some(image) = self.image(subscription) else { return Ok(()) };
-        let transports = image.active_transport_count();
+        let transport_count = image.active_transport_count();
         let window = (i64::from(image.term_length()) / 4).min(JOIN_WINDOW_MAX);
-        let behind = self.target.0 - position.0;
-        if !self.is_live_added && behind <= window {
+        let lag = self.recorded_position.0 - position.0;
+        if !self.is_live_added && lag <= window {
             self.is_live_added = true;
-            self.request_interval = REQUEST_INTERVALS.0;
+            self.request_interval = REQUEST_INTERVAL_MIN;
             self.pending_destinations
                 .push(subscription.add_destination(&self.parameters.live_destination));
-        } else if self.is_live_added && behind <= 0 && transports >= 2 {
+        } else if self.is_live_added && lag <= 0 && transport_count >= 2 {
             self.stop_replay(archive, subscription);
             self.state = State::Merged;
             return Ok(());
@@ -413,7 +418,7 @@ impl ReplayMerge {
 
     fn schedule_next_request(&mut self, now: Now) {
         self.next_request = now.mono + self.request_interval;
-        self.request_interval = Nanos(self.request_interval.0 * 2).min(REQUEST_INTERVALS.1);
+        self.request_interval = Nanos(self.request_interval.0 * 2).min(REQUEST_INTERVAL_MAX);
     }
 
     /// Fails the merge if there is no progress within the progress timeout. Before the replay has
@@ -432,11 +437,12 @@ impl ReplayMerge {
         let is_before_catch_up = !matches!(self.state, State::CatchUp | State::Join(_));
         let has_new_state =
             is_before_catch_up && previous_state != std::mem::discriminant(&self.state);
-        if position > self.progress.0 || has_new_state {
-            self.progress = (position.max(self.progress.0), now.mono);
+        if position > self.highest_position || has_new_state {
+            self.highest_position = position.max(self.highest_position);
+            self.last_progress_at = now.mono;
             return Ok(());
         }
-        let waited = now.mono - self.progress.1;
+        let waited = now.mono - self.last_progress_at;
         if waited < self.parameters.progress_timeout {
             return Ok(());
         }

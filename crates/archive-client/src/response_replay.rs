@@ -41,7 +41,8 @@ pub struct ResponseReplay {
     stream_id: StreamId,
     parameters: ReplayParameters,
     /// Channel and stream of the publication for the request.
-    control: (String, StreamId),
+    control_channel: String,
+    control_stream_id: StreamId,
     handle: Handle,
     publication: PublicationState,
     step: Step,
@@ -82,9 +83,10 @@ impl ResponseReplay {
         let channel = ChannelUri::parse(channel).map_or_else(
             |_| channel.to_string(),
             |uri| {
-                let own_keys =
+                // These parameters belong to the publication of the session, not to the new one.
+                let session_keys =
                     [key::SESSION_ID, key::INITIAL_TERM_ID, key::TERM_ID, key::TERM_OFFSET];
-                let uri = own_keys.into_iter().fold(uri, ChannelUri::without);
+                let uri = session_keys.into_iter().fold(uri, ChannelUri::without);
                 uri.with(key::RESPONSE_CORRELATION_ID, subscription.registration_id().0).to_string()
             },
         );
@@ -97,7 +99,8 @@ impl ResponseReplay {
             publication: PublicationState::Adding(
                 handle.add_exclusive_publication(&channel, stream_id),
             ),
-            control: (channel, stream_id),
+            control_channel: channel,
+            control_stream_id: stream_id,
             handle,
             step: Step::Token(archive.replay_token(recording_id)),
         }
@@ -116,7 +119,9 @@ impl ResponseReplay {
         self.poll_publication()?;
         match &mut self.step {
             Step::Token(request) => {
-                let Some(token) = archive.take_open(*request, "replay")? else { return Ok(None) };
+                let Some(token) = archive.take_or_fail(*request, "replay")? else {
+                    return Ok(None);
+                };
                 let parameters = ReplayParameters { token: Some(token), ..self.parameters };
                 let (request, bytes) = archive.encode_replay(
                     self.recording_id,
@@ -127,7 +132,7 @@ impl ResponseReplay {
                 self.step = Step::Replay { request, unsent: Some(bytes) };
             }
             Step::Replay { request, unsent } => {
-                if let Some(session) = archive.take_open(*request, "replay")? {
+                if let Some(session) = archive.take_or_fail(*request, "replay")? {
                     self.step = Step::Started(session);
                     return Ok(Some(session));
                 }
@@ -149,7 +154,9 @@ impl ResponseReplay {
                 self.publication = PublicationState::Open(Box::new(publication))
             }
             Err(error) if is_temporary(&error) => {
-                *pending = self.handle.add_exclusive_publication(&self.control.0, self.control.1);
+                *pending = self
+                    .handle
+                    .add_exclusive_publication(&self.control_channel, self.control_stream_id);
             }
             Err(error) => return Err(error),
         }

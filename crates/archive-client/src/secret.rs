@@ -91,7 +91,8 @@ impl Secret {
             return false;
         }
         let pairs = self.bytes.iter().zip(credentials);
-        let difference = pairs.fold(0_u8, |difference, (own, sent)| difference | (own ^ sent));
+        let difference =
+            pairs.fold(0_u8, |difference, (expected, sent)| difference | (expected ^ sent));
         // Keeps the compiler from ending the loop at the first difference.
         std::hint::black_box(difference) == 0
     }
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_read_is_named() {
+    fn the_error_for_an_unreadable_file_contains_its_path() {
         let mut secret = Secret::parse("/no/file").unwrap();
         let error = secret.read(&|_, _| Err(io::Error::other("denied"))).unwrap_err();
         assert_eq!(error.to_string(), "secret file /no/file: denied");
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_appears_in_no_text() {
+    fn formatting_a_secret_shows_only_the_path_of_its_file() {
         let secret = read(b"open sesame").unwrap();
         assert_eq!((secret.show().as_str(), secret.bytes()), ("/etc/secret", &b"open sesame"[..]));
         assert_eq!(format!("{secret:?}"), "Secret(/etc/secret)");
@@ -233,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn access_is_read_as_it_was_shown() {
+    fn each_access_level_is_parsed_from_its_text() {
         for access in [Access::All, Access::ReadOnly, Access::Secret] {
             assert_eq!(Access::parse(&access.show()), Ok(access));
         }

@@ -4,8 +4,8 @@
 //! memory, and each change is also written to the file. If syncs are enabled, the archive confirms
 //! a change only once it is synced. For the layout, see docs/archive-files.md, "Catalog".
 //!
-//! A recording is "in service" if its entry has the state VALID. It is "out of service" if the
-//! state is INVALID, usually because the recording is corrupt.
+//! A recording is valid if its entry has the state VALID. It is called "retired" if the state is
+//! INVALID, usually because the recording is corrupt.
 //!
 //! These are the states that a crash can leave:
 //!
@@ -19,7 +19,7 @@
 //!    this line. After a power cut, the session id may be old while the positions and times are
 //!    new, or the reverse. The entry is valid in either case.
 //! 5. An entry became too long for its space, got other properties such as another channel, or was
-//!    put back into service: the file is the old one, or the new one that replaces it by a rename.
+//!    marked VALID again: the file is the old one, or the new one that replaces it by a rename.
 //!
 //! With a write-ahead log, each change is done completely or not at all, and the next start
 //! restores corrupt bytes: see docs/archive-files.md, "Write-ahead logs".
@@ -106,7 +106,7 @@ pub struct Catalog {
     alignment: usize,
     checksum: Option<Checksum>,
     entries: BTreeMap<i64, Entry>,
-    /// Entries in state INVALID: recordings that are out of service.
+    /// Entries in state INVALID.
     retired: BTreeMap<i64, Entry>,
     is_unsynced: bool,
 }
@@ -164,11 +164,11 @@ impl Catalog {
             files.create(&path)?;
         }
         let mut file = WalFile::open(files, &path)?;
-        let mut findings = Vec::new();
+        let mut repair_messages = Vec::new();
         // If a write-ahead log exists, it repairs the file before the file is read. Otherwise the
         // log is created at the end of this function, because it contains a copy of the file.
         if has_wal && WalFile::has_log(&**files, &path)? {
-            findings = file.open_log()?;
+            repair_messages = file.open_log()?;
         }
         let bytes = file.content()?;
         let mut catalog = Self {
@@ -192,9 +192,9 @@ impl Catalog {
         }
         if has_wal && !catalog.file.is_logged() {
             catalog.file.settle()?;
-            findings = catalog.file.open_log()?;
+            repair_messages = catalog.file.open_log()?;
         }
-        Ok((catalog, findings))
+        Ok((catalog, repair_messages))
     }
 
     /// Writes the header of a new catalog. A crash before that leaves an empty or zeroed file,
@@ -202,7 +202,7 @@ impl Catalog {
     fn initialize(&mut self, files: &dyn Files, directory: &Path) -> Result<(), CatalogError> {
         self.file.set_length(self.capacity)?;
         let mut header = [0; HEADER_LENGTH];
-        CatalogHeader::new(STORAGE_VERSION, 0).encode(&mut header).map_err(invalid)?;
+        CatalogHeader::new(STORAGE_VERSION, 0).encode(&mut header).map_err(invalid_data)?;
         self.file.write(&header, 0)?;
         self.file.settle()?;
         files.sync_directory(directory)?;
@@ -210,16 +210,16 @@ impl Catalog {
     }
 
     fn read(&mut self, bytes: &[u8]) -> Result<(), CatalogError> {
-        let damaged = |cause: &dyn ToString| CatalogError::Header(cause.to_string());
-        let header = CatalogHeader::decode(bytes).map_err(|error| damaged(&error))?;
+        let header_error = |cause: &dyn ToString| CatalogError::Header(cause.to_string());
+        let header = CatalogHeader::decode(bytes).map_err(|error| header_error(&error))?;
         if header.version.major() != STORAGE_VERSION.major() {
             return Err(CatalogError::Version(header.version));
         }
         if header.length != HEADER_LENGTH as i32 {
-            return Err(damaged(&"wrong header length"));
+            return Err(header_error(&"wrong header length"));
         }
         if header.alignment.count_ones() != 1 || !(1..=4096).contains(&header.alignment) {
-            return Err(damaged(&"alignment is not a power of two from 1 to 4096"));
+            return Err(header_error(&"alignment is not a power of two from 1 to 4096"));
         }
         self.alignment = header.alignment.cast_unsigned() as usize;
         self.next_recording_id = header.next_recording_id.max(0);
@@ -230,7 +230,7 @@ impl Catalog {
                 Ok(length) => offset += length,
                 // Removes a torn last entry. If the entry was new and syncs of the catalog are
                 // enabled, no data is lost: a recording begins only after its entry is synced.
-                Err(_) if is_last(rest) => {
+                Err(_) if is_last_entry(rest) => {
                     // Zeroes the rest of the file, so that no old byte can be taken for a part of
                     // the next entry.
                     self.file.write(&vec![0; rest.len()], offset as u64)?;
@@ -255,7 +255,7 @@ impl Catalog {
             RecordingState::Valid => {}
             RecordingState::Unknown(code) => return Err(format!("unknown state {code}")),
             RecordingState::Deleted => {
-                self.exclude_id(&Recording::from(frame.descriptor));
+                self.raise_next_id_above(&Recording::from(frame.descriptor));
                 return Ok(frame.length);
             }
             RecordingState::Invalid => {
@@ -275,20 +275,20 @@ impl Catalog {
         if self.entries.last_key_value().is_some_and(|(last, _)| recording.id <= *last) {
             return Err("recording id is not above that of the previous entry".to_string());
         }
-        if recording.id < 0 || !recording.is_sound() {
+        if recording.id < 0 || !recording.has_valid_numbers() {
             return Err("recording id, lengths or positions are out of range".to_string());
         }
-        self.exclude_id(&recording);
+        self.raise_next_id_above(&recording);
         let entry = Entry { offset, frame_length: frame.length, recording };
         self.entries.insert(entry.recording.id, entry);
         Ok(frame.length)
     }
 
-    /// Raises the next id above that of an entry, in service or not. Without syncs, a power cut can
+    /// Raises the next id above that of an entry in any state. Without syncs, a power cut can
     /// lose the next id in the header and keep newer entries.
-    fn exclude_id(&mut self, recording: &Recording) {
-        // An entry that is not in service may have any content.
-        if recording.id >= 0 && recording.is_sound() {
+    fn raise_next_id_above(&mut self, recording: &Recording) {
+        // A deleted or retired entry may have any content.
+        if recording.id >= 0 && recording.has_valid_numbers() {
             self.next_recording_id = self.next_recording_id.max(recording.id.saturating_add(1));
         }
     }
@@ -358,25 +358,26 @@ impl Catalog {
         self.entries.get(&recording_id).map(|entry| &entry.recording)
     }
 
-    /// Whether a recording exists, in service or not.
-    pub(crate) fn has(&self, recording_id: i64) -> bool {
+    /// Whether a recording exists, whether it is valid or retired.
+    pub(crate) fn contains(&self, recording_id: i64) -> bool {
         self.entries.contains_key(&recording_id) || self.retired.contains_key(&recording_id)
     }
 
-    /// The recordings in service with at least this id, in ascending order.
+    /// The valid recordings with at least this id, in ascending order.
     pub fn iter_from(&self, recording_id: i64) -> impl Iterator<Item = &Recording> {
         self.entries.range(recording_id..).map(|(_, entry)| &entry.recording)
     }
 
-    /// The id of the newest recording with at least the id `min_id` for which `fits` returns true.
+    /// The id of the newest recording with at least the id `min_id` for which `is_match` returns
+    /// true.
     #[must_use]
-    pub fn find_last(&self, min_id: i64, fits: impl Fn(&Recording) -> bool) -> Option<i64> {
+    pub fn find_last(&self, min_id: i64, is_match: impl Fn(&Recording) -> bool) -> Option<i64> {
         let mut recordings = self.entries.range(min_id..).rev();
-        recordings.find(|(_, entry)| fits(&entry.recording)).map(|(id, _)| *id)
+        recordings.find(|(_, entry)| is_match(&entry.recording)).map(|(id, _)| *id)
     }
 
     /// The part of an entry that a listing sends: from the recording id to the end of the entry,
-    /// padding included. `None` if no recording in service has this id.
+    /// padding included. `None` if no valid recording has this id.
     #[must_use]
     pub fn listing_bytes(&self, recording_id: i64) -> Option<Vec<u8>> {
         let entry = self.entries.get(&recording_id)?;
@@ -424,26 +425,27 @@ impl Catalog {
         // If a power cut tears an entry while it is written in place, the entry stays valid only if
         // its properties do not change. An entry with a part of a new channel could not be read,
         // and the next start would remove it or fail.
-        let may_tear = recording.has_properties_of(&entry.recording);
+        let survives_torn_write = recording.has_same_properties(&entry.recording);
         let (offset, old_length) = (entry.offset, entry.frame_length);
-        let entry = self.change_entry(recording, offset, old_length, may_tear)?;
+        let entry = self.change_entry(recording, offset, old_length, survives_torn_write)?;
         self.entries.insert(recording_id, entry);
         Ok(())
     }
 
-    /// Writes a changed recording in place of its entry, and returns the new entry. `may_tear`:
-    /// whether the entry stays valid if a power cut leaves only some of its changed sectors.
+    /// Writes a changed recording in place of its entry, and returns the new entry.
+    /// `survives_torn_write`: whether the entry stays valid if a power cut leaves only some of its
+    /// changed sectors.
     fn change_entry(
         &mut self,
         recording: Recording,
         offset: u64,
         old_length: usize,
-        may_tear: bool,
+        survives_torn_write: bool,
     ) -> Result<Entry, CatalogError> {
         let needed = frame_length(&recording.descriptor(), self.alignment);
         let frame_length = needed.max(old_length);
         // A write-ahead log completes torn writes.
-        if frame_length == old_length && (may_tear || self.file.is_logged()) {
+        if frame_length == old_length && (survives_torn_write || self.file.is_logged()) {
             self.write_entry(&recording, offset, frame_length)?;
         } else {
             self.replace_file(&recording, offset, old_length, frame_length)?;
@@ -452,7 +454,7 @@ impl Catalog {
     }
 
     /// Marks the entry of a recording with `state`: `Deleted` removes the recording, `Invalid`
-    /// takes it out of service.
+    /// keeps it as a retired recording.
     ///
     /// # Errors
     /// See [`CatalogError`].
@@ -504,10 +506,11 @@ impl Catalog {
     ) -> Result<Vec<u8>, CatalogError> {
         let mut frame = vec![0; frame_length];
         let descriptor = recording.descriptor();
-        encode_frame(&descriptor, RecordingState::Valid, 0, &mut frame).map_err(invalid)?;
+        encode_frame(&descriptor, RecordingState::Valid, 0, &mut frame).map_err(invalid_data)?;
         if let Some(checksum) = self.checksum {
             let value = checksum.compute(&frame[HEADER_LENGTH..]);
-            encode_frame(&descriptor, RecordingState::Valid, value, &mut frame).map_err(invalid)?;
+            encode_frame(&descriptor, RecordingState::Valid, value, &mut frame)
+                .map_err(invalid_data)?;
         }
         Ok(frame)
     }
@@ -543,29 +546,29 @@ impl Catalog {
         old_length: usize,
         frame_length: usize,
     ) -> Result<(), CatalogError> {
-        let distance = (frame_length - old_length) as u64;
-        let capacity = self.capacity_for(self.end + distance)?;
-        let mut content = self.checked_content()?;
+        let growth = (frame_length - old_length) as u64;
+        let capacity = self.capacity_for(self.end + growth)?;
+        let mut content = self.verified_content()?;
         let at = offset as usize;
         content.splice(at..at + old_length, self.encode_entry(recording, frame_length)?);
         content.resize(capacity as usize, 0);
         self.file.replace(&content)?;
         (self.capacity, self.is_unsynced) = (capacity, true);
-        self.end += distance;
+        self.end += growth;
         let all = self.entries.values_mut().chain(self.retired.values_mut());
-        all.filter(|entry| entry.offset > offset).for_each(|entry| entry.offset += distance);
+        all.filter(|entry| entry.offset > offset).for_each(|entry| entry.offset += growth);
         Ok(())
     }
 }
 
 /// Whether only zeros follow the entry at the front of `bytes`, assuming that its length is right.
-fn is_last(bytes: &[u8]) -> bool {
+fn is_last_entry(bytes: &[u8]) -> bool {
     let word = bytes.get(LENGTH_OFFSET..LENGTH_OFFSET + 4).and_then(|word| word.try_into().ok());
     let length = word.map(i32::from_le_bytes).and_then(|length| usize::try_from(length).ok());
     let end = HEADER_LENGTH.saturating_add(length.unwrap_or(0));
     bytes.get(end..).unwrap_or(&[]).iter().all(|&byte| byte == 0)
 }
 
-fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+fn invalid_data(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }

@@ -11,13 +11,11 @@ use runtime::wal::PendingSync;
 
 use crate::catalog::Catalog;
 
-/// The steps of one numbered sync. Without a write-ahead log there is only `Applying`.
+/// The steps of one numbered sync. Without a write-ahead log there is only `SyncingCatalog`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Sync of the write-ahead log.
-    Logging,
-    /// Sync of the catalog file.
-    Applying,
+    SyncingWal,
+    SyncingCatalog,
 }
 
 /// Starts syncs of the catalog and tracks which ones have completed.
@@ -31,13 +29,13 @@ pub(crate) struct CatalogSync {
     /// Number of the last sync that has completed.
     completed: u64,
     /// Whether there are changes that no started sync covers.
-    is_needed: bool,
+    is_sync_needed: bool,
 }
 
 impl CatalogSync {
     pub(crate) fn new(kind: Option<SyncKind>, background: Box<dyn Background>) -> Self {
-        let (in_flight, is_needed) = (None, false);
-        Self { kind, background, in_flight, submitted: 0, completed: 0, is_needed }
+        let (in_flight, is_sync_needed) = (None, false);
+        Self { kind, background, in_flight, submitted: 0, completed: 0, is_sync_needed }
     }
 
     /// The number of the sync that covers everything changed so far; 0 if syncs are disabled, or if
@@ -47,8 +45,8 @@ impl CatalogSync {
         if self.kind.is_none() {
             return 0;
         }
-        self.is_needed |= is_changed;
-        self.submitted + u64::from(self.is_needed)
+        self.is_sync_needed |= is_changed;
+        self.submitted + u64::from(self.is_sync_needed)
     }
 
     /// Whether syncs of the catalog are enabled.
@@ -79,28 +77,28 @@ impl CatalogSync {
             };
             done += 1;
             match stage {
-                Stage::Logging => {
+                Stage::SyncingWal => {
                     catalog.apply()?;
                     self.sync_file(catalog);
                 }
-                Stage::Applying => {
+                Stage::SyncingCatalog => {
                     catalog.on_durable()?;
                     self.completed = self.submitted;
                 }
             }
         }
-        // Sets `is_needed` if the catalog has changed.
+        // Sets `is_sync_needed` if the catalog has changed.
         self.barrier(catalog);
-        if self.kind.is_some() && self.is_needed && self.in_flight.is_none() {
+        if self.kind.is_some() && self.is_sync_needed && self.in_flight.is_none() {
             match catalog.log()? {
                 Some(PendingSync { files, directories }) => {
                     let job = Job::Sync { files, sync: SyncKind::All, directories };
-                    self.in_flight = Some((self.background.submit(job), Stage::Logging));
+                    self.in_flight = Some((self.background.submit(job), Stage::SyncingWal));
                 }
                 None => self.sync_file(catalog),
             }
             self.submitted += 1;
-            self.is_needed = false;
+            self.is_sync_needed = false;
             done += 1;
         }
         Ok(done)
@@ -109,7 +107,7 @@ impl CatalogSync {
     fn sync_file(&mut self, catalog: &Catalog) {
         let (files, sync) = (vec![catalog.file().clone()], self.kind.unwrap_or(SyncKind::All));
         let job = Job::Sync { files, sync, directories: Vec::new() };
-        self.in_flight = Some((self.background.submit(job), Stage::Applying));
+        self.in_flight = Some((self.background.submit(job), Stage::SyncingCatalog));
     }
 }
 
@@ -125,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_during_a_sync_waits_for_the_next_one() {
+    fn a_change_during_a_sync_is_covered_by_the_next_sync() {
         let disk = Disk::new();
         let mut catalog = Catalog::open(&disk.files(), Path::new(DIRECTORY), 4_096, None).unwrap();
         let mut sync = CatalogSync::new(Some(SyncKind::Data), disk.background());
@@ -144,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn without_syncs_no_message_waits() {
+    fn no_message_waits_if_syncs_are_disabled() {
         let disk = Disk::new();
         let mut catalog = Catalog::open(&disk.files(), Path::new(DIRECTORY), 4_096, None).unwrap();
         let mut sync = CatalogSync::new(None, disk.background());

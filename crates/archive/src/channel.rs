@@ -8,7 +8,7 @@ use std::fmt::Write;
 use wire::uri::{ChannelUri, Media, UriError, key};
 
 /// Parameters that a recording keeps, in the order in which they are written.
-const KEPT: &[&str] = &[
+const KEPT_KEYS: &[&str] = &[
     "tags",
     "endpoint",
     "interface",
@@ -34,8 +34,8 @@ const KEPT: &[&str] = &[
     "stream-id",
 ];
 
-/// The parameters in `KEPT`, and those that an archive sets for its own publications.
-const WRITTEN: &[&str] = &[
+/// The parameters in `KEPT_KEYS`, and those that an archive sets for its own publications.
+const ALL_KEYS: &[&str] = &[
     "tags",
     "endpoint",
     "interface",
@@ -76,7 +76,7 @@ pub(crate) fn parse(text: &[u8]) -> Result<ChannelUri, UriError> {
 
 /// The text of a channel with only the parameters that a recording keeps.
 pub(crate) fn stripped_text(channel: &ChannelUri) -> String {
-    text(channel, KEPT)
+    format_with_keys(channel, KEPT_KEYS)
 }
 
 /// The channel with only the parameters that a recording keeps, for the caller to add others.
@@ -84,14 +84,14 @@ pub(crate) fn strip(channel: &ChannelUri) -> ChannelUri {
     let empty_channel = |media| {
         if channel.is_spy() { ChannelUri::new(media).spy() } else { ChannelUri::new(media) }
     };
-    let kept = channel.parameters().filter(|(name, _)| KEPT.contains(name));
+    let kept = channel.parameters().filter(|(name, _)| KEPT_KEYS.contains(name));
     kept.fold(empty_channel(channel.media()), |stripped, (name, value)| stripped.with(name, value))
 }
 
-/// The text of a channel with its parameters in the order of `WRITTEN`. Parameters that are not in
-/// `WRITTEN` are left out.
+/// The text of a channel with its parameters in the order of `ALL_KEYS`. Parameters that are not in
+/// `ALL_KEYS` are left out.
 pub(crate) fn to_text(channel: &ChannelUri) -> String {
-    text(channel, WRITTEN)
+    format_with_keys(channel, ALL_KEYS)
 }
 
 /// Sets a parameter unless the channel has it.
@@ -109,7 +109,7 @@ pub(crate) fn is_response(channel: &ChannelUri) -> bool {
 /// The key of a recording subscription. A second subscription with the same key is refused.
 pub(crate) fn subscription_key(channel: &ChannelUri, stream_id: i32) -> String {
     let mut text = format!("{stream_id}:{}", media(channel));
-    append(
+    append_parameters(
         &mut text,
         channel,
         &[key::ENDPOINT, key::INTERFACE, key::CONTROL, key::SESSION_ID, key::TAGS],
@@ -117,14 +117,14 @@ pub(crate) fn subscription_key(channel: &ChannelUri, stream_id: i32) -> String {
     text
 }
 
-fn text(channel: &ChannelUri, keys: &[&str]) -> String {
+fn format_with_keys(channel: &ChannelUri, keys: &[&str]) -> String {
     let prefix = if channel.is_spy() { "aeron-spy:" } else { "" };
     let mut text = format!("{prefix}aeron:{}", media(channel));
-    append(&mut text, channel, keys);
+    append_parameters(&mut text, channel, keys);
     text
 }
 
-fn append(text: &mut String, channel: &ChannelUri, keys: &[&str]) {
+fn append_parameters(text: &mut String, channel: &ChannelUri, keys: &[&str]) {
     let mut separator = '?';
     for name in keys {
         if let Some(value) = channel.value(name) {

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_aeron_are_accepted() {
+    fn the_class_names_that_aeron_uses_are_accepted() {
         assert_eq!(Checksum::from_name("org.agrona.checksum.Crc32c"), Some(Checksum::Crc32c));
         assert_eq!(Checksum::from_name("CRC-32"), Some(Checksum::Crc32));
         assert_eq!(Checksum::from_name("CRC-16"), None);

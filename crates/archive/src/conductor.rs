@@ -39,7 +39,7 @@ use crate::config::Config;
 use crate::control::outbox::Signal;
 use crate::control::refusal::Refusal;
 use crate::control::session::{Session, SessionContext};
-use crate::counters::{CounterValues, Gauges};
+use crate::counters::{ArchiveCounters, CounterValues};
 use crate::directory::Directory;
 use crate::events::EventsStream;
 use crate::history::History;
@@ -67,7 +67,7 @@ pub(crate) struct Setup {
     pub(crate) authenticator: Box<dyn Authenticator>,
     pub(crate) sources: Vec<RequestSource>,
     pub(crate) events: EventsStream,
-    pub(crate) gauges: Gauges,
+    pub(crate) counters: ArchiveCounters,
 }
 
 pub(crate) struct Conductor {
@@ -77,7 +77,7 @@ pub(crate) struct Conductor {
     store: Store,
     catalog: Catalog,
     unwritten: UnwrittenRecordings,
-    sync: CatalogSync,
+    catalog_sync: CatalogSync,
     mark_file: MarkFile,
     event_log: EventLog,
     history: History,
@@ -89,7 +89,7 @@ pub(crate) struct Conductor {
     sessions: BTreeMap<i64, Session>,
     subscriptions: BTreeMap<i64, RecordingSubscription>,
     /// The recordings in progress, by recording id.
-    active: BTreeMap<i64, ActiveRecording>,
+    active_recordings: BTreeMap<i64, ActiveRecording>,
     recorder: Recorder,
     replayer: Replayer,
     replay_tokens: Vec<ReplayToken>,
@@ -102,11 +102,11 @@ pub(crate) struct Conductor {
     recorder_events: Vec<RecorderEvent>,
     replay_events: Vec<ReplayEvent>,
     events: EventsStream,
-    gauges: Gauges,
+    counters: ArchiveCounters,
     /// Whether the last full pass did no work.
     was_idle: bool,
-    /// See [`Conductor::served`].
-    served: usize,
+    /// See [`Conductor::request_work_done`].
+    request_work_done: usize,
     /// Lock of the archive's directory, held until the conductor is dropped.
     _lock: Box<dyn runtime::files::FileLock>,
 }
@@ -122,7 +122,7 @@ impl Conductor {
             client: setup.client,
             recorder: Recorder::new(&store, &config.storage, ports),
             replayer: Replayer::new(&store),
-            sync: CatalogSync::new(sync_kind, ports.background()),
+            catalog_sync: CatalogSync::new(sync_kind, ports.background()),
             background: ports.background(),
             event_log: ports.event_log(),
             authenticator: setup.authenticator,
@@ -133,7 +133,7 @@ impl Conductor {
             sources: setup.sources,
             sessions: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
-            active: BTreeMap::new(),
+            active_recordings: BTreeMap::new(),
             replay_tokens: Vec::new(),
             deletions: Vec::new(),
             replications: Vec::new(),
@@ -142,9 +142,9 @@ impl Conductor {
             recorder_events: Vec::new(),
             replay_events: Vec::new(),
             events: setup.events,
-            gauges: setup.gauges,
+            counters: setup.counters,
             was_idle: true,
-            served: 0,
+            request_work_done: 0,
             store,
             catalog,
             unwritten,
@@ -156,6 +156,7 @@ impl Conductor {
         for finding in directory.findings {
             conductor.log_error(&finding, now);
         }
+        // The field `rotten` lists the corrupt recordings.
         for corruption in directory.rotten {
             conductor.on_corruption(corruption, now);
         }
@@ -168,12 +169,12 @@ impl Conductor {
     /// The catalog cannot be written or synced.
     pub(crate) fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         self.event_log.begin_pass(now);
-        self.gauges.on_pass(self.was_idle, now);
+        self.counters.on_pass(self.was_idle, now);
         let mut done = self.serve_requests(now);
         done += self.step_sessions(now);
         done += self.step_listings(now);
         done += self.step_recordings(now);
-        self.served = done;
+        self.request_work_done = done;
         let mut work = self.recorder.do_work(now.mono);
         done += self.handle_recorder_events(now);
         work = work.and(self.replayer.do_work(&self.client, now));
@@ -188,7 +189,7 @@ impl Conductor {
                 self.log_error(&format!("recording events are not published: {error}"), now)
             }
         }
-        done += self.sync.do_work(&mut self.catalog).map_err(|error| {
+        done += self.catalog_sync.do_work(&mut self.catalog).map_err(|error| {
             Halt::Failed(format!("catalog cannot be synced: {error}{}", self.describe_disk()))
         })?;
         self.update_counters();
@@ -202,8 +203,8 @@ impl Conductor {
 
     /// Amount of work that the last full pass did for clients: requests, sessions, listings and
     /// changes of recordings.
-    pub(crate) const fn served(&self) -> usize {
-        self.served
+    pub(crate) const fn request_work_done(&self) -> usize {
+        self.request_work_done
     }
 
     /// Runs a short pass, which only records and replays.
@@ -235,14 +236,14 @@ impl Conductor {
 
     /// Logs an error and counts it.
     fn log_error(&mut self, text: &str, now: Now) {
-        self.gauges.on_error();
+        self.counters.on_error();
         self.mark_file.record_error(now, text);
     }
 
     fn update_counters(&mut self) {
-        self.gauges.update(&CounterValues {
+        self.counters.update(&CounterValues {
             sessions: self.sessions.len(),
-            recordings: self.active.len(),
+            recordings: self.active_recordings.len(),
             replays: self.replayer.count(),
             written: self.recorder.written(),
             read: self.replayer.read(),
@@ -253,7 +254,7 @@ impl Conductor {
         let mut context = SessionContext {
             client: &self.client,
             authenticator: &mut *self.authenticator,
-            completed: self.sync.completed(),
+            completed_sync: self.catalog_sync.completed(),
             connect_timeout: self.config.limits.connect_timeout,
             ping_interval: self.config.limits.session_liveness_check_interval,
             now,
@@ -280,7 +281,7 @@ impl Conductor {
             format!("session {id} has ended: {}", session.abort_reason().unwrap_or(closed))
         });
         if let Some(reason) = session.abort_reason() {
-            self.reject(session.image(), reason);
+            self.reject_request_image(session.image(), reason);
         }
         // These messages name neither the client nor the session. The error log stores equal
         // messages only once, so it does not fill up when a client tries again and again.
@@ -292,7 +293,7 @@ impl Conductor {
         session.revoke();
     }
 
-    fn reject(&self, image: CorrelationId, reason: &str) {
+    fn reject_request_image(&self, image: CorrelationId, reason: &str) {
         let mut sources = self.sources.iter();
         if let Some(position) = sources.find_map(|source| source.position_of(image)) {
             // The driver reports the rejection to the remote client. This archive does not need the
@@ -307,26 +308,26 @@ impl Conductor {
         let mut next = i64::MIN;
         while let Some((&id, session)) = self.sessions.range(next..).next() {
             next = id + 1;
-            if session.listing.is_none() || !session.may_list() {
+            if session.listing.is_none() || !session.may_send_listing() {
                 continue;
             }
             let context = SessionContext {
                 client: &self.client,
                 authenticator: &mut *self.authenticator,
-                completed: self.sync.completed(),
+                completed_sync: self.catalog_sync.completed(),
                 connect_timeout: self.config.limits.connect_timeout,
                 ping_interval: self.config.limits.session_liveness_check_interval,
                 now,
             };
             let Some(session) = self.sessions.get_mut(&id) else { continue };
             let Some(mut listing) = session.listing.take() else { continue };
-            let mut is_stuck = false;
+            let mut is_back_pressured = false;
             let step = listing.step(&self.catalog, id, |bytes| {
-                let is_sent = session.send_listed(bytes, &context);
-                is_stuck |= !is_sent;
+                let is_sent = session.send_listing_message(bytes, &context);
+                is_back_pressured |= !is_sent;
                 is_sent
             });
-            done += usize::from(!is_stuck);
+            done += usize::from(!is_back_pressured);
             if step == Step::More {
                 session.listing = Some(listing);
             }
@@ -357,7 +358,7 @@ impl Conductor {
                     self.event_log.log(codes::REPLAY_SESSION_ERROR, || {
                         format!("recording {recording_id}: {}", refusal.message)
                     });
-                    self.on_corrupt_read(recording_id, &refusal, now);
+                    self.on_failed_read(recording_id, &refusal, now);
                     self.refuse(control_session_id, correlation_id, &refusal);
                 }
                 ReplayEvent::Ended { recording_id, replay_session_id, position } => {
@@ -397,7 +398,7 @@ impl Conductor {
     fn signal(&mut self, control_session_id: i64, signal: &Signal) {
         self.event_log
             .log(codes::RECORDING_SIGNAL, || event_log::signal(control_session_id, signal));
-        let barrier = self.sync.barrier(&mut self.catalog);
+        let barrier = self.catalog_sync.barrier(&mut self.catalog);
         if let Some(session) = self.sessions.get_mut(&control_session_id) {
             session.outbox.push_signal(control_session_id, signal, barrier);
         }

@@ -98,7 +98,7 @@ runtime::config! {
         /// Whether the catalog has a write-ahead log (`coracle.archive.wal`) and segments have
         /// checksums of frame headers, to detect and repair corruption; needs a catalog sync level
         /// of 1 or 2.
-        // This is the former property name: see `WAL`.
+        // This is the former property name: see `WAL_PROPERTY`.
         guards: bool = false, "coracle.archive.guards";
         /// Length in bytes of the error log in the mark file.
         error_buffer_length: i32 = 1 << 20, "aeron.archive.error.buffer.length";
@@ -205,8 +205,8 @@ impl AccessConfig {
 
 /// Present property name of the option [`StorageConfig::guards`]. [`Config::set`] accepts this name
 /// and the former one. [`StorageConfig::set`] accepts only the former one.
-const WAL: &str = "coracle.archive.wal";
-const WAL_FORMER: &str = "coracle.archive.guards";
+const WAL_PROPERTY: &str = "coracle.archive.wal";
+const WAL_FORMER_PROPERTY: &str = "coracle.archive.guards";
 
 /// All options of an archive.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -285,8 +285,8 @@ impl Config {
     /// # Errors
     /// There is no option with this name, or the text is not a valid value.
     pub fn set(&mut self, property: &str, text: &str) -> Result<(), SettingError> {
-        if property == WAL {
-            self.storage.guards = runtime::config::parse(WAL, text)?;
+        if property == WAL_PROPERTY {
+            self.storage.guards = runtime::config::parse(WAL_PROPERTY, text)?;
             return Ok(());
         }
         let mut result = self.storage.set(property, text);
@@ -310,8 +310,8 @@ impl Config {
     #[must_use]
     pub fn options() -> Vec<OptionRow> {
         let mut rows = StorageConfig::options();
-        if let Some(former) = rows.iter_mut().find(|row| row.property == WAL_FORMER) {
-            let row = OptionRow { property: WAL, ..former.clone() };
+        if let Some(former) = rows.iter_mut().find(|row| row.property == WAL_FORMER_PROPERTY) {
+            let row = OptionRow { property: WAL_PROPERTY, ..former.clone() };
             former.documentation = "Former name of `coracle.archive.wal`.";
             rows.push(row);
         }
@@ -408,14 +408,14 @@ mod tests {
             let mut config = Config::default();
             config.set(name, "true").unwrap();
             assert!(config.storage.guards);
-            let error = config.set(name, "much").unwrap_err().to_string();
-            assert_eq!(error, format!("{name}=much: expected true or false"));
+            let error = config.set(name, "maybe").unwrap_err().to_string();
+            assert_eq!(error, format!("{name}=maybe: expected true or false"));
             assert!(Config::options().iter().any(|row| row.property == name));
         }
     }
 
     #[test]
-    fn clients_need_the_secret_as_soon_as_there_is_one() {
+    fn clients_need_the_secret_by_default_if_a_secret_file_is_set() {
         let mut config = with_channel();
         assert_eq!(config.access.access(), Access::All);
         config.set("coracle.archive.secret.file", "/etc/secret").unwrap();

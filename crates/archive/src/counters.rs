@@ -45,10 +45,10 @@ pub(crate) struct IoTotals {
 impl IoTotals {
     /// Adds one read or write of `bytes` bytes, which took from `begin` to `end`.
     pub(crate) fn add(&mut self, bytes: usize, begin: Nanos, end: Nanos) {
-        let span = end - begin;
-        self.longest = self.longest.max(span);
+        let duration = end - begin;
+        self.longest = self.longest.max(duration);
         self.bytes += bytes as u64;
-        self.time = self.time + span;
+        self.time = self.time + duration;
     }
 
     pub(crate) fn merge(&mut self, other: Self) {
@@ -83,14 +83,14 @@ pub(crate) struct CounterValues {
 }
 
 /// Counters that were requested from the driver, and those that it has created so far.
-pub(crate) struct PendingGauges {
+pub(crate) struct PendingCounters {
     pending: VecDeque<Pending<Counter>>,
     /// Duty cycles that take longer than this are counted.
     threshold: Nanos,
     created: Vec<Counter>,
 }
 
-impl PendingGauges {
+impl PendingCounters {
     /// Requests all counters from the driver.
     pub(crate) fn request(client: &Handle, archive_id: i64, threshold: Nanos) -> Self {
         let threshold_text = threshold.show();
@@ -143,14 +143,14 @@ impl PendingGauges {
     }
 
     /// The counters; `None` unless all of them exist. Takes them in the order in which
-    /// [`PendingGauges::request`] has requested them.
-    pub(crate) fn into_gauges(self) -> Option<Gauges> {
+    /// [`PendingCounters::request`] has requested them.
+    pub(crate) fn into_counters(self) -> Option<ArchiveCounters> {
         let mut counters = self.created.into_iter();
         let io = |counters: &mut std::vec::IntoIter<Counter>| {
             let (longest, bytes, time) = (counters.next()?, counters.next()?, counters.next()?);
             Some(IoCounters { longest, bytes, time })
         };
-        Some(Gauges {
+        Some(ArchiveCounters {
             errors: counters.next()?,
             sessions: counters.next()?,
             recordings: counters.next()?,
@@ -165,7 +165,7 @@ impl PendingGauges {
 }
 
 /// The counters of the whole archive, which the driver has created.
-pub(crate) struct Gauges {
+pub(crate) struct ArchiveCounters {
     errors: Counter,
     sessions: Counter,
     recordings: Counter,
@@ -177,7 +177,7 @@ pub(crate) struct Gauges {
     stalls: StallTracker,
 }
 
-impl Gauges {
+impl ArchiveCounters {
     pub(crate) fn on_error(&mut self) {
         self.errors.add(1);
     }
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn totals_keep_the_longest_and_the_sums() {
+    fn totals_have_the_longest_duration_and_the_sums_of_bytes_and_time() {
         let mut totals = IoTotals::default();
         totals.add(100, Nanos(10), Nanos(40));
         totals.add(50, Nanos(50), Nanos(55));

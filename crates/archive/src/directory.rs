@@ -70,7 +70,7 @@ pub struct Directory {
     /// Access to the segment files.
     pub store: Store,
     /// The catalog. Every recording has a stop position, unless it is marked
-    /// [`RecordingState::Invalid`]. This file calls such a recording "retired" or "out of service".
+    /// [`RecordingState::Invalid`]. [`Catalog::retired`] returns such recordings.
     pub catalog: Catalog,
     /// Shows other processes that the archive is running.
     pub mark_file: MarkFile,
@@ -100,47 +100,47 @@ impl Directory {
     ) -> Result<Self, DirectoryError> {
         let storage = &config.storage;
         let path = storage.directory.as_path();
-        let failed = |source| DirectoryError::Io { path: path.to_path_buf(), source };
+        let io_error = |source| DirectoryError::Io { path: path.to_path_buf(), source };
         let files = &*ports.files;
-        let owned = become_owner(ports, config, aeron_directory, now)?;
+        let locked = become_owner(ports, config, aeron_directory, now)?;
         let io_time = || files.io_time();
-        let mut heartbeat = Heartbeat::new(owned.mark_file, &io_time, now);
+        let mut heartbeat = Heartbeat::new(locked.mark_file, &io_time, now);
         if storage.delete_on_start {
-            delete_recordings(files, path).map_err(failed)?;
+            delete_recordings(files, path).map_err(io_error)?;
         }
         // After a failed sync, the page cache may contain changes that the disk does not have. The
         // catalog is therefore read from the disk.
         if storage.catalog_file_sync_level.kind().is_some() {
-            WalFile::sync_and_drop_cache(files, &path.join(FILE_NAME)).map_err(failed)?;
+            WalFile::sync_and_drop_cache(files, &path.join(FILE_NAME)).map_err(io_error)?;
         }
         let (mut catalog, mut findings) = open_catalog(&ports.files, storage)?;
-        remove_spares(files, path).map_err(failed)?;
-        remove_segments(files, path, &catalog.deleted_ids()?).map_err(failed)?;
-        header_checksums::remove_orphans(files, path).map_err(failed)?;
-        let mut records = HistoryRecords::read(files, path).map_err(failed)?;
+        remove_spares(files, path).map_err(io_error)?;
+        remove_segments(files, path, &catalog.deleted_ids()?).map_err(io_error)?;
+        header_checksums::remove_orphans(files, path).map_err(io_error)?;
+        let mut records = HistoryRecords::read(files, path).map_err(io_error)?;
         let run = RunInfo::current(files, storage, now);
-        findings.extend(records.last_run.and_then(|earlier| run.changes(earlier)));
+        findings.extend(records.last_run.and_then(|earlier| run.describe_changes(earlier)));
         let ended_by =
             if run.is_same_boot(records.last_run) { EndedBy::Kill } else { EndedBy::PowerCut };
-        let segments = segment::list_all(files, path).map_err(failed)?;
+        let segments = segment::list_all(files, path).map_err(io_error)?;
         let last_with_files = segments.last_key_value().map(|(id, _)| *id);
         let earlier = EarlierRecordings { files, directory: path, segments, ended_by };
         let corruptions =
             earlier.end_active(config, &mut catalog, &mut findings, &mut heartbeat, now)?;
         findings.extend(inventory::check(files, path, &mut catalog)?);
-        if !run.is_durable(records.last_run, owned.earlier_start_ms) {
-            sync_segments(files, path, &mut heartbeat).map_err(failed)?;
-            catalog.settle().map_err(failed)?;
+        if !run.are_recordings_durable(records.last_run, locked.earlier_start_ms) {
+            sync_segments(files, path, &mut heartbeat).map_err(io_error)?;
+            catalog.settle().map_err(io_error)?;
         }
         if catalog.take_unsynced() {
-            catalog.settle().map_err(failed)?;
+            catalog.settle().map_err(io_error)?;
         }
         // If the next start finds its own boot id in this record, it does not search for frames
         // that a power cut has torn. So the record is written only after all repairs.
         records.last_run = Some(run);
-        records.sessions.retain(|(id, _)| catalog.has(*id));
+        records.session_ids.retain(|(id, _)| catalog.contains(*id));
         let is_synced = storage.catalog_file_sync_level.kind().is_some();
-        let history = records.store(files, path, is_synced).map_err(failed)?;
+        let history = records.store(files, path, is_synced).map_err(io_error)?;
         let store = Store {
             files: ports.files.clone(),
             directory: Arc::from(path),
@@ -159,7 +159,7 @@ impl Directory {
             findings,
             rotten: corruptions,
             history,
-            lock: owned.lock,
+            lock: locked.lock,
         })
     }
 }
@@ -199,14 +199,14 @@ impl<'a> Heartbeat<'a> {
     /// Writes a heartbeat if a second has passed since the last one.
     fn beat(&mut self) {
         let (begin, clock_begin) = self.begin;
-        let passed = (self.clock)() - clock_begin;
-        let epoch = EpochNanos(begin.epoch.0.saturating_add(passed.0));
-        self.mark_file.beat(Now { mono: begin.mono + passed, epoch });
+        let elapsed = (self.clock)() - clock_begin;
+        let epoch = EpochNanos(begin.epoch.0.saturating_add(elapsed.0));
+        self.mark_file.beat(Now { mono: begin.mono + elapsed, epoch });
     }
 }
 
 /// A locked directory with the mark file of this archive.
-struct Owned {
+struct LockedDirectory {
     mark_file: MarkFile,
     lock: Box<dyn FileLock>,
     /// The start time in the old mark file, in milliseconds since 1970; `None` if there was no
@@ -220,13 +220,13 @@ fn become_owner(
     config: &Config,
     aeron_directory: &Path,
     now: Now,
-) -> Result<Owned, DirectoryError> {
+) -> Result<LockedDirectory, DirectoryError> {
     let directory = config.storage.directory.as_path();
-    let failed = |source| DirectoryError::Io { path: directory.to_path_buf(), source };
+    let io_error = |source| DirectoryError::Io { path: directory.to_path_buf(), source };
     let mark_directory = config.storage.mark_file_directory.as_deref().unwrap_or(directory);
     let (lock, mark, link) = (LOCK_FILE_NAME, MARK_FILE_NAME, LINK_FILE_NAME);
     let paths = OwnerFiles { directory, mark_directory, lock, mark, link };
-    let owner = DirectoryOwner::lock(ports, paths, now).map_err(failed)?;
+    let owner = DirectoryOwner::lock(ports, paths, now).map_err(io_error)?;
     let owner = owner.ok_or_else(|| DirectoryError::Locked(directory.to_path_buf()))?;
     let aeron_directory = aeron_directory.to_string_lossy();
     let header = mark_file::header(config, &aeron_directory, ports.process_id, now);
@@ -237,7 +237,7 @@ fn become_owner(
     };
     let mark_file = MarkFile::create(&*ports.files, mark_directory, &header, is_dead, now)
         .map_err(|error| DirectoryError::for_mark_file(&owner.mark_path(), error))?;
-    Ok(Owned { mark_file, lock: owner.finish().map_err(failed)?, earlier_start_ms })
+    Ok(LockedDirectory { mark_file, lock: owner.finish().map_err(io_error)?, earlier_start_ms })
 }
 
 /// The recordings in the directory when the archive starts.
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_a_restart_has_found_survive_a_power_cut() {
+    fn unsynced_frames_that_a_restart_has_recovered_survive_a_power_cut() {
         for seed in 0..8 {
             let mut disk = Disk::with_seed(seed);
             let mut config = config();
@@ -497,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_recording_that_lacks_a_segment_is_taken_out_of_service() {
+    fn only_the_recording_that_lacks_a_segment_is_marked_invalid() {
         let disk = Disk::new();
         let mut directory = open(&disk).unwrap();
         for _ in 0..2 {
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_that_is_out_of_service_is_reported_at_each_start() {
+    fn a_corrupt_recording_is_reported_at_each_start() {
         let mut disk = Disk::new();
         let mut directory = open(&disk).unwrap();
         directory.catalog.add(recording()).unwrap();

@@ -12,7 +12,7 @@ use crate::config::EventsConfig;
 use crate::control::outbox::encode;
 
 /// Maximum number of attempts to publish the start or stop of a recording.
-const TRIES: usize = 3;
+const ATTEMPTS_MAX: usize = 3;
 
 enum State {
     Off,
@@ -97,7 +97,7 @@ impl EventsStream {
 
     fn publish(&mut self, bytes: &[u8]) {
         if let State::On(publication) = &mut self.state {
-            let _ = (0..TRIES).any(|_| publication.offer(bytes).is_ok());
+            let _ = (0..ATTEMPTS_MAX).any(|_| publication.offer(bytes).is_ok());
         }
     }
 }

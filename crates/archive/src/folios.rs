@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_unit_is_filled_before_the_first_block_that_ends_in_it() {
+    fn a_unit_is_zeroed_before_the_first_block_that_ends_in_the_unit() {
         assert_eq!(new_unit(0..8_192), Some(0));
         assert_eq!(new_unit(60_000..70_000), Some(UNIT));
         assert_eq!(new_unit(UNIT..UNIT + 8_192), Some(UNIT));
@@ -54,13 +54,13 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_that_contains_frames_is_never_filled() {
+    fn a_unit_that_contains_frames_is_never_zeroed() {
         assert_eq!(new_unit(32..8_192), None);
         assert_eq!(new_unit(UNIT + 32..2 * UNIT - 32), None);
     }
 
     #[test]
-    fn nothing_is_filled_for_short_blocks_or_if_the_block_fills_its_last_unit() {
+    fn no_unit_is_zeroed_for_a_short_block_or_one_that_ends_at_a_unit_boundary() {
         assert_eq!(new_unit(0..1_024), None);
         assert_eq!(new_unit(32..UNIT), None);
         assert_eq!(new_unit(0..3 * UNIT), None);

@@ -68,7 +68,7 @@ impl Header {
     }
 
     /// Whether the header belongs at `location`, and has a valid type and length.
-    pub(crate) fn is_sound(
+    pub(crate) fn is_valid_at(
         &self,
         location: FrameLocation,
         term_length: i32,
@@ -172,33 +172,33 @@ mod tests {
     const LOCATION: FrameLocation = FrameLocation { term_id: 7, term_offset: 96, stream_id: 10 };
 
     #[test]
-    fn a_frame_is_sound_only_at_the_position_in_its_header() {
+    fn a_frame_is_valid_only_at_the_position_in_its_header() {
         let frame = test_frame(LOCATION, 5, b"payload");
         let header = Header::read(&frame).unwrap();
-        assert!(header.is_sound(LOCATION, 65_536, 1408));
+        assert!(header.is_valid_at(LOCATION, 65_536, 1408));
         for location in [
             FrameLocation { term_id: 8, ..LOCATION },
             FrameLocation { term_offset: 128, ..LOCATION },
             FrameLocation { stream_id: 11, ..LOCATION },
         ] {
-            assert!(!header.is_sound(location, 65_536, 1408), "{location:?}");
+            assert!(!header.is_valid_at(location, 65_536, 1408), "{location:?}");
         }
     }
 
     #[test]
-    fn invalid_lengths_and_types_are_not_sound() {
+    fn a_header_with_a_wrong_length_or_type_is_invalid() {
         let mut header = Header::read(&test_frame(LOCATION, 5, b"payload")).unwrap();
         for length in [i32::MIN, -1, 0, 31, 1409, 65_536, i32::MAX] {
             header.frame_length = length;
-            assert!(!header.is_sound(LOCATION, 65_536, 1408), "{length}");
+            assert!(!header.is_valid_at(LOCATION, 65_536, 1408), "{length}");
         }
         header.frame_type = TYPE_PADDING;
         // Padding may be longer than the MTU: it fills the rest of the term.
         header.frame_length = 65_536 - LOCATION.term_offset;
-        assert!(header.is_sound(LOCATION, 65_536, 1408));
+        assert!(header.is_valid_at(LOCATION, 65_536, 1408));
         header.frame_type = FrameType::NAK.0;
         header.frame_length = 64;
-        assert!(!header.is_sound(LOCATION, 65_536, 1408));
+        assert!(!header.is_valid_at(LOCATION, 65_536, 1408));
     }
 
     #[test]

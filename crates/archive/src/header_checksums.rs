@@ -40,14 +40,14 @@ use crate::frame::{HEADER_LENGTH, Header};
 use crate::segment;
 
 /// Offset of the first header checksum in the file.
-const START: u64 = 16;
+const CHECKSUMS_OFFSET: u64 = 16;
 /// Number of bytes of a segment for each byte of header checksums: every 32 bytes have a checksum
 /// of 4 bytes.
-const RATIO: u64 = 8;
+const LENGTH_RATIO: u64 = 8;
 /// Maximum time in nanoseconds from the last change of a `.sum` file to the last change of its
 /// segment. The archive writes the checksums of a block right after the block, so a longer time
 /// means that the segment was written without checksums.
-const MODIFICATION_TOLERANCE: i64 = 10_000_000_000;
+const MODIFICATION_TOLERANCE_NS: i64 = 10_000_000_000;
 
 /// Path of the file with the header checksums of a segment. Here and below, `id` is the id of the
 /// recording, and `base` is the first position of the segment.
@@ -63,7 +63,7 @@ fn header_checksum(id: i64, position: i64, header: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&prefix), header).max(1)
 }
 
-fn synced_checksum(id: i64, base: i64, synced: &[u8]) -> u32 {
+fn synced_position_checksum(id: i64, base: i64, synced: &[u8]) -> u32 {
     header_checksum(id, base, synced)
 }
 
@@ -102,7 +102,7 @@ impl ChecksumWriter {
         if existing.is_none() {
             file.set_length(0)?;
         }
-        file.set_length(START + (position - base).cast_unsigned() / RATIO)?;
+        file.set_length(CHECKSUMS_OFFSET + (position - base).cast_unsigned() / LENGTH_RATIO)?;
         let writer = Self { file, id, base, scratch: Vec::new() };
         let old_synced = existing.and_then(|it| it.synced).unwrap_or(base);
         let synced = synced.unwrap_or_else(|| old_synced.min(position));
@@ -119,7 +119,7 @@ impl ChecksumWriter {
     /// on.
     pub(crate) fn append(&mut self, stored: &[u8], offset: u64) -> io::Result<()> {
         self.scratch.clear();
-        self.scratch.resize(stored.len() / RATIO as usize, 0);
+        self.scratch.resize(stored.len() / LENGTH_RATIO as usize, 0);
         let mut at = 0;
         while let Some(header) = stored.get(at..).and_then(Header::read) {
             let length = header.stored_length();
@@ -128,11 +128,11 @@ impl ChecksumWriter {
             }
             let position = self.base + offset.cast_signed() + at as i64;
             let value = header_checksum(self.id, position, &stored[at..at + HEADER_LENGTH]);
-            let slot = at / RATIO as usize;
+            let slot = at / LENGTH_RATIO as usize;
             self.scratch[slot..slot + 4].copy_from_slice(&value.to_le_bytes());
             at += length;
         }
-        write_all_at(&*self.file, &self.scratch, START + offset / RATIO)
+        write_all_at(&*self.file, &self.scratch, CHECKSUMS_OFFSET + offset / LENGTH_RATIO)
     }
 
     /// Writes the position up to which the recording is synced.
@@ -173,7 +173,7 @@ impl ChecksumReader {
             return Ok(None);
         }
         let (file, segment) = (files.open(&path)?, files.open(&segment)?);
-        if segment.modified()?.0 > file.modified()?.0.saturating_add(MODIFICATION_TOLERANCE) {
+        if segment.modified()?.0 > file.modified()?.0.saturating_add(MODIFICATION_TOLERANCE_NS) {
             return Ok(None);
         }
         let synced = read_synced(&*file, id, base)?;
@@ -182,9 +182,9 @@ impl ChecksumReader {
 
     /// Loads the checksums for `length` bytes of the segment, from `position` on.
     pub(crate) fn load(&mut self, position: i64, length: usize) -> io::Result<()> {
-        let at = START + (position - self.base).cast_unsigned() / RATIO;
+        let at = CHECKSUMS_OFFSET + (position - self.base).cast_unsigned() / LENGTH_RATIO;
         let available = self.file.length()?.saturating_sub(at);
-        let needed = (length as u64).div_ceil(RATIO).min(available);
+        let needed = (length as u64).div_ceil(LENGTH_RATIO).min(available);
         self.loaded.resize(usize::try_from(needed).unwrap_or(0), 0);
         self.loaded_from = position;
         read_exact_at(&*self.file, &mut self.loaded, at)
@@ -195,7 +195,7 @@ impl ChecksumReader {
     pub(crate) fn matches(&self, position: i64, frame: &[u8]) -> bool {
         let Some(header) = frame.get(..HEADER_LENGTH) else { return false };
         self.checksum_at(position)
-            .is_none_or(|known| known == header_checksum(self.id, position, header))
+            .is_none_or(|stored| stored == header_checksum(self.id, position, header))
     }
 
     /// Whether the header of the frame at `position`, in the loaded range, has a checksum.
@@ -204,34 +204,35 @@ impl ChecksumReader {
     }
 
     fn checksum_at(&self, position: i64) -> Option<u32> {
-        let slot = usize::try_from((position - self.loaded_from).cast_unsigned() / RATIO).ok()?;
-        let known = self.loaded.get(slot..)?.first_chunk()?;
-        Some(u32::from_le_bytes(*known)).filter(|known| *known != 0)
+        let slot =
+            usize::try_from((position - self.loaded_from).cast_unsigned() / LENGTH_RATIO).ok()?;
+        let stored = self.loaded.get(slot..)?.first_chunk()?;
+        Some(u32::from_le_bytes(*stored)).filter(|stored| *stored != 0)
     }
 }
 
 fn write_synced(file: &dyn File, id: i64, base: i64, position: i64) -> io::Result<()> {
-    let mut bytes = [0; START as usize];
+    let mut bytes = [0; CHECKSUMS_OFFSET as usize];
     bytes[..8].copy_from_slice(&position.to_le_bytes());
-    let check = synced_checksum(id, base, &position.to_le_bytes());
-    bytes[8..12].copy_from_slice(&check.to_le_bytes());
+    let checksum = synced_position_checksum(id, base, &position.to_le_bytes());
+    bytes[8..12].copy_from_slice(&checksum.to_le_bytes());
     write_all_at(file, &bytes, 0)
 }
 
 fn read_synced(file: &dyn File, id: i64, base: i64) -> io::Result<Option<i64>> {
-    if file.length()? < START {
+    if file.length()? < CHECKSUMS_OFFSET {
         return Ok(None);
     }
-    let mut bytes = [0; START as usize];
+    let mut bytes = [0; CHECKSUMS_OFFSET as usize];
     read_exact_at(file, &mut bytes, 0)?;
     let (position, rest) = bytes.split_at(8);
-    let is_valid = rest[..4] == synced_checksum(id, base, position).to_le_bytes();
+    let is_valid = rest[..4] == synced_position_checksum(id, base, position).to_le_bytes();
     Ok(position.first_chunk().map(|it| i64::from_le_bytes(*it)).filter(|_| is_valid))
 }
 
-/// Position up to which a segment was once synced, even if its header checksums are outdated.
+/// The synced position in the file of a segment, even if its header checksums are outdated.
 /// `None` if unknown.
-pub(crate) fn synced(
+pub(crate) fn synced_position(
     files: &dyn Files,
     directory: &Path,
     id: i64,
@@ -246,7 +247,7 @@ pub(crate) fn synced(
 
 /// Writes the synced position of a segment that has no [`ChecksumWriter`]. Creates the file if
 /// necessary, and returns it, for the caller to sync.
-pub(crate) fn note_synced(
+pub(crate) fn store_synced_position(
     files: &dyn Files,
     directory: &Path,
     id: i64,
@@ -384,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_frame_is_corrupt_if_it_was_synced_and_torn_otherwise() {
+    fn a_damaged_frame_counts_as_corrupt_below_the_synced_position_and_as_torn_above() {
         // The frames below position 6,144 are synced. `expected` is the stop position after the
         // recovery, or `None` if the recovery reports corruption.
         for (frame, expected) in [(3 * 1_024, None), (7 * 1_024, Some(7 * 1_024))] {

@@ -38,10 +38,10 @@ use crate::config::{StorageConfig, SyncLevel};
 pub(crate) const FILE_NAME: &str = "archive.history";
 const NEW_FILE_NAME: &str = "archive.history.new";
 const RECORD_LENGTH: usize = 24;
-const SESSION: u32 = 1;
-const RUN: u32 = 2;
+const KIND_SESSION_ID: u32 = 1;
+const KIND_RUN: u32 = 2;
 /// The part of a start time that a record has room for: 40 bits, which repeat after 34 years.
-const START_MASK: i64 = (1 << 40) - 1;
+const START_TIME_MASK: i64 = (1 << 40) - 1;
 
 /// Options of one run of an archive, its start time, and the boot id of its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl RunInfo {
             checksum: config.record_checksum,
             // `guards` is the former name of the option `coracle.archive.wal`.
             has_wal: config.guards,
-            start_ms: now.epoch_millis() & START_MASK,
+            start_ms: now.epoch_millis() & START_TIME_MASK,
         }
     }
 
@@ -88,11 +88,16 @@ impl RunInfo {
     /// The last two cases apply only if the mark file has the start time of the earlier run.
     /// Otherwise an archive of Aeron may have recorded without syncs since then: Aeron's archive
     /// replaces the mark file, but does not change `archive.history`.
-    pub(crate) fn is_durable(self, earlier: Option<Self>, mark_start_ms: Option<i64>) -> bool {
+    pub(crate) fn are_recordings_durable(
+        self,
+        earlier: Option<Self>,
+        mark_start_ms: Option<i64>,
+    ) -> bool {
         let is_synced = |run: Self| run.sync_level.kind().is_some();
-        let mark_start_ms = mark_start_ms.map(|start_ms| start_ms & START_MASK);
-        let is_last = |run: &Self| run.start_ms != 0 && mark_start_ms == Some(run.start_ms);
-        let last_run = earlier.filter(is_last);
+        let mark_start_ms = mark_start_ms.map(|start_ms| start_ms & START_TIME_MASK);
+        let matches_mark_file =
+            |run: &Self| run.start_ms != 0 && mark_start_ms == Some(run.start_ms);
+        let last_run = earlier.filter(matches_mark_file);
         let was_synced = last_run.is_some_and(is_synced);
         let last_boot = last_run.and_then(|run| run.boot_id);
         let has_restarted =
@@ -101,7 +106,7 @@ impl RunInfo {
     }
 
     /// A message with the options that differ from an earlier run; `None` if there are none.
-    pub(crate) fn changes(self, earlier: Self) -> Option<String> {
+    pub(crate) fn describe_changes(self, earlier: Self) -> Option<String> {
         let options_of = |run: Self| {
             let checksum = run.checksum.map_or("none", Checksum::name).to_string();
             [
@@ -127,7 +132,7 @@ impl RunInfo {
         };
         let options = [self.sync_level as u8, checksum, self.has_wal.into(), 0, 0, 0, 0, 0];
         let options = i64::from_le_bytes(options) | self.start_ms << 24;
-        encode(RUN, self.boot_id.unwrap_or(0).cast_signed(), options)
+        encode(KIND_RUN, self.boot_id.unwrap_or(0).cast_signed(), options)
     }
 
     fn decode(boot_id: i64, options: i64) -> Self {
@@ -145,7 +150,7 @@ impl RunInfo {
                 _ => None,
             },
             has_wal: wal_flag != 0,
-            start_ms: options >> 24 & START_MASK,
+            start_ms: options >> 24 & START_TIME_MASK,
         }
     }
 }
@@ -156,7 +161,7 @@ pub(crate) struct HistoryRecords {
     /// The last start of the archive.
     pub(crate) last_run: Option<RunInfo>,
     /// Pairs of recording id and session id.
-    pub(crate) sessions: BTreeSet<(i64, i32)>,
+    pub(crate) session_ids: BTreeSet<(i64, i32)>,
 }
 
 impl HistoryRecords {
@@ -172,10 +177,10 @@ impl HistoryRecords {
         read_exact_at(&*file, &mut bytes, 0)?;
         for record in bytes.as_chunks::<RECORD_LENGTH>().0 {
             match decode(record) {
-                Some((SESSION, id, session)) => {
-                    records.sessions.extend(i32::try_from(session).map(|session| (id, session)));
+                Some((KIND_SESSION_ID, id, session)) => {
+                    records.session_ids.extend(i32::try_from(session).map(|session| (id, session)));
                 }
-                Some((RUN, boot_id, options)) => {
+                Some((KIND_RUN, boot_id, options)) => {
                     records.last_run = Some(RunInfo::decode(boot_id, options));
                 }
                 _ => {}
@@ -197,8 +202,9 @@ impl HistoryRecords {
             files.remove(&new_path)?;
         }
         let run = self.last_run.map(RunInfo::encode);
-        let sessions = self.sessions.iter().map(|&(id, it)| encode(SESSION, id, it.into()));
-        let bytes: Vec<u8> = run.into_iter().chain(sessions).flatten().collect();
+        let session_ids =
+            self.session_ids.iter().map(|&(id, it)| encode(KIND_SESSION_ID, id, it.into()));
+        let bytes: Vec<u8> = run.into_iter().chain(session_ids).flatten().collect();
         let file = files.create(&new_path)?;
         write_all_at(&*file, &bytes, 0)?;
         // The new file is synced even if syncs are disabled: the old file may be durable, and a
@@ -208,8 +214,8 @@ impl HistoryRecords {
         if is_synced {
             files.sync_directory(directory)?;
         }
-        let (end, sessions) = (bytes.len() as u64, self.sessions);
-        Ok(History { file, end, is_synced, sessions, with_checksums: BTreeSet::new() })
+        let (end, session_ids) = (bytes.len() as u64, self.session_ids);
+        Ok(History { file, end, is_synced, session_ids, with_checksums: BTreeSet::new() })
     }
 }
 
@@ -218,7 +224,7 @@ pub(crate) struct History {
     file: Arc<dyn File>,
     end: u64,
     is_synced: bool,
-    sessions: BTreeSet<(i64, i32)>,
+    session_ids: BTreeSet<(i64, i32)>,
     /// Recordings whose last image is recorded with checksums: no data frame contains the session
     /// id of that image.
     with_checksums: BTreeSet<i64>,
@@ -241,41 +247,50 @@ impl History {
     ///
     /// # Errors
     /// An I/O error.
-    pub(crate) fn keep_session(&mut self, recording_id: i64, session_id: i32) -> io::Result<()> {
+    pub(crate) fn store_last_session_id(
+        &mut self,
+        recording_id: i64,
+        session_id: i32,
+    ) -> io::Result<()> {
         if self.with_checksums.contains(&recording_id) {
             return Ok(());
         }
-        self.add_session(recording_id, session_id)
+        self.store_session_id(recording_id, session_id)
     }
 
     /// Stores a session id of frames that a migration moves from another recording to this one.
     ///
     /// # Errors
     /// An I/O error.
-    pub(crate) fn add_session(&mut self, recording_id: i64, session_id: i32) -> io::Result<()> {
-        if !self.sessions.insert((recording_id, session_id)) {
+    pub(crate) fn store_session_id(
+        &mut self,
+        recording_id: i64,
+        session_id: i32,
+    ) -> io::Result<()> {
+        if !self.session_ids.insert((recording_id, session_id)) {
             return Ok(());
         }
-        write_all_at(&*self.file, &encode(SESSION, recording_id, session_id.into()), self.end)?;
+        let record = encode(KIND_SESSION_ID, recording_id, session_id.into());
+        write_all_at(&*self.file, &record, self.end)?;
         self.end += RECORD_LENGTH as u64;
         if self.is_synced { self.file.sync(SyncKind::Data) } else { Ok(()) }
     }
 
     /// The stored session ids of a recording.
-    pub(crate) fn sessions_of(&self, recording_id: i64) -> Vec<i32> {
-        let own = self.sessions.range((recording_id, i32::MIN)..=(recording_id, i32::MAX));
-        own.map(|(_, session_id)| *session_id).collect()
+    pub(crate) fn session_ids_of(&self, recording_id: i64) -> Vec<i32> {
+        let pairs = self.session_ids.range((recording_id, i32::MIN)..=(recording_id, i32::MAX));
+        pairs.map(|(_, session_id)| *session_id).collect()
     }
 }
 
 /// The stored session ids of a recording, read from the file.
-pub(crate) fn sessions(
+pub(crate) fn read_session_ids(
     files: &dyn Files,
     directory: &Path,
     recording_id: i64,
 ) -> io::Result<Vec<i32>> {
-    let sessions = HistoryRecords::read(files, directory)?.sessions.into_iter();
-    Ok(sessions.filter(|(id, _)| *id == recording_id).map(|(_, session_id)| session_id).collect())
+    let pairs = HistoryRecords::read(files, directory)?.session_ids.into_iter();
+    Ok(pairs.filter(|(id, _)| *id == recording_id).map(|(_, session_id)| session_id).collect())
 }
 
 fn encode(kind: u32, first: i64, second: i64) -> [u8; RECORD_LENGTH] {
@@ -313,16 +328,16 @@ mod tests {
         let records = HistoryRecords { last_run: run, ..HistoryRecords::default() };
         let mut history = records.store(&*files, directory, false).unwrap();
         for (id, session_id) in [(3, 7), (3, -8), (3, 7), (4, 9)] {
-            history.keep_session(id, session_id).unwrap();
+            history.store_last_session_id(id, session_id).unwrap();
         }
         history.on_image(3, Some(Checksum::Crc32));
-        history.keep_session(3, 10).unwrap();
-        assert_eq!(history.sessions_of(3), [-8, 7]);
-        assert_eq!(sessions(&*files, directory, 3).unwrap(), [-8, 7]);
+        history.store_last_session_id(3, 10).unwrap();
+        assert_eq!(history.session_ids_of(3), [-8, 7]);
+        assert_eq!(read_session_ids(&*files, directory, 3).unwrap(), [-8, 7]);
         // Damages the second record, which has the pair (3, 7). The first one describes the run.
         disk.write(FILE_NAME, RECORD_LENGTH as u64 + 9, &[1]);
         let read = HistoryRecords::read(&*files, directory).unwrap();
-        assert_eq!(read.sessions, BTreeSet::from([(3, -8), (4, 9)]));
+        assert_eq!(read.session_ids, BTreeSet::from([(3, -8), (4, 9)]));
         assert_eq!(read.last_run, run);
     }
 
@@ -335,10 +350,15 @@ mod tests {
         assert!(second.is_same_boot(Some(first)) && !second.is_same_boot(None));
         // No time has passed, so this is also the start time of the first run.
         let mark = Some(disk.now().epoch_millis());
-        assert!(!second.is_durable(Some(first), mark) && !second.is_durable(None, mark));
+        assert!(
+            !second.are_recordings_durable(Some(first), mark)
+                && !second.are_recordings_durable(None, mark)
+        );
         disk.cut_power();
         let third = run_info(&disk, SyncLevel::Data);
-        assert!(!third.is_same_boot(Some(first)) && third.is_durable(Some(first), mark));
+        assert!(
+            !third.is_same_boot(Some(first)) && third.are_recordings_durable(Some(first), mark)
+        );
     }
 
     #[test]
@@ -352,28 +372,28 @@ mod tests {
         // follows a power cut.
         for _ in 0..2 {
             let next = run_info(&disk, SyncLevel::Data);
-            assert!(next.is_durable(Some(synced), Some(mark_ms)));
+            assert!(next.are_recordings_durable(Some(synced), Some(mark_ms)));
             // Two cases: Aeron's archive has written another start time into the mark file, or the
             // mark file was removed.
             for other in [Some(mark_ms + 1), None] {
-                assert!(!next.is_durable(Some(synced), other), "{other:?}");
+                assert!(!next.are_recordings_durable(Some(synced), other), "{other:?}");
             }
             let by_earlier_version = RunInfo { start_ms: 0, ..synced };
-            assert!(!next.is_durable(Some(by_earlier_version), Some(mark_ms)));
+            assert!(!next.are_recordings_durable(Some(by_earlier_version), Some(mark_ms)));
             disk.cut_power();
         }
     }
 
     #[test]
-    fn options_that_changed_are_named_with_both_values() {
+    fn changed_options_are_reported_with_their_old_and_new_values() {
         let disk = Disk::new();
         let (first, mut second) =
             (run_info(&disk, SyncLevel::Data), run_info(&disk, SyncLevel::None));
-        assert_eq!(first.changes(first), None);
+        assert_eq!(first.describe_changes(first), None);
         second.checksum = Some(Checksum::Crc32c);
-        let changes = second.changes(first).unwrap();
-        let named = "aeron.archive.record.checksum=CRC-32C (was none), \
+        let changes = second.describe_changes(first).unwrap();
+        let expected = "aeron.archive.record.checksum=CRC-32C (was none), \
                      aeron.archive.file.sync.level=0 (was 1); ";
-        assert!(changes.contains(named), "{changes}");
+        assert!(changes.contains(expected), "{changes}");
     }
 }

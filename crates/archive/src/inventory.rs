@@ -44,7 +44,7 @@ pub(crate) fn check(
     let mut inventory = Inventory { files, directory, segments, findings: Vec::new() };
     let recordings: Vec<Recording> = catalog.iter_from(0).cloned().collect();
     for recording in &recordings {
-        let missing = inventory.missing(recording);
+        let missing = inventory.missing_segments(recording);
         if !missing.is_empty() {
             inventory.repair(recording, &missing, &recordings, catalog)?;
         }
@@ -62,14 +62,14 @@ struct Inventory<'a> {
 impl Inventory<'_> {
     /// Base positions of the segments that a recording lacks; an empty recording needs none. Adds a
     /// message for each segment that is too short.
-    fn missing(&mut self, recording: &Recording) -> Vec<i64> {
+    fn missing_segments(&mut self, recording: &Recording) -> Vec<i64> {
         let layout = recording.layout();
         let (mut base, stop) = (layout.base(recording.start_position), recording.stop_position);
         let mut missing = Vec::new();
-        let own = self.segments.get(&recording.id);
+        let lengths = self.segments.get(&recording.id);
         while base < stop && recording.start_position < stop {
             let needed = (stop - base).min(layout.segment_length);
-            match own.and_then(|own| own.get(&base)) {
+            match lengths.and_then(|lengths| lengths.get(&base)) {
                 None => missing.push(base),
                 Some(length) if *length < needed.cast_unsigned() => self.findings.push(format!(
                     "recording {}: segment at {base} has {length} bytes, but needs {needed}",
@@ -94,37 +94,39 @@ impl Inventory<'_> {
         catalog: &mut Catalog,
     ) -> Result<(), CatalogError> {
         let (start, stop, id) = (recording.start_position, recording.stop_position, recording.id);
-        for other in recordings.iter().filter(|it| it.id != id && it.is_compatible(recording)) {
-            let holds = |base: &i64| self.holds(other, recording, *base);
-            let held = missing.iter().map(holds).collect::<io::Result<Vec<bool>>>()?;
-            if held.contains(&false) {
+        for target in recordings.iter().filter(|it| it.id != id && it.is_compatible(recording)) {
+            let has_frames_of = |base: &i64| self.has_frames_of(target, recording, *base);
+            let is_in_target =
+                missing.iter().map(has_frames_of).collect::<io::Result<Vec<bool>>>()?;
+            if is_in_target.contains(&false) {
                 continue;
             }
-            // Here `recording` would be the source of the migration, and `other` the target. A
-            // target is extended only after all segments are moved. So if `other` covers all of
+            // Here `recording` would be the source of a migration to `target`. A
+            // target is extended only after all segments are moved. So if `target` covers all of
             // `recording`, the only step left is to make `recording` empty. But if `recording`
-            // still has a segment with frames, it was not migrated: `other` is a copy, and the
+            // still has a segment with frames, it was not migrated: `target` is a copy, and the
             // missing segments are lost.
             //
             // A migrated source may still have one empty segment, which was created after its last
             // full one. That segment is removed here.
-            let covers = other.start_position <= start && stop <= other.stop_position;
-            if covers && !self.has_frames(recording) {
+            let target_covers_source =
+                target.start_position <= start && stop <= target.stop_position;
+            if target_covers_source && !self.has_frames(recording) {
                 catalog.update(id, |it| it.stop_position = start)?;
                 self.remove_segments(id, recording.layout().base(start))?;
                 self.findings.push(format!(
                     "recording {id} is empty: its segments were migrated to recording {}",
-                    other.id
+                    target.id
                 ));
                 return Ok(());
             }
             // The target was not extended yet: it still ends where the source begins, or begins
             // where the source ends.
-            if other.stop_position == start || other.start_position == stop {
-                self.undo_migration(recording, missing, other)?;
+            if target.stop_position == start || target.start_position == stop {
+                self.undo_migration(recording, missing, target)?;
                 self.findings.push(format!(
                     "recording {id}: an interrupted migration to recording {} was undone",
-                    other.id
+                    target.id
                 ));
                 return Ok(());
             }
@@ -137,15 +139,22 @@ impl Inventory<'_> {
     /// Whether any segment exists that contains frames of the recording.
     fn has_frames(&self, recording: &Recording) -> bool {
         let bases = recording.layout().base(recording.start_position)..recording.stop_position;
-        self.segments.get(&recording.id).is_some_and(|own| own.range(bases).next().is_some())
+        self.segments
+            .get(&recording.id)
+            .is_some_and(|lengths| lengths.range(bases).next().is_some())
     }
 
-    /// Whether the recording `other` has a segment at `base` that contains frames of `recording`.
-    fn holds(&self, other: &Recording, recording: &Recording, base: i64) -> io::Result<bool> {
-        if !self.segments.get(&other.id).is_some_and(|own| own.contains_key(&base)) {
+    /// Whether the recording `target` has a segment at `base` that contains frames of `recording`.
+    fn has_frames_of(
+        &self,
+        target: &Recording,
+        recording: &Recording,
+        base: i64,
+    ) -> io::Result<bool> {
+        if !self.segments.get(&target.id).is_some_and(|lengths| lengths.contains_key(&base)) {
             return Ok(false);
         }
-        let file = self.files.open(&self.path(other.id, base))?;
+        let file = self.files.open(&self.path(target.id, base))?;
         let position = base.max(recording.start_position);
         let offset = (position - base).cast_unsigned();
         let mut bytes = [0; HEADER_LENGTH];
@@ -161,17 +170,19 @@ impl Inventory<'_> {
         &mut self,
         recording: &Recording,
         missing: &[i64],
-        other: &Recording,
+        target: &Recording,
     ) -> io::Result<()> {
         for base in missing {
-            self.files.rename(&self.path(other.id, *base), &self.path(recording.id, *base))?;
+            self.files.rename(&self.path(target.id, *base), &self.path(recording.id, *base))?;
         }
         self.files.sync_directory(self.directory)?;
         // Aeron's tools expect an empty segment after the last full one. The migration may have
         // replaced the target's empty segment.
-        let (layout, stop) = (other.layout(), other.stop_position);
-        let next = self.path(other.id, stop);
-        if layout.is_base(stop) && stop > other.start_position && self.files.entry(&next)?.is_none()
+        let (layout, stop) = (target.layout(), target.stop_position);
+        let next = self.path(target.id, stop);
+        if layout.is_base(stop)
+            && stop > target.start_position
+            && self.files.entry(&next)?.is_none()
         {
             let length = layout.segment_length.cast_unsigned();
             create_empty(self.files, self.directory, &next, length)?;
@@ -181,7 +192,7 @@ impl Inventory<'_> {
 
     /// Removes the segments of a recording whose base positions are `from` or higher.
     fn remove_segments(&mut self, id: i64, from: i64) -> io::Result<()> {
-        let bases = self.segments.get(&id).into_iter().flat_map(|own| own.range(from..));
+        let bases = self.segments.get(&id).into_iter().flat_map(|lengths| lengths.range(from..));
         for (base, _) in bases {
             self.files.remove(&self.path(id, *base))?;
         }
@@ -231,14 +242,14 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_keeps_its_other_segments_if_one_is_lost_and_another_recording_has_a_copy() {
+    fn a_lost_segment_is_reported_as_missing_even_if_another_recording_has_a_copy() {
         let (disk, mut catalog) = two_recordings();
         remove(&disk, 1, &[SEGMENT]);
         let findings = check(&*disk.files(), Path::new(DIRECTORY), &mut catalog).unwrap();
         assert_eq!(findings, ["recording 1: segments at 65536 are missing"]);
         assert_eq!(catalog.get(1).unwrap().stop_position, 3 * SEGMENT);
-        let own = disk.names().iter().filter(|name| name.starts_with("1-")).count();
-        assert_eq!(own, 2);
+        let segment_count = disk.names().iter().filter(|name| name.starts_with("1-")).count();
+        assert_eq!(segment_count, 2);
     }
 
     #[test]

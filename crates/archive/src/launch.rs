@@ -16,7 +16,7 @@ use wire::time::Now;
 use crate::authentication::Authenticator;
 use crate::conductor::{Conductor, RequestSource, Setup};
 use crate::config::{Config, ConfigError};
-use crate::counters::{PendingGauges, type_id};
+use crate::counters::{PendingCounters, type_id};
 use crate::directory::{Directory, DirectoryError};
 use crate::events::EventsStream;
 
@@ -63,7 +63,7 @@ struct Starting {
     archive_id: i64,
     directory: Directory,
     authenticator: Box<dyn Authenticator>,
-    gauges: PendingGauges,
+    counters: PendingCounters,
     pending_subscriptions: VecDeque<Pending<Subscription>>,
     added_subscriptions: Vec<Subscription>,
 }
@@ -80,7 +80,7 @@ pub struct Archive {
 }
 
 /// Opens the archive's directory, repairs the files of the previous run, and begins to connect to
-/// the driver. The parameter `aeron` contains the directory of that driver.
+/// the driver. The parameter `client_config` contains the directory of that driver.
 ///
 /// Blocks on file I/O, which takes longer if recordings have to be repaired. Later, the agent
 /// leaves syncs to background jobs, except when a recording is extended, truncated or migrated,
@@ -90,14 +90,14 @@ pub struct Archive {
 /// See [`LaunchError`].
 pub fn launch(
     config: Config,
-    aeron: client::Config,
+    client_config: client::Config,
     authenticator: Box<dyn Authenticator>,
     ports: &Ports,
     now: Now,
 ) -> Result<Archive, LaunchError> {
     config.check()?;
-    let directory = Directory::open(ports, &config, &aeron.directory, now)?;
-    let connecting = Client::connect(aeron, ports, now);
+    let directory = Directory::open(ports, &config, &client_config.directory, now)?;
+    let connecting = Client::connect(client_config, ports, now);
     let stage = Stage::Connecting(Box::new((connecting, directory, authenticator)));
     Ok(Archive { config, ports: ports.clone(), stage, pass_timer: FullPassTimer::new() })
 }
@@ -129,7 +129,11 @@ impl Archive {
         }
         directory.mark_file.set_archive_id(archive_id);
         let starting = Starting {
-            gauges: PendingGauges::request(&client, archive_id, self.config.limits.cycle_threshold),
+            counters: PendingCounters::request(
+                &client,
+                archive_id,
+                self.config.limits.cycle_threshold,
+            ),
             pending_subscriptions: self.control_subscriptions(&client),
             client,
             archive_id,
@@ -161,9 +165,9 @@ impl Archive {
             self.stage = Stage::Starting(starting);
             return Ok(work.and(Work::done(done)));
         }
-        let Starting { client, archive_id, directory, authenticator, gauges, .. } = *starting;
+        let Starting { client, archive_id, directory, authenticator, counters, .. } = *starting;
         // This cannot fail, because `is_complete` has returned true.
-        let gauges = gauges.into_gauges().ok_or(ClientError::Closed)?;
+        let counters = counters.into_counters().ok_or(ClientError::Closed)?;
         let events = EventsStream::new(&self.config.events, &client);
         let setup = Setup {
             config: self.config.clone(),
@@ -173,7 +177,7 @@ impl Archive {
             authenticator,
             sources: starting.added_subscriptions.into_iter().map(RequestSource::new).collect(),
             events,
-            gauges,
+            counters,
         };
         let conductor = Conductor::new(setup, &self.ports, now);
         self.stage = Stage::Running(Box::new((client, conductor)));
@@ -185,7 +189,7 @@ impl Starting {
     /// Takes the counters and subscriptions that the driver has created, in the order of the
     /// requests.
     fn poll(&mut self) -> Result<usize, AddError> {
-        let mut done = self.gauges.poll()?;
+        let mut done = self.counters.poll()?;
         while let Some(pending) = self.pending_subscriptions.front_mut()
             && let Some(subscription) = pending.poll()?
         {
@@ -197,7 +201,7 @@ impl Starting {
     }
 
     fn is_complete(&self) -> bool {
-        self.gauges.is_complete() && self.pending_subscriptions.is_empty()
+        self.counters.is_complete() && self.pending_subscriptions.is_empty()
     }
 }
 
@@ -222,7 +226,8 @@ impl Agent for Archive {
                     let (client, conductor) = &mut *running;
                     let client_work = client.do_work(now).map_err(StartError::from)?;
                     let work = conductor.do_work(now)?;
-                    self.pass_timer.on_requests(client_work.done + conductor.served(), now);
+                    self.pass_timer
+                        .on_requests(client_work.done + conductor.request_work_done(), now);
                     self.pass_timer.after_full_pass(client_work.and(work))
                 } else {
                     self.pass_timer.after_short_pass(running.1.do_short_pass(now))

@@ -11,7 +11,7 @@ use crate::control::outbox::{encode, response};
 
 /// Maximum number of catalog entries to check in one cycle, so that a long catalog does not delay
 /// recordings.
-const BATCH: usize = 64;
+const ENTRIES_PER_CYCLE_MAX: usize = 64;
 
 /// A listing in progress.
 pub(crate) struct Listing {
@@ -21,12 +21,12 @@ pub(crate) struct Listing {
 
 /// What is listed.
 pub(crate) enum ListingKind {
-    /// The next `rest` recordings that match the filter, from the id `next` on.
-    Recordings { next: i64, rest: i32, filter: RecordingFilter },
-    /// Encoded messages that describe recording subscriptions, or a single recording. `is_short` is
-    /// set if there are fewer subscriptions than the client has requested. A final response then
-    /// ends the list.
-    Encoded { messages: std::collections::VecDeque<Vec<u8>>, is_short: bool },
+    /// The next `remaining` recordings that match the filter, from the id `next_id` on.
+    Recordings { next_id: i64, remaining: i32, filter: RecordingFilter },
+    /// Encoded messages that describe recording subscriptions, or a single recording.
+    /// `needs_end_response` is set if there are fewer subscriptions than the client has requested.
+    /// A final response then ends the list.
+    Encoded { messages: std::collections::VecDeque<Vec<u8>>, needs_end_response: bool },
 }
 
 /// Which recordings are listed.
@@ -40,7 +40,7 @@ pub(crate) enum RecordingFilter {
 }
 
 impl RecordingFilter {
-    pub(crate) fn fits(&self, recording: &Recording) -> bool {
+    pub(crate) fn matches(&self, recording: &Recording) -> bool {
         match self {
             Self::Any => true,
             Self::Matching { stream_id, fragment } => {
@@ -75,19 +75,19 @@ impl Listing {
     ) -> Step {
         let correlation_id = self.correlation_id;
         match &mut self.kind {
-            ListingKind::Recordings { next, rest, filter } => {
+            ListingKind::Recordings { next_id, remaining, filter } => {
                 let mut examined = 0;
-                while *rest > 0 {
-                    if examined == BATCH {
+                while *remaining > 0 {
+                    if examined == ENTRIES_PER_CYCLE_MAX {
                         return Step::More;
                     }
                     examined += 1;
-                    let Some(recording) = catalog.iter_from(*next).next() else {
+                    let Some(recording) = catalog.iter_from(*next_id).next() else {
                         let code = ControlResponseCode::RecordingUnknown;
-                        let end = response(session_id, correlation_id, *next, code, "");
+                        let end = response(session_id, correlation_id, *next_id, code, "");
                         return if send(&end) { Step::Done } else { Step::More };
                     };
-                    if filter.fits(recording) {
+                    if filter.matches(recording) {
                         // The message always exists, because the recording does.
                         let Some(message) =
                             recording_descriptor(catalog, recording.id, session_id, correlation_id)
@@ -97,13 +97,13 @@ impl Listing {
                         if !send(&message) {
                             return Step::More;
                         }
-                        *rest -= 1;
+                        *remaining -= 1;
                     }
-                    *next = recording.id + 1;
+                    *next_id = recording.id + 1;
                 }
                 Step::Done
             }
-            ListingKind::Encoded { messages, is_short } => {
+            ListingKind::Encoded { messages, needs_end_response } => {
                 while let Some(message) = messages.front() {
                     if !send(message) {
                         return Step::More;
@@ -111,7 +111,8 @@ impl Listing {
                     messages.pop_front();
                 }
                 let code = ControlResponseCode::SubscriptionUnknown;
-                if *is_short && !send(&response(session_id, correlation_id, 0, code, "")) {
+                if *needs_end_response && !send(&response(session_id, correlation_id, 0, code, ""))
+                {
                     return Step::More;
                 }
                 Step::Done
@@ -182,17 +183,17 @@ mod tests {
         catalog
     }
 
-    /// Runs a listing to its end. Each cycle can send `window` messages. Returns the ids of the
+    /// Runs a listing to its end. Each cycle can send `send_limit` messages. Returns the ids of the
     /// recordings sent, and the recording id in the final response, if there is one.
-    fn run(catalog: &Catalog, mut listing: Listing, window: usize) -> (Vec<i64>, Option<i64>) {
+    fn run(catalog: &Catalog, mut listing: Listing, send_limit: usize) -> (Vec<i64>, Option<i64>) {
         let (mut ids, mut end) = (Vec::new(), None);
         for _ in 0..1_000 {
-            let mut room = window;
+            let mut sends_left = send_limit;
             let step = listing.step(catalog, 7, |bytes| {
-                if room == 0 {
+                if sends_left == 0 {
                     return false;
                 }
-                room -= 1;
+                sends_left -= 1;
                 match Response::decode(bytes).unwrap().unwrap() {
                     Response::RecordingDescriptor(it) => {
                         assert_eq!((it.control_session_id, it.correlation_id), (7, 9));
@@ -210,8 +211,8 @@ mod tests {
         panic!("the listing does not end");
     }
 
-    fn recordings(next: i64, rest: i32, filter: RecordingFilter) -> Listing {
-        Listing { correlation_id: 9, kind: ListingKind::Recordings { next, rest, filter } }
+    fn recordings(next_id: i64, remaining: i32, filter: RecordingFilter) -> Listing {
+        Listing { correlation_id: 9, kind: ListingKind::Recordings { next_id, remaining, filter } }
     }
 
     #[test]

@@ -98,8 +98,8 @@ impl MarkFile {
         }
         let error_length = usize::try_from(header.error_buffer_length).unwrap_or(0);
         let mut bytes = vec![0; ERROR_LOG_OFFSET];
-        let unready = MarkFileHeader { version: 0, ..*header };
-        let written = unready.encode(&mut bytes).map_err(|_| MarkFileError::TooLong)?;
+        let without_version = MarkFileHeader { version: 0, ..*header };
+        let written = without_version.encode(&mut bytes).map_err(|_| MarkFileError::TooLong)?;
         let content = (&bytes[..written], header.version);
         Ok(Self(OwnMark::replace(files, &path, content, KIND.layout, error_length, now)?))
     }
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_need_not_wait_if_the_last_one_has_ended_or_is_known_to_be_dead() {
+    fn an_archive_starts_at_once_if_the_previous_one_has_ended_or_is_known_to_be_dead() {
         let disk = Disk::new();
         create(&disk, at(1_000_000), false).unwrap().terminate();
         create(&disk, at(1_000_001), false).unwrap();
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_of_aeron_that_is_starting_keeps_its_directory() {
+    fn a_start_is_refused_while_an_aeron_archive_takes_over_the_mark_file() {
         let disk = Disk::new();
         drop(create(&disk, at(1_000_000), false).unwrap());
         // Aeron's archive writes this activity time while it takes over the mark file.

@@ -1,6 +1,6 @@
 //! Limits the rate at which a recording is written, if its channel has the parameter `record-rate`.
 //!
-//! The recorder writes a paced recording in short blocks, and lets only a few of them wait for a
+//! The recorder writes such a recording in short blocks, and lets only a few of them wait for a
 //! sync. So the data of other recordings never waits long for the disk. Flow control slows the
 //! publisher down to the same rate.
 
@@ -22,13 +22,14 @@ const DELAY_MAX: Nanos = Nanos::from_millis(4);
 
 /// The schedule of the writes of one recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Pace {
+pub(crate) struct RateLimiter {
     bytes_per_second: i64,
     next_write: Nanos,
 }
 
-impl Pace {
-    /// The pace that a channel requests; `None` if the channel does not limit the rate.
+impl RateLimiter {
+    /// A limiter for the rate that a channel requests; `None` if the channel does not limit the
+    /// rate.
     ///
     /// # Errors
     /// The rate is not a positive size.

@@ -21,7 +21,7 @@ use wire::time::Nanos;
 use crate::segment::{self, Layout};
 
 /// Minimum number of bytes to write to the disk at a time, so that requests are rare.
-const STEP: i64 = 4 << 20;
+const WRITE_BACK_LENGTH_MIN: i64 = 4 << 20;
 /// Ranges end at a multiple of this many bytes from the start of their segment. The kernel groups
 /// pages into folios, which begin at multiples of their length, and it drops a folio only if the
 /// range contains all of its pages. A folio is at most as long as the longest write, which is 1 MiB
@@ -62,34 +62,34 @@ pub(crate) struct CacheLimit {
     /// Number of slow samples since the last fast one.
     slow_samples: u32,
     /// The short limit applies for this many more bytes.
-    short_for: i64,
+    short_limit_remaining: i64,
 }
 
 impl CacheLimit {
     pub(crate) const fn new(configured: i64) -> Self {
-        Self { configured, sample: (0, Nanos(0)), slow_samples: 0, short_for: 0 }
+        Self { configured, sample: (0, Nanos(0)), slow_samples: 0, short_limit_remaining: 0 }
     }
 
     /// Number of bytes at the end of each recording that stay cached. `None` if only the kernel
     /// manages the cache.
     pub(crate) fn length(&self) -> Option<i64> {
-        let limit = if self.short_for > 0 { SHORT_LIMIT } else { i64::MAX };
+        let limit = if self.short_limit_remaining > 0 { SHORT_LIMIT } else { i64::MAX };
         (self.configured > 0).then_some(self.configured.min(limit))
     }
 
-    /// Called after `length` bytes were written in the time `took`.
-    pub(crate) fn on_write(&mut self, length: usize, took: Nanos) {
-        self.short_for = (self.short_for - length as i64).max(0);
+    /// Called after `length` bytes were written in the time `duration`.
+    pub(crate) fn on_write(&mut self, length: usize, duration: Nanos) {
+        self.short_limit_remaining = (self.short_limit_remaining - length as i64).max(0);
         if length < MEASURED_WRITE_MIN {
             return;
         }
-        let (bytes, time) = (self.sample.0 + length as i64, self.sample.1 + took);
+        let (bytes, time) = (self.sample.0 + length as i64, self.sample.1 + duration);
         self.sample = (bytes, time);
         if bytes >= SAMPLE_LENGTH {
             self.sample = (0, Nanos(0));
             self.slow_samples = if time > SLOW_SAMPLE { self.slow_samples + 1 } else { 0 };
             if self.slow_samples >= SLOW_SAMPLES_MIN {
-                self.short_for = SHORT_LIMIT_SPAN;
+                self.short_limit_remaining = SHORT_LIMIT_SPAN;
             }
         }
     }
@@ -121,31 +121,32 @@ impl PageCacheTracker {
     }
 
     /// Adds the pages to write and to drop when the recording has reached `position`. Its last
-    /// `kept` bytes stay cached. Adds nothing for less than [`STEP`] new bytes.
+    /// `cached_length` bytes stay cached. Adds nothing for less than [`WRITE_BACK_LENGTH_MIN`] new
+    /// bytes.
     pub(crate) fn advise(
         &mut self,
         position: i64,
-        kept: i64,
+        cached_length: i64,
         directory: &Path,
         advice: &mut PageAdvice,
     ) {
-        let end = position.saturating_sub(kept);
-        if end.saturating_sub(self.write_requested) < STEP {
+        let end = position.saturating_sub(cached_length);
+        if end.saturating_sub(self.write_requested) < WRITE_BACK_LENGTH_MIN {
             return;
         }
         let end = end - (self.layout.offset(end) % ALIGNMENT).cast_signed();
-        self.add(self.write_requested, end, directory, &mut advice.to_write);
+        self.add_range(self.write_requested, end, directory, &mut advice.to_write);
         // The pages that were just added to `to_write` are still dirty. So none of them is dropped
         // yet, even if their range is longer than `DROP_DISTANCE`.
         let end = std::mem::replace(&mut self.write_requested, end).min(end - DROP_DISTANCE);
         if end > self.drop_requested {
-            self.add(self.drop_requested, end, directory, &mut advice.to_drop);
+            self.add_range(self.drop_requested, end, directory, &mut advice.to_drop);
             self.drop_requested = end;
         }
     }
 
     /// Adds the range between two positions to `parts`, divided by segment files.
-    fn add(&self, from: i64, to: i64, directory: &Path, parts: &mut Vec<PathRange>) {
+    fn add_range(&self, from: i64, to: i64, directory: &Path, parts: &mut Vec<PathRange>) {
         let mut begin = from;
         while begin < to {
             let base = self.layout.base(begin);
@@ -172,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn little_stays_cached_from_slow_writes_until_writes_have_long_been_fast() {
+    fn slow_writes_lower_the_cache_limit_for_the_next_16_gib() {
         let mut limit = CacheLimit::new(2_048 * MIB);
         write(&mut limit, 16, 2_500);
         write(&mut limit, 160, 300);
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_writes_neither_raise_a_lower_limit_nor_introduce_one() {
+    fn slow_writes_do_not_change_a_limit_that_is_disabled_or_already_lower() {
         for (configured, expected) in [(0, None), (MIB, Some(MIB))] {
             let mut limit = CacheLimit::new(configured);
             write(&mut limit, 32, 2_500);
@@ -224,10 +225,10 @@ mod tests {
     }
 
     #[test]
-    fn there_is_no_advice_for_the_last_bytes_or_for_less_than_a_step() {
+    fn pages_are_written_back_only_outside_the_cached_length_and_at_least_4_mib_at_a_time() {
         let mut tracker = tracker(1);
         assert_eq!(advice(&mut tracker, 9), [vec![], vec![]]);
-        assert_eq!(advice(&mut tracker, 12), [vec![], vec![]], "less than a step");
+        assert_eq!(advice(&mut tracker, 12), [vec![], vec![]], "less than 4 MiB");
         assert_eq!(advice(&mut tracker, 13), [vec![(0, 1..5)], vec![]]);
         assert_eq!(advice(&mut tracker, 16), [vec![], vec![]]);
         assert_eq!(advice(&mut tracker, 44), [vec![(0, 5..32), (32, 0..4)], vec![]]);
@@ -243,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_not_dropped_by_the_request_that_writes_them() {
+    fn one_request_never_both_writes_and_drops_a_page() {
         let mut tracker = tracker(0);
         assert_eq!(advice(&mut tracker, 104)[1], []);
         assert_eq!(advice(&mut tracker, 108)[1], [(0, 0..32), (32, 0..4)]);

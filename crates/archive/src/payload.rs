@@ -26,7 +26,7 @@ pub(crate) enum PayloadStatus {
     /// The field contains the checksum of the payload.
     Intact,
     /// The field contains a session id of the recording, so the payload cannot be checked.
-    Unchecked,
+    NoChecksum,
     /// The field contains neither the checksum nor a known session id. Either the payload is
     /// damaged, or the session id is not known.
     Unknown,
@@ -37,7 +37,7 @@ pub(crate) struct PayloadCheck {
     /// The algorithm of the last valid checksum, which is tried first.
     checksum: Checksum,
     /// Known session ids of the recording. The id that matched most recently comes first.
-    sessions: Vec<i32>,
+    session_ids: Vec<i32>,
     /// Whether the recording was extended. If so, session ids of earlier images may be unknown,
     /// because Aeron's archive does not store them.
     is_extended: bool,
@@ -48,44 +48,44 @@ impl PayloadCheck {
     pub(crate) fn new(recording: &Recording, checksum: Option<Checksum>) -> Self {
         Self {
             checksum: checksum.unwrap_or(Checksum::Crc32c),
-            sessions: vec![recording.session_id],
+            session_ids: vec![recording.session_id],
             // Both ids are 0 until a request extends the recording.
             is_extended: recording.control_session_id != 0 || recording.correlation_id != 0,
         }
     }
 
     /// Adds session ids of earlier images of the recording.
-    pub(crate) fn add_sessions(&mut self, sessions: &[i32]) {
-        self.sessions.extend_from_slice(sessions);
+    pub(crate) fn add_session_ids(&mut self, session_ids: &[i32]) {
+        self.session_ids.extend_from_slice(session_ids);
     }
 
     /// Whether this is a known session id of the recording.
-    pub(crate) fn has_session(&self, session_id: i32) -> bool {
-        self.sessions.contains(&session_id)
+    pub(crate) fn has_session_id(&self, session_id: i32) -> bool {
+        self.session_ids.contains(&session_id)
     }
 
     /// Whether an unknown session id may still belong to the recording. If not, a frame with
     /// neither a checksum nor a known session id is damaged.
-    pub(crate) const fn may_have_unknown_sessions(&self) -> bool {
+    pub(crate) const fn may_have_unknown_session_ids(&self) -> bool {
         self.is_extended
     }
 
     /// Checks a complete frame.
     pub(crate) fn check(&mut self, frame: &[u8], header: &Header) -> PayloadStatus {
         // A frame without a checksum usually has the same session id as the one before.
-        if self.sessions.first() == Some(&header.session_id) {
-            return PayloadStatus::Unchecked;
+        if self.session_ids.first() == Some(&header.session_id) {
+            return PayloadStatus::NoChecksum;
         }
         if is_intact(frame, header, self.checksum) {
             return PayloadStatus::Intact;
         }
-        if let Some(at) = self.sessions.iter().position(|it| *it == header.session_id) {
-            self.sessions.swap(0, at);
-            return PayloadStatus::Unchecked;
+        if let Some(at) = self.session_ids.iter().position(|it| *it == header.session_id) {
+            self.session_ids.swap(0, at);
+            return PayloadStatus::NoChecksum;
         }
-        let other = self.checksum.other();
-        if is_intact(frame, header, other) {
-            self.checksum = other;
+        let other_algorithm = self.checksum.other();
+        if is_intact(frame, header, other_algorithm) {
+            self.checksum = other_algorithm;
             return PayloadStatus::Intact;
         }
         PayloadStatus::Unknown
@@ -107,7 +107,7 @@ pub(crate) fn has_zero_unit(frame: &[u8], header: &Header, offset: u64, unit: u6
 }
 
 /// A part of a segment file in memory.
-pub(crate) struct Window<'a> {
+pub(crate) struct FileWindow<'a> {
     file: &'a dyn File,
     /// Length of the file in bytes.
     length: u64,
@@ -116,7 +116,7 @@ pub(crate) struct Window<'a> {
     buffered: Range<u64>,
 }
 
-impl<'a> Window<'a> {
+impl<'a> FileWindow<'a> {
     /// Each read takes as much from the file as fits into `buffer`. The buffer grows if a caller
     /// requests more bytes.
     pub(crate) const fn new(file: &'a dyn File, length: u64, buffer: Vec<u8>) -> Self {
@@ -124,7 +124,7 @@ impl<'a> Window<'a> {
     }
 
     /// Drops the buffered bytes, so that the next call reads from the file.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.buffered = 0..0;
     }
 
@@ -156,8 +156,8 @@ impl<'a> Window<'a> {
 ///
 /// Returns true if the data frame before it or after it has no valid checksum either. Also returns
 /// true if the segment has no other data frame up to `end`. The segment begins at `base`.
-pub(crate) fn is_likely_unchecked(
-    window: &mut Window<'_>,
+pub(crate) fn probably_has_no_checksum(
+    window: &mut FileWindow<'_>,
     recording: &Recording,
     (base, position, end): (i64, i64, i64),
     check: &mut PayloadCheck,
@@ -173,7 +173,7 @@ pub(crate) fn is_likely_unchecked(
             break;
         };
         let (term, mtu) = (recording.term_buffer_length, recording.mtu_length);
-        if !header.is_sound(recording.frame_location(at), term, mtu) {
+        if !header.is_valid_at(recording.frame_location(at), term, mtu) {
             break;
         }
         let next = at + header.aligned_length();
@@ -184,16 +184,16 @@ pub(crate) fn is_likely_unchecked(
         }
         at = next;
     }
-    let mut is_alone = true;
+    let mut has_no_neighbour = true;
     for (offset, header) in [before, after].into_iter().flatten() {
         if let Some(frame) = window.bytes(offset, header.stored_length())? {
             if check.check(frame, &header) != PayloadStatus::Intact {
                 return Ok(true);
             }
-            is_alone = false;
+            has_no_neighbour = false;
         }
     }
-    Ok(is_alone)
+    Ok(has_no_neighbour)
 }
 
 #[cfg(test)]
@@ -231,7 +231,7 @@ mod tests {
         };
         for preferred in [None, Some(Checksum::Crc32), Some(Checksum::Crc32c)] {
             let mut check = PayloadCheck::new(&recording(0), preferred);
-            check.add_sessions(&[6]);
+            check.add_session_ids(&[6]);
             for kind in [Checksum::Crc32, Checksum::Crc32c] {
                 let mut with_checksum = frame(0, 5, Some(kind));
                 assert_eq!(check_frame(&mut check, &with_checksum), PayloadStatus::Intact);
@@ -240,8 +240,8 @@ mod tests {
                 assert_eq!(check_frame(&mut check, &with_checksum), PayloadStatus::Unknown);
             }
             for (session_id, expected) in [
-                (5, PayloadStatus::Unchecked),
-                (6, PayloadStatus::Unchecked),
+                (5, PayloadStatus::NoChecksum),
+                (6, PayloadStatus::NoChecksum),
                 (7, PayloadStatus::Unknown),
             ] {
                 assert_eq!(check_frame(&mut check, &frame(0, session_id, None)), expected);
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_payload_is_compared_with_the_frames_before_and_after_it() {
+    fn a_frame_probably_has_no_checksum_if_a_neighbour_has_none() {
         let checksum = Some(Checksum::Crc32c);
         for (kinds, expected) in [
             ([checksum, None, checksum], false),
@@ -265,18 +265,18 @@ mod tests {
                 position += frame.len() as i64;
             }
             let file = disk.files().open(&Path::new(DIRECTORY).join("0-0.rec")).unwrap();
-            let mut window = Window::new(&*file, file.length().unwrap(), vec![0; 200]);
+            let mut window = FileWindow::new(&*file, file.length().unwrap(), vec![0; 200]);
             // Checks the second of the three frames, which begins at 128.
             let (recording, positions) = (recording(1), (0, 128, position));
             let mut check = PayloadCheck::new(&recording, None);
-            let is_unchecked =
-                is_likely_unchecked(&mut window, &recording, positions, &mut check).unwrap();
-            assert_eq!(is_unchecked, expected, "{kinds:?}");
+            let has_no_checksum =
+                probably_has_no_checksum(&mut window, &recording, positions, &mut check).unwrap();
+            assert_eq!(has_no_checksum, expected, "{kinds:?}");
         }
     }
 
     #[test]
-    fn zeros_count_only_after_the_unit_in_which_the_frame_begins() {
+    fn the_search_for_zeros_skips_the_sector_or_page_in_which_the_frame_begins() {
         let frame = test_frame(recording(0).frame_location(0), 5, &[0; 1_000]);
         let header = Header::read(&frame).unwrap();
         assert!(has_zero_unit(&frame, &header, 0, SECTOR));

@@ -3,15 +3,16 @@
 //! In each cycle the recorder writes at most one block of each recording, and publishes positions.
 //! Without syncs, it publishes a position as soon as the bytes are written. With syncs, it waits
 //! for the sync that covers them. Syncs run in the background, one at a time, and each covers
-//! everything written since the one before. Recordings with a rate limit ([`Pace`]) have syncs of
-//! their own, so that other recordings do not wait for their data.
+//! everything written since the one before. Recordings with a rate limit ([`RateLimiter`]) have
+//! syncs of their own, so that other recordings do not wait for their data.
 //!
 //! If a write fails, the recording ends after the last complete block. If a sync fails, all
 //! recordings that it covers end at their last published positions.
 //!
 //! If a frame has no checksum and contains a page of zeros, it looks as if a power cut had torn it.
-//! If the last frame that a sync covers looks like this, the recorder adds a note to the segment's
-//! `.rec.sum` file: the frame is complete. It syncs this note before it publishes the position.
+//! If the last frame that a sync covers looks like this, the recorder stores the synced position in
+//! the segment's `.rec.sum` file, which proves that the frame is complete. It syncs that file
+//! before it publishes the position.
 //!
 //! Input: [`Recorder::start`] and [`Recorder::abort`], called by the conductor. Output: position
 //! counters, and [`RecorderEvent`]s.
@@ -23,7 +24,7 @@ use client::{Counter, Image};
 use runtime::agent::Work;
 use runtime::background::{Background, Job, Outcome, Ticket};
 use runtime::files::{File, SyncKind};
-use runtime::point::{Point, strikes};
+use runtime::point::{Point, should_inject};
 use runtime::ports::Ports;
 use wire::archive::response::ArchiveErrorCode;
 use wire::time::Nanos;
@@ -32,9 +33,9 @@ use crate::catalog::Recording;
 use crate::config::StorageConfig;
 use crate::control::refusal::Refusal;
 use crate::counters::IoTotals;
-use crate::pace::Pace;
+use crate::pace::RateLimiter;
 use crate::page_cache::{CacheLimit, PageAdvice};
-use crate::writer::{KeptSpares, Store, Writer};
+use crate::writer::{KeptSegments, Store, Writer};
 
 /// Events for the conductor.
 pub(crate) enum RecorderEvent {
@@ -55,10 +56,10 @@ struct Session {
     published: i64,
     is_ending: bool,
     failure: Option<Refusal>,
-    /// Whether a sync has failed, or a note could not be written, so that no later position may be
-    /// published.
-    is_broken: bool,
-    pace: Option<Pace>,
+    /// Whether a sync has failed, or a synced position could not be stored, so that no later
+    /// position may be published.
+    has_sync_failed: bool,
+    rate_limiter: Option<RateLimiter>,
 }
 
 /// A background queue that runs one sync at a time.
@@ -72,9 +73,9 @@ struct SyncInFlight {
     ticket: Ticket,
     /// Recording ids, and the position of each to publish when the sync has completed.
     positions: Vec<(i64, i64)>,
-    /// Recordings whose last frame may look torn. For each, the recorder writes a note that
-    /// the frame is complete, and syncs it before it publishes any of `positions`.
-    doubtful: Vec<i64>,
+    /// Recordings whose last frame may look torn. For each, the recorder stores the synced position
+    /// in the `.rec.sum` file, and syncs that file before it publishes any of `positions`.
+    torn_looking_ids: Vec<i64>,
 }
 
 /// Writes images into files.
@@ -82,19 +83,19 @@ pub(crate) struct Recorder {
     store: Store,
     sync_level: crate::config::SyncLevel,
     block_length_max: usize,
-    /// One queue for the syncs of recordings without a pace, and one for those with a pace. Both
-    /// are separate from `segment_jobs`, so that syncs do not wait while segments are filled with
-    /// zeros.
+    /// One queue for the syncs of recordings without a rate limit, and one for those with a limit.
+    /// Both are separate from `segment_jobs`, so that syncs do not wait while segments are filled
+    /// with zeros.
     syncs: [SyncQueue; 2],
     /// Queue for creating and removing segments.
     segment_jobs: Box<dyn Background>,
     /// Prepared segments of recordings that have ended and may soon be extended.
-    spares: KeptSpares,
+    kept_segments: KeptSegments,
     cache_limit: CacheLimit,
     /// Queue for dropping cached pages. Separate from the other queues, because the host may need a
     /// long time for it.
     cache_jobs: Box<dyn Background>,
-    dropping_pages: Option<Ticket>,
+    cache_ticket: Option<Ticket>,
     /// Whether the host caches segments in large folios: see [`folios`](crate::folios).
     uses_large_folios: bool,
     sessions: Vec<Session>,
@@ -115,10 +116,10 @@ impl Recorder {
             block_length_max: usize::try_from(config.file_io_max_length).unwrap_or(0),
             syncs: [(); 2].map(|()| SyncQueue { jobs: ports.background(), in_flight: None }),
             segment_jobs: ports.background(),
-            spares: KeptSpares::default(),
+            kept_segments: KeptSegments::default(),
             cache_limit: CacheLimit::new(config.cached_length),
             cache_jobs: ports.background(),
-            dropping_pages: None,
+            cache_ticket: None,
             uses_large_folios,
             sessions: Vec::new(),
             events: Vec::new(),
@@ -142,15 +143,15 @@ impl Recorder {
         is_unwritten: bool,
         image: Image,
         counter: Counter,
-        pace: Option<Pace>,
+        rate_limiter: Option<RateLimiter>,
     ) -> io::Result<()> {
         let position = image.position().0;
-        let open_writer = if is_unwritten { Writer::begin } else { Writer::open };
+        let open_writer = if is_unwritten { Writer::open_without_cleanup } else { Writer::open };
         let mut writer = open_writer(&self.store, recording, position)?;
         writer.use_large_folios(self.uses_large_folios);
-        writer.fill_segments_ahead(pace.is_none());
-        if let Some(spare) = self.spares.take(recording.id) {
-            writer.take_over(spare, &mut *self.segment_jobs);
+        writer.prefill_segments(rate_limiter.is_none());
+        if let Some(prepared_segment) = self.kept_segments.take(recording.id) {
+            writer.reuse_prepared_segment(prepared_segment, &mut *self.segment_jobs);
         }
         self.sessions.push(Session {
             recording_id: recording.id,
@@ -160,8 +161,8 @@ impl Recorder {
             published: position,
             is_ending: false,
             failure: None,
-            is_broken: false,
-            pace,
+            has_sync_failed: false,
+            rate_limiter,
         });
         Ok(())
     }
@@ -182,8 +183,8 @@ impl Recorder {
 
     /// Runs one cycle.
     pub(crate) fn do_work(&mut self, now: Nanos) -> Work {
-        let has_paced = self.sessions.iter().any(|session| session.pace.is_some());
-        let queues = 0..1 + usize::from(has_paced);
+        let has_rate_limit = self.sessions.iter().any(|session| session.rate_limiter.is_some());
+        let queues = 0..1 + usize::from(has_rate_limit);
         let mut done: usize = queues.clone().map(|queue| self.poll_syncs(queue)).sum();
         done += self.poll_segments();
         done += self.write(now);
@@ -193,9 +194,10 @@ impl Recorder {
         };
         self.drop_pages();
         done += self.remove_ended(now);
-        let work = Work::done(done).due(self.spares.remove_old(&mut *self.segment_jobs, now));
-        let paces = self.sessions.iter().filter_map(|session| session.pace);
-        paces.fold(work, |work, pace| work.due(pace.due(now)))
+        let work =
+            Work::done(done).due(self.kept_segments.remove_old(&mut *self.segment_jobs, now));
+        let rate_limiters = self.sessions.iter().filter_map(|session| session.rate_limiter);
+        rate_limiters.fold(work, |work, rate_limiter| work.due(rate_limiter.due(now)))
     }
 
     /// Moves the events since the last call into `into`.
@@ -209,13 +211,13 @@ impl Recorder {
             if session.is_ending {
                 session.writer.finish_checksums();
             }
-            // `strikes` injects a fault in simulation tests, and otherwise returns false.
-            if session.is_ending || !session.writer.is_ready() || strikes(Point::WriteLeft) {
+            // `should_inject` injects a fault in simulation tests, and otherwise returns false.
+            if session.is_ending || !session.writer.is_ready() || should_inject(Point::WriteLeft) {
                 continue;
             }
             let room = usize::try_from(session.writer.room()).unwrap_or(usize::MAX);
-            let Some(paced_length) = session.paced_length(now) else { continue };
-            let limit = self.block_length_max.min(room).min(paced_length);
+            let Some(allowed_length) = session.allowed_length(now) else { continue };
+            let limit = self.block_length_max.min(room).min(allowed_length);
             let mut result = Ok(());
             let writer = &mut session.writer;
             let (segments, files) = (&mut *self.segment_jobs, &self.store.files);
@@ -229,8 +231,8 @@ impl Recorder {
                 cache_limit.on_write(block.bytes.len(), end - begin);
             });
             done += usize::from(written > 0);
-            if let Some(pace) = &mut session.pace {
-                pace.on_written(written, now);
+            if let Some(rate_limiter) = &mut session.rate_limiter {
+                rate_limiter.on_written(written, now);
             }
             if let Err(error) = result {
                 session.fail(&error);
@@ -248,13 +250,13 @@ impl Recorder {
     /// last request.
     fn drop_pages(&mut self) {
         let Some(cached_length) = self.cache_limit.length() else { return };
-        if let Some(ticket) = self.dropping_pages {
+        if let Some(ticket) = self.cache_ticket {
             let mut is_done = false;
             self.cache_jobs.poll(&mut |finished, _| is_done |= finished == ticket);
             if !is_done {
                 return;
             }
-            self.dropping_pages = None;
+            self.cache_ticket = None;
         }
         let mut advice = PageAdvice::default();
         for session in &mut self.sessions {
@@ -264,7 +266,7 @@ impl Recorder {
         // There are pages to drop only if there are pages to write.
         if !to_write.is_empty() {
             let job = Job::Uncache { begin: to_write, give_back: to_drop };
-            self.dropping_pages = Some(self.cache_jobs.submit(job));
+            self.cache_ticket = Some(self.cache_jobs.submit(job));
         }
     }
 
@@ -286,47 +288,50 @@ impl Recorder {
             return 0;
         }
         let mut files: Vec<Arc<dyn File>> = Vec::new();
-        let (mut positions, mut doubtful) = (Vec::new(), Vec::new());
-        let mut is_directory_touched = false;
-        for session in self.sessions.iter_mut().filter(|session| !session.is_broken) {
+        let (mut positions, mut torn_looking_ids) = (Vec::new(), Vec::new());
+        let mut is_directory_unsynced = false;
+        for session in self.sessions.iter_mut().filter(|session| !session.has_sync_failed) {
             if session.sync_queue() == queue && session.writer.is_unsynced() {
-                is_directory_touched |= session.writer.take_unsynced(&mut files);
+                is_directory_unsynced |= session.writer.take_unsynced(&mut files);
                 positions.push((session.recording_id, session.writer.position()));
                 if session.writer.looks_torn() {
-                    doubtful.push(session.recording_id);
+                    torn_looking_ids.push(session.recording_id);
                 }
             }
         }
-        if files.is_empty() && !is_directory_touched {
+        if files.is_empty() && !is_directory_unsynced {
             return 0;
         }
         let directory = self.store.directory.to_path_buf();
-        let directories = if is_directory_touched { vec![directory] } else { Vec::new() };
+        let directories = if is_directory_unsynced { vec![directory] } else { Vec::new() };
         let ticket = self.syncs[queue].jobs.submit(Job::Sync { files, sync, directories });
-        self.syncs[queue].in_flight = Some(SyncInFlight { ticket, positions, doubtful });
+        self.syncs[queue].in_flight = Some(SyncInFlight { ticket, positions, torn_looking_ids });
         1
     }
 
     /// Called when a sync has completed that covers recordings whose last frames may look torn
-    /// (`flight.doubtful`). Writes the notes that these frames are complete, and starts to sync
-    /// these notes. All positions of the first sync are published once the second one has
-    /// completed.
-    fn sync_notes(&mut self, queue: usize, sync: SyncKind, flight: SyncInFlight) {
+    /// (`completed.torn_looking_ids`). Stores their synced positions in `.rec.sum` files, and
+    /// starts to sync these files. All positions of the first sync are published once the second
+    /// one has completed.
+    fn store_synced_positions(&mut self, queue: usize, sync: SyncKind, completed: SyncInFlight) {
         let mut files = Vec::new();
-        for (recording_id, position) in &flight.positions {
+        for (recording_id, position) in &completed.positions {
             let mut sessions = self.sessions.iter_mut();
             let session = sessions.find(|it| it.recording_id == *recording_id);
-            let Some(session) = session.filter(|_| flight.doubtful.contains(recording_id)) else {
+            let Some(session) =
+                session.filter(|_| completed.torn_looking_ids.contains(recording_id))
+            else {
                 continue;
             };
-            match session.writer.note_synced(*position) {
+            match session.writer.store_synced_position(*position) {
                 Ok(file) => files.push(file),
                 Err(error) => session.fail_sync(&error),
             }
         }
         let directories = vec![self.store.directory.to_path_buf()];
         let ticket = self.syncs[queue].jobs.submit(Job::Sync { files, sync, directories });
-        self.syncs[queue].in_flight = Some(SyncInFlight { ticket, doubtful: Vec::new(), ..flight });
+        self.syncs[queue].in_flight =
+            Some(SyncInFlight { ticket, torn_looking_ids: Vec::new(), ..completed });
     }
 
     fn poll_syncs(&mut self, queue: usize) -> usize {
@@ -335,29 +340,29 @@ impl Recorder {
         let count = outcomes.len();
         for (ticket, outcome) in outcomes {
             let in_flight = &mut self.syncs[queue].in_flight;
-            let Some(flight) = in_flight.take_if(|flight| flight.ticket == ticket) else {
+            let Some(completed) = in_flight.take_if(|it| it.ticket == ticket) else {
                 continue;
             };
             if let (Outcome::Done, Some(sync)) = (&outcome, self.sync_level.kind())
-                && !flight.doubtful.is_empty()
+                && !completed.torn_looking_ids.is_empty()
             {
-                self.sync_notes(queue, sync, flight);
+                self.store_synced_positions(queue, sync, completed);
                 continue;
             }
-            for (recording_id, position) in flight.positions {
+            for (recording_id, position) in completed.positions {
                 let mut sessions = self.sessions.iter_mut();
                 let Some(session) = sessions.find(|it| it.recording_id == recording_id) else {
                     continue;
                 };
                 match &outcome {
-                    _ if session.is_broken => {}
+                    _ if session.has_sync_failed => {}
                     Outcome::Failed(error) => session.fail_sync(error),
                     _ => {
                         session.publish(position, &mut self.events);
                         // Writes the position into the `.rec.sum` file, if there is one. An error
-                        // is ignored: if the last frame looks torn, `sync_notes` has already
-                        // written the position. Otherwise the position only helps the next start to
-                        // distinguish corrupt frames from torn ones.
+                        // is ignored: if the last frame looks torn, `store_synced_positions` has
+                        // already written the position. Otherwise the position only helps the next
+                        // start to distinguish corrupt frames from torn ones.
                         let _ = session.writer.on_synced(position);
                     }
                 }
@@ -378,7 +383,7 @@ impl Recorder {
             };
             let mut sessions = self.sessions.iter_mut();
             let Some(session) = sessions.find(|session| session.writer.awaits(ticket)) else {
-                self.spares.on_prepared(ticket, prepared);
+                self.kept_segments.on_prepared(ticket, prepared);
                 continue;
             };
             if let Err(error) = session.writer.on_prepared(prepared, &mut *self.segment_jobs) {
@@ -395,8 +400,8 @@ impl Recorder {
         while let Some(session) = self.sessions.get(index) {
             let id = session.recording_id;
             let in_flight = self.syncs[session.sync_queue()].in_flight.as_ref();
-            let is_in_flight =
-                in_flight.is_some_and(|it| it.positions.iter().any(|(of, _)| *of == id));
+            let is_in_flight = in_flight
+                .is_some_and(|it| it.positions.iter().any(|(covered_id, _)| *covered_id == id));
             if is_in_flight || !session.has_ended(self.sync_level.kind().is_some()) {
                 index += 1;
                 continue;
@@ -405,8 +410,8 @@ impl Recorder {
             if session.failure.is_some() {
                 // The disk may be full, so the prepared segment is removed at once.
                 session.writer.close(&mut *self.segment_jobs);
-            } else if let Some(spare) = session.writer.into_spare() {
-                self.spares.keep(spare, now);
+            } else if let Some(prepared_segment) = session.writer.into_prepared_segment() {
+                self.kept_segments.keep(prepared_segment, now);
             }
             self.events.push(RecorderEvent::Stopped {
                 recording_id: session.recording_id,
@@ -423,13 +428,14 @@ impl Recorder {
 impl Session {
     /// Index of this recording's queue in [`Recorder::syncs`].
     fn sync_queue(&self) -> usize {
-        usize::from(self.pace.is_some())
+        usize::from(self.rate_limiter.is_some())
     }
 
-    /// The longest block that the pace allows now, in bytes; `None` if the recording has to wait.
-    fn paced_length(&self, now: Nanos) -> Option<usize> {
-        let Some(pace) = &self.pace else { return Some(usize::MAX) };
-        pace.block_length_max(self.writer.position() - self.published, now)
+    /// The longest block that the rate limit allows now, in bytes; `None` if the recording has to
+    /// wait.
+    fn allowed_length(&self, now: Nanos) -> Option<usize> {
+        let Some(rate_limiter) = &self.rate_limiter else { return Some(usize::MAX) };
+        rate_limiter.block_length_max(self.writer.position() - self.published, now)
     }
 
     /// Publishes a position. Returns 1 if it is new, otherwise 0. Must not be called after a failed
@@ -458,11 +464,11 @@ impl Session {
         self.is_ending = true;
     }
 
-    /// Called when a sync has failed, or a note could not be written. Data written since the last
-    /// successful sync may be lost, even if a second attempt succeeds.
+    /// Called when a sync has failed, or a synced position could not be stored. Data written since
+    /// the last successful sync may be lost, even if a second attempt succeeds.
     fn fail_sync(&mut self, error: &io::Error) {
         self.fail(error);
-        self.is_broken = true;
+        self.has_sync_failed = true;
     }
 
     /// Whether the recording has ended, and no position is left to publish.
@@ -470,7 +476,7 @@ impl Session {
         if !self.is_ending {
             return false;
         }
-        if self.is_broken {
+        if self.has_sync_failed {
             return true;
         }
         let is_published = !is_sync_enabled || !self.writer.is_unsynced();

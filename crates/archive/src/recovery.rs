@@ -36,7 +36,7 @@
 //! Three kinds of damage do not count as the result of a crash: a missing segment below the last
 //! one, an invalid frame that is known to be synced, and, after a kill, an invalid frame header
 //! before valid frames. The recording is then corrupt, and the archive marks it as invalid in the
-//! catalog ("out of service").
+//! catalog.
 
 use std::io;
 use std::path::Path;
@@ -49,13 +49,13 @@ use crate::catalog::Recording;
 use crate::checksum::Checksum;
 use crate::header_checksums::{self, ChecksumReader};
 use crate::history;
-use crate::payload::{PayloadCheck, Window};
+use crate::payload::{FileWindow, PayloadCheck};
 use crate::segment::{self, Segment};
 use scan::{Scan, Scanner};
 
 /// Number of bytes of full segments that are checked for holes if no `.rec.sum` file shows what was
 /// synced. It is meant to exceed the amount of dirty data in a host's page cache.
-const RECHECKED: i64 = 256 << 20;
+const HOLE_SEARCH_LENGTH: i64 = 256 << 20;
 
 /// Why the end of a recording cannot be found.
 #[derive(Debug, thiserror::Error)]
@@ -74,7 +74,7 @@ pub enum RecoveryError {
     /// crash can cause this.
     #[error(
         "recording {recording_id} is corrupt at {position}, although it was written up to \
-         {synced}: it is out of service until it is truncated there (other repairs: docs/repair.md)"
+         {synced}: it is marked invalid until it is truncated there (other repairs: docs/repair.md)"
     )]
     Rotten {
         /// The recording.
@@ -205,26 +205,27 @@ pub(crate) fn drop_cache(
     buffer: &mut [u8],
 ) -> Result<EndedBy, RecoveryError> {
     let recording_id = recording.id;
-    let failed = |source| RecoveryError::Io { recording_id, source };
-    let mut checked = 0;
+    let io_error = |source| RecoveryError::Io { recording_id, source };
+    let mut checked_length = 0;
     for segment in segments.iter().rev().filter(|it| !it.is_deleted) {
-        if checked >= RECHECKED {
+        if checked_length >= HOLE_SEARCH_LENGTH {
             break;
         }
         let name = segment::file_name(recording_id, segment.base);
-        let unsynced = |error: io::Error| {
+        let sync_error = |error: io::Error| {
             let text = format!("cannot sync {name}, so its end is unknown: {error}");
-            failed(io::Error::new(error.kind(), text))
+            io_error(io::Error::new(error.kind(), text))
         };
         let checksums_path = header_checksums::path(directory, recording_id, segment.base);
-        if files.entry(&checksums_path).map_err(failed)?.is_some() {
-            let file = files.open(&checksums_path).map_err(failed)?;
-            sync_and_drop_cache(&*file).map_err(unsynced)?;
+        if files.entry(&checksums_path).map_err(io_error)?.is_some() {
+            let file = files.open(&checksums_path).map_err(io_error)?;
+            sync_and_drop_cache(&*file).map_err(sync_error)?;
         }
-        let synced = header_checksums::synced(files, directory, recording_id, segment.base)
-            .map_err(failed)?;
+        let synced =
+            header_checksums::synced_position(files, directory, recording_id, segment.base)
+                .map_err(io_error)?;
         let synced = synced.unwrap_or(segment.base);
-        let file = files.open(&directory.join(&name)).map_err(failed)?;
+        let file = files.open(&directory.join(&name)).map_err(io_error)?;
         // After a kill, reads the bytes after the synced part twice: first through the page cache,
         // then from the disk. If the two checksums differ, the disk lacks written bytes.
         let from = (synced - segment.base).max(0).cast_unsigned();
@@ -232,16 +233,16 @@ pub(crate) fn drop_cache(
             EndedBy::Kill => checksum_from(&*file, from, buffer).map(Some),
             EndedBy::PowerCut => Ok(None),
         };
-        let cached = checksum().map_err(failed)?;
-        sync_and_drop_cache(&*file).map_err(unsynced)?;
-        if cached != checksum().map_err(failed)? {
+        let cached = checksum().map_err(io_error)?;
+        sync_and_drop_cache(&*file).map_err(sync_error)?;
+        if cached != checksum().map_err(io_error)? {
             ended_by = EndedBy::PowerCut;
         }
         // A part of this segment is known to be synced, so all lower segments are synced too.
         if synced > segment.base {
             break;
         }
-        checked += recording.layout().segment_length;
+        checked_length += recording.layout().segment_length;
     }
     Ok(ended_by)
 }
@@ -271,47 +272,51 @@ pub(crate) fn recover_after(
     buffer: &mut Vec<u8>,
 ) -> Result<Recovered, RecoveryError> {
     let recording_id = recording.id;
-    let failed = |source| RecoveryError::Io { recording_id, source };
+    let io_error = |source| RecoveryError::Io { recording_id, source };
     let mut check = PayloadCheck::new(recording, checksum);
-    check.add_sessions(&history::sessions(files, directory, recording_id).map_err(failed)?);
+    let session_ids = history::read_session_ids(files, directory, recording_id);
+    check.add_session_ids(&session_ids.map_err(io_error)?);
     let layout = recording.layout();
     let lowest = layout.base(recording.start_position);
-    let is_own = |it: &&Segment| !it.is_deleted && it.base >= lowest && layout.is_base(it.base);
-    let mut segments: Vec<Segment> = segments.iter().filter(is_own).copied().collect();
+    let is_in_recording =
+        |it: &&Segment| !it.is_deleted && it.base >= lowest && layout.is_base(it.base);
+    let mut segments: Vec<Segment> = segments.iter().filter(is_in_recording).copied().collect();
     let mut recovered: Option<Recovered> = None;
     // `above` has the bases of the segments checked so far, highest first. `end_above` is the `End`
-    // of the lowest of these segments. `checked` is the number of bytes checked.
-    let (mut above, mut end_above, mut checked) = (Vec::new(), End::Empty, 0);
+    // of the lowest of these segments. `checked_length` is the number of bytes checked.
+    let (mut above, mut end_above, mut checked_length) = (Vec::new(), End::Empty, 0);
     // The search goes from the highest segment down. The recording ends after the last frame of the
     // highest segment that has frames. But if a lower segment has a hole, the recording ends there.
     while let Some(segment) = segments.pop() {
         let from = recording.start_position.max(segment.base);
         let path = directory.join(segment::file_name(recording_id, segment.base));
-        let file = files.open(&path).map_err(failed)?;
+        let file = files.open(&path).map_err(io_error)?;
         let checksums = ChecksumReader::open(files, directory, recording_id, segment.base);
-        let checksums = checksums.map_err(failed)?;
+        let checksums = checksums.map_err(io_error)?;
         // Unlike `scanner.synced()` below, this position is known even if the header checksums are
         // outdated.
-        let once_synced = header_checksums::synced(files, directory, recording_id, segment.base)
-            .map_err(failed)?;
-        let window = Window::new(&*file, segment.length, std::mem::take(buffer));
+        let stored_synced_position =
+            header_checksums::synced_position(files, directory, recording_id, segment.base)
+                .map_err(io_error)?;
+        let window = FileWindow::new(&*file, segment.length, std::mem::take(buffer));
         let mut scanner =
-            Scanner::new(recording, segment, window, checksums, once_synced, ended_by);
-        let scan = scanner.scan_with_retry(from, &mut check).map_err(failed)?;
+            Scanner::new(recording, segment, window, checksums, stored_synced_position, ended_by);
+        let scan = scanner.scan_with_retry(from, &mut check).map_err(io_error)?;
         // The end of the frames in the higher segments. If those have no frames, this is the base
         // of the current segment.
-        let found_end = recovered.as_ref().map_or(segment.base, |found| found.stop_position);
+        let end_of_higher_frames =
+            recovered.as_ref().map_or(segment.base, |result| result.stop_position);
         let (synced, position) = (scanner.synced(), scan.position);
         // A kill never leaves valid frames after an invalid header: if there are any, the header is
         // corrupt.
         let may_be_corrupt = ended_by == EndedBy::Kill && scan.end == End::Unsound;
         if position < synced || may_be_corrupt {
-            let later_end = scanner.end_of_later_frames(position, &mut check).map_err(failed)?;
+            let later_end = scanner.end_of_later_frames(position, &mut check).map_err(io_error)?;
             if position < synced.max(later_end) {
                 *buffer = scanner.into_buffer();
                 // The recording was written at least up to this position.
                 let synced = if position < synced { synced } else { later_end };
-                let end = found_end.max(later_end);
+                let end = end_of_higher_frames.max(later_end);
                 return Err(RecoveryError::Rotten { recording_id, position, synced, end });
             }
         }
@@ -329,17 +334,18 @@ pub(crate) fn recover_after(
             // This segment has a hole: the recording ends here, and all later segments are removed.
             recovered = Some(Recovered { stop_position: position, end, beyond: above.clone() });
         }
-        checked += layout.segment_length;
+        checked_length += layout.segment_length;
         // If a part of this segment is known to be synced, all lower segments are synced too, and
         // have no holes. Otherwise lower segments are checked too: at least one, and more until
-        // `RECHECKED` bytes are checked.
-        let is_enough = synced > segment.base || (!above.is_empty() && checked >= RECHECKED);
-        if let Some(found) = recovered.take_if(|_| segment.base == lowest || is_enough) {
-            return Ok(found);
+        // `HOLE_SEARCH_LENGTH` bytes are checked.
+        let is_search_complete =
+            synced > segment.base || (!above.is_empty() && checked_length >= HOLE_SEARCH_LENGTH);
+        if let Some(result) = recovered.take_if(|_| segment.base == lowest || is_search_complete) {
+            return Ok(result);
         }
         let below = segment.base - layout.segment_length;
         if segments.last().map(|it| it.base) != Some(below) {
-            let end = recovered.map_or(segment.base, |found| found.stop_position);
+            let end = recovered.map_or(segment.base, |result| result.stop_position);
             return Err(RecoveryError::MissingSegment { recording_id, base: below, end });
         }
         above.push(segment.base);
@@ -364,23 +370,23 @@ impl Recovered {
         directory: &Path,
         recording: &Recording,
     ) -> Result<bool, RecoveryError> {
-        let failed = |source| RecoveryError::Io { recording_id: recording.id, source };
+        let io_error = |source| RecoveryError::Io { recording_id: recording.id, source };
         for base in &self.beyond {
             files
                 .remove(&directory.join(segment::file_name(recording.id, *base)))
                 .and_then(|()| header_checksums::remove(files, directory, recording.id, *base))
-                .map_err(failed)?;
+                .map_err(io_error)?;
         }
         if !self.beyond.is_empty() {
-            files.sync_directory(directory).map_err(failed)?;
+            files.sync_directory(directory).map_err(io_error)?;
         }
         let layout = recording.layout();
         let base = layout.base(self.stop_position);
         let length = layout.segment_length.cast_unsigned();
         let path = directory.join(segment::file_name(recording.id, base));
-        if files.entry(&path).map_err(failed)?.is_none() {
+        if files.entry(&path).map_err(io_error)?.is_none() {
             if self.end == End::Full {
-                create_empty(files, directory, &path, length).map_err(failed)?;
+                create_empty(files, directory, &path, length).map_err(io_error)?;
             }
             return Ok(!self.beyond.is_empty());
         }
@@ -388,8 +394,8 @@ impl Recovered {
         // The header checksums are truncated before their segment. Once the segment has changed,
         // they may seem outdated, and `truncate` would skip them.
         header_checksums::truncate(files, directory, recording.id, base, self.stop_position, None)
-            .map_err(failed)?;
-        let changed = zero_tail(files, &path, offset, length).map_err(failed)?;
+            .map_err(io_error)?;
+        let changed = zero_tail(files, &path, offset, length).map_err(io_error)?;
         Ok(changed || !self.beyond.is_empty())
     }
 }
@@ -406,19 +412,19 @@ pub(crate) fn make_durable(
     recording_id: i64,
     bases: impl Iterator<Item = i64>,
 ) -> Result<(), RecoveryError> {
-    let failed = |source| RecoveryError::Io { recording_id, source };
+    let io_error = |source| RecoveryError::Io { recording_id, source };
     for base in bases {
         let path = directory.join(segment::file_name(recording_id, base));
-        let file = files.open(&path).map_err(failed)?;
-        sync_or_write_again(&*file).map_err(failed)?;
+        let file = files.open(&path).map_err(io_error)?;
+        sync_or_write_again(&*file).map_err(io_error)?;
         // The header checksums are synced too, because they distinguish corrupt frames from torn
         // ones.
         let path = header_checksums::path(directory, recording_id, base);
-        if files.entry(&path).map_err(failed)?.is_some() {
-            files.open(&path).and_then(|it| sync_or_write_again(&*it)).map_err(failed)?;
+        if files.entry(&path).map_err(io_error)?.is_some() {
+            files.open(&path).and_then(|it| sync_or_write_again(&*it)).map_err(io_error)?;
         }
     }
-    files.sync_directory(directory).map_err(failed)
+    files.sync_directory(directory).map_err(io_error)
 }
 
 /// Creates an empty segment of `length` zeros. Aeron's tools expect one after a full segment, and

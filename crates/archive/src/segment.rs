@@ -84,7 +84,7 @@ pub enum Name {
 /// Parses a file name; `None` if the file is not a segment.
 #[must_use]
 pub fn parse_name(name: &str) -> Option<Name> {
-    let (stem, make): (_, fn(i64, i64) -> Name) = if let Some(stem) = name.strip_suffix(".rec") {
+    let (stem, variant): (_, fn(i64, i64) -> Name) = if let Some(stem) = name.strip_suffix(".rec") {
         (stem, Name::Segment)
     } else if let Some(stem) = name.strip_suffix(".rec.del") {
         (stem, Name::Deleted)
@@ -93,10 +93,10 @@ pub fn parse_name(name: &str) -> Option<Name> {
     };
     let (recording_id, base) = stem.split_once('-')?;
     let number = |text: &str| {
-        let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        digits.then(|| text.parse::<i64>().ok())?
+        let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+        is_number.then(|| text.parse::<i64>().ok())?
     };
-    Some(make(number(recording_id)?, number(base)?))
+    Some(variant(number(recording_id)?, number(base)?))
 }
 
 /// One segment file that exists.
@@ -146,7 +146,7 @@ mod tests {
     /// Aeron also names the first file `0-65536.rec` if recording 0 begins at 69632 and has
     /// segments of 128 KiB.
     #[test]
-    fn bases_count_from_the_term_in_which_the_recording_began() {
+    fn segment_bases_are_relative_to_the_term_in_which_the_recording_began() {
         let layout = Layout::new(69_632, 65_536, 131_072);
         assert_eq!(layout.base(69_632), 65_536);
         assert_eq!(layout.offset(69_632), 4_096);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_of_two_plain_numbers_are_segments() {
+    fn a_segment_name_consists_of_two_unsigned_numbers_and_a_suffix() {
         assert_eq!(parse_name("12-65536.rec"), Some(Name::Segment(12, 65_536)));
         assert_eq!(parse_name("12-0.rec.del"), Some(Name::Deleted(12, 0)));
         assert_eq!(parse_name("12-0.rec.next"), Some(Name::Spare(12, 0)));

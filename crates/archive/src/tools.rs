@@ -102,9 +102,9 @@ impl<'a> FrameReader<'a> {
     fn read_block(&mut self) -> Result<(), ReadError> {
         let recording = &self.reader.recording;
         let term_length = i64::from(recording.term_buffer_length);
-        let term_rest = term_length - (self.position & (term_length - 1));
+        let term_remaining = term_length - (self.position & (term_length - 1));
         let length = READ_LENGTH.max(i64::from(recording.mtu_length));
-        let length = length.min(term_rest).min(self.end - self.position);
+        let length = length.min(term_remaining).min(self.end - self.position);
         let length = usize::try_from(length).unwrap_or(0);
         let part = self.reader.next(self.store, self.position, length, self.end);
         let part = part.map_err(|refusal| {
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn corruption_is_found_in_the_last_segment_and_in_the_others_if_they_are_read() {
+    fn verify_reads_only_the_last_segment_unless_all_segments_are_requested() {
         let disk = Disk::new();
         let recording = record(&disk, Some(Checksum::Crc32c));
         let all = VerifyOptions { all_segments: true, ..VerifyOptions::default() };
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_get_checksums_unless_one_in_their_segment_is_corrupt() {
+    fn checksums_are_added_only_to_segments_without_corrupt_frames() {
         let disk = Disk::new();
         let recording = record(&disk, None);
         let checksum = Some(Checksum::Crc32);

@@ -3,18 +3,18 @@
 //! Input: blocks of complete frames, in the order of the stream. Output: segment files, and the
 //! list of files that the next sync has to cover. The recorder handles images, counters and syncs.
 //!
-//! The next segment is prepared as a spare: a file with another name, which gets its final name
-//! when the current segment is full. The list below names the states that a kill or a power cut can
-//! leave. [`recovery`](crate::recovery) describes what the next start does.
+//! The next segment is prepared in advance under a temporary name, and gets its final name when the
+//! current segment is full. The list below names the states that a kill or a power cut can leave.
+//! [`recovery`](crate::recovery) describes what the next start does.
 //!
 //! 1. The first segment is created, but does not have its full length: it is read as empty.
-//! 2. The spare is incomplete: the next start removes it.
+//! 2. The prepared segment is incomplete: the next start removes it.
 //! 3. A block is partly written, and was never acknowledged. After a kill its first frame has no
 //!    length, so that the recording ends before it. After a power cut a frame may be torn, and is
 //!    removed.
-//! 4. A segment is full, but the spare is not renamed yet: the highest segment is full.
-//! 5. The spare is renamed, but the directory is not synced: after a power cut, the state is 4 or
-//!    6.
+//! 4. A segment is full, but the prepared segment is not renamed yet: the highest segment is full.
+//! 5. The prepared segment is renamed, but the directory is not synced: after a power cut, the
+//!    state is 4 or 6.
 //! 6. The next segment has its final name, but no frame: the highest segment is empty.
 
 use std::io;
@@ -35,12 +35,12 @@ use crate::payload::{PAGE, has_zero_unit};
 use crate::recovery::zero_tail;
 use crate::segment::{self, Layout};
 
-pub(crate) use spares::KeptSpares;
-use spares::{NextSegment, Spare};
+pub(crate) use spares::KeptSegments;
+use spares::{NextSegment, PreparedSegment};
 
 /// Divisor of the segment length: the next segment is prepared once an eighth of the current one is
 /// used, so that it usually exists before it is needed.
-const PREPARE_AFTER: i64 = 8;
+const PREPARE_DIVISOR: i64 = 8;
 
 /// Where the files of an archive are, and how they are written.
 #[derive(Clone)]
@@ -53,7 +53,8 @@ pub struct Store {
     pub checksum: Option<Checksum>,
     /// Whether segments are synced.
     pub is_synced: bool,
-    /// Whether each segment has a `.rec.sum` file with checksums of its frame headers.
+    /// Whether each segment has header checksums ("sums"): a `.rec.sum` file with a checksum for
+    /// each frame header.
     pub has_sums: bool,
 }
 
@@ -80,8 +81,8 @@ pub struct Writer {
     page_cache: PageCacheTracker,
     /// Whether to prepare segments for large folios: see [`folios`].
     uses_large_folios: bool,
-    /// See [`Writer::fill_segments_ahead`].
-    fills_ahead: bool,
+    /// See [`Writer::prefill_segments`].
+    prefills_segments: bool,
 }
 
 impl Writer {
@@ -101,7 +102,7 @@ impl Writer {
                 header_checksums::remove(files, &store.directory, recording.id, segment.base)?;
             }
         }
-        Self::begin(store, recording, position)
+        Self::open_without_cleanup(store, recording, position)
     }
 
     /// Like [`Writer::open`], but does not search for old segments to remove. No segment may exist
@@ -109,7 +110,11 @@ impl Writer {
     ///
     /// # Errors
     /// The files cannot be read or changed.
-    pub(crate) fn begin(store: &Store, recording: &Recording, position: i64) -> io::Result<Self> {
+    pub(crate) fn open_without_cleanup(
+        store: &Store,
+        recording: &Recording,
+        position: i64,
+    ) -> io::Result<Self> {
         let layout = recording.layout();
         let base = layout.base(position);
         let files = &*store.files;
@@ -134,7 +139,7 @@ impl Writer {
             Some(_) => {
                 let file = files.open(&path)?;
                 let offset = layout.offset(position);
-                if file.length()? != length || !is_free(&*file, offset)? {
+                if file.length()? != length || !has_no_frame_at(&*file, offset)? {
                     zero_tail(files, &path, offset, length)?;
                 }
                 file
@@ -164,7 +169,7 @@ impl Writer {
             looks_torn: store.is_synced && !store.has_sums && position > recording.start_position,
             page_cache: PageCacheTracker::new(recording.id, layout, position),
             uses_large_folios: false,
-            fills_ahead: true,
+            prefills_segments: true,
         })
     }
 
@@ -176,8 +181,8 @@ impl Writer {
 
     /// Sets whether an archive that syncs fills the next segment with zeros before it is used. That
     /// makes later syncs faster, but keeps the disk busy for a moment. The default is on.
-    pub(crate) fn fill_segments_ahead(&mut self, is_enabled: bool) {
-        self.fills_ahead = is_enabled;
+    pub(crate) fn prefill_segments(&mut self, is_enabled: bool) {
+        self.prefills_segments = is_enabled;
     }
 
     /// The position after the last block written.
@@ -255,11 +260,11 @@ impl Writer {
     fn prepare(&mut self, background: &mut dyn Background) {
         let used = self.position - self.base;
         if matches!(self.next, NextSegment::NotRequested)
-            && used >= self.layout.segment_length / PREPARE_AFTER
+            && used >= self.layout.segment_length / PREPARE_DIVISOR
         {
-            let path = self.store.directory.join(self.spare_name());
+            let path = self.store.directory.join(self.prepared_segment_name());
             let length = self.layout.segment_length.cast_unsigned();
-            let sync = self.store.is_synced && self.fills_ahead;
+            let sync = self.store.is_synced && self.prefills_segments;
             let job = Job::CreateZeroed { path, length, sync };
             self.next = NextSegment::Preparing(background.submit(job));
         }
@@ -277,7 +282,7 @@ impl Writer {
             let text = "file of the next segment already exists";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
         }
-        self.store.files.rename(&directory.join(self.spare_name()), &target)?;
+        self.store.files.rename(&directory.join(self.prepared_segment_name()), &target)?;
         self.finish_checksums();
         if self.store.has_sums {
             let (files, id) = (&*self.store.files, self.recording_id);
@@ -314,7 +319,7 @@ impl Writer {
     }
 
     /// Whether the last frame may look torn. If so, the `.rec.sum` file has to show that the frame
-    /// is synced, and therefore complete: see [`Writer::note_synced`].
+    /// is synced, and therefore complete: see [`Writer::store_synced_position`].
     pub(crate) const fn looks_torn(&self) -> bool {
         self.looks_torn
     }
@@ -325,7 +330,7 @@ impl Writer {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub(crate) fn note_synced(&self, position: i64) -> io::Result<Arc<dyn File>> {
+    pub(crate) fn store_synced_position(&self, position: i64) -> io::Result<Arc<dyn File>> {
         // If the last frame fills its segment, `position` is already the base of the next one.
         let base = self.layout.base(position - 1);
         let (files, directory) = (&*self.store.files, &self.store.directory);
@@ -334,17 +339,23 @@ impl Writer {
                 checksums.on_synced(position)?;
                 Ok(checksums.file().clone())
             }
-            _ => header_checksums::note_synced(files, directory, self.recording_id, base, position),
+            _ => header_checksums::store_synced_position(
+                files,
+                directory,
+                self.recording_id,
+                base,
+                position,
+            ),
         }
     }
 
     /// Adds old pages of this recording to `advice`, so that the host writes them to the disk or
-    /// drops them from its cache. The last `kept` bytes stay cached.
-    pub(crate) fn add_page_advice(&mut self, kept: i64, advice: &mut PageAdvice) {
-        self.page_cache.advise(self.position, kept, &self.store.directory, advice);
+    /// drops them from its cache. The last `cached_length` bytes stay cached.
+    pub(crate) fn add_page_advice(&mut self, cached_length: i64, advice: &mut PageAdvice) {
+        self.page_cache.advise(self.position, cached_length, &self.store.directory, advice);
     }
 
-    fn spare_name(&self) -> String {
+    fn prepared_segment_name(&self) -> String {
         segment::spare_name(self.recording_id, self.base + self.layout.segment_length)
     }
 
@@ -397,27 +408,31 @@ impl Writer {
 
     /// Ends the recording. If the next segment was requested, removes it in the background.
     pub fn close(self, background: &mut dyn Background) {
-        if let Some(spare) = self.into_spare() {
-            spare.remove(background);
+        if let Some(prepared) = self.into_prepared_segment() {
+            prepared.remove(background);
         }
     }
 
     /// Ends the recording. Returns the next segment, if it was requested.
-    pub(crate) fn into_spare(self) -> Option<Spare> {
+    pub(crate) fn into_prepared_segment(self) -> Option<PreparedSegment> {
         let base = self.base + self.layout.segment_length;
-        let path = self.store.directory.join(self.spare_name());
+        let path = self.store.directory.join(self.prepared_segment_name());
         let Self { recording_id, next: segment, .. } = self;
         let is_requested = !matches!(segment, NextSegment::NotRequested);
-        is_requested.then_some(Spare { recording_id, base, path, segment })
+        is_requested.then_some(PreparedSegment { recording_id, base, path, segment })
     }
 
     /// Uses the segment that an earlier writer of this recording has prepared, or removes it if it
     /// is not the next one.
-    pub(crate) fn take_over(&mut self, spare: Spare, background: &mut dyn Background) {
-        if spare.base == self.base + self.layout.segment_length {
-            self.next = spare.segment;
+    pub(crate) fn reuse_prepared_segment(
+        &mut self,
+        prepared: PreparedSegment,
+        background: &mut dyn Background,
+    ) {
+        if prepared.base == self.base + self.layout.segment_length {
+            self.next = prepared.segment;
         } else {
-            spare.remove(background);
+            prepared.remove(background);
         }
     }
 }
@@ -451,7 +466,7 @@ fn last_frame_has_zero_page(block: &[u8], offset: u64) -> bool {
 }
 
 /// Whether no frame begins at `offset`.
-fn is_free(file: &dyn File, offset: u64) -> io::Result<bool> {
+fn has_no_frame_at(file: &dyn File, offset: u64) -> io::Result<bool> {
     let mut length = [0; 4];
     if offset + 4 > file.length()? {
         return Ok(true);

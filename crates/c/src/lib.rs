@@ -18,7 +18,7 @@ use coracle::connection::Received;
 use coracle::{ClusterConnection, ConnectOptions, ConnectionError};
 
 pub use received::CReceived;
-use result::{NOTHING, OK, guarded};
+use result::{NOTHING, OK, catch_errors};
 
 /// A pointer through which a function returns a value. The memory need not be initialised.
 type Out<'a, T> = Option<&'a mut MaybeUninit<T>>;
@@ -33,7 +33,7 @@ pub unsafe extern "C" fn coracle_connect(
     options: *const *const c_char,
     connection: Out<'_, Option<Box<ClusterConnection>>>,
 ) -> c_int {
-    guarded(|| {
+    catch_errors(|| {
         let connection = required(connection, "connection")?.write(None);
         // SAFETY: the caller passes null or a C string.
         let members = unsafe { read_text(members, "members") }?;
@@ -55,7 +55,7 @@ pub unsafe extern "C" fn coracle_request(
     length: usize,
     answer: Out<'_, CReceived>,
 ) -> c_int {
-    guarded(|| {
+    catch_errors(|| {
         let answer = required(answer, "answer")?.write(CReceived::EMPTY);
         let connection = required(connection, "connection")?;
         // SAFETY: the caller passes null or `length` bytes.
@@ -77,7 +77,7 @@ pub unsafe extern "C" fn coracle_query(
     length: usize,
     answer: Out<'_, CReceived>,
 ) -> c_int {
-    guarded(|| {
+    catch_errors(|| {
         let answer = required(answer, "answer")?.write(CReceived::EMPTY);
         let connection = required(connection, "connection")?;
         // SAFETY: the caller passes null or `length` bytes.
@@ -98,7 +98,7 @@ pub unsafe extern "C" fn coracle_send(
     length: usize,
     number: Out<'_, u64>,
 ) -> c_int {
-    guarded(|| {
+    catch_errors(|| {
         let connection = required(connection, "connection")?;
         // SAFETY: the caller passes null or `length` bytes.
         let sent = connection.send(unsafe { read_message(message, length) }?)?;
@@ -116,7 +116,7 @@ pub extern "C" fn coracle_receive(
     timeout_ms: i64,
     received: Out<'_, CReceived>,
 ) -> c_int {
-    guarded(|| {
+    catch_errors(|| {
         let received = required(received, "received")?.write(CReceived::EMPTY);
         let timeout = u64::try_from(timeout_ms).map_or(Duration::MAX, Duration::from_millis);
         let Some(next) = required(connection, "connection")?.receive(timeout)? else {
@@ -143,7 +143,7 @@ pub unsafe extern "C" fn coracle_received_free(received: Option<&mut CReceived>)
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_longest_message(connection: Option<&ClusterConnection>) -> usize {
     let mut longest = 0;
-    guarded(|| {
+    catch_errors(|| {
         longest = required(connection, "connection")?.longest_message();
         Ok(OK)
     });
@@ -153,13 +153,13 @@ pub extern "C" fn coracle_longest_message(connection: Option<&ClusterConnection>
 /// Waits for the answers that have not arrived yet, and closes the connection.
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_close(connection: Option<&ClusterConnection>) -> c_int {
-    guarded(|| required(connection, "connection")?.close().map(|()| OK))
+    catch_errors(|| required(connection, "connection")?.close().map(|()| OK))
 }
 
 /// Closes the connection without waiting for answers, and frees it.
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_free(connection: Option<Box<ClusterConnection>>) {
-    guarded(|| {
+    catch_errors(|| {
         drop(connection);
         Ok(OK)
     });

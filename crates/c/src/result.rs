@@ -27,7 +27,7 @@ thread_local! {
 }
 
 /// Runs the body of an exported function, and returns its result code.
-pub(crate) fn guarded(body: impl FnOnce() -> Result<c_int, ConnectionError>) -> c_int {
+pub(crate) fn catch_errors(body: impl FnOnce() -> Result<c_int, ConnectionError>) -> c_int {
     let error = match catch_unwind(AssertUnwindSafe(body)) {
         Ok(Ok(code)) => return code,
         Ok(Err(error)) => error,
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn a_panic_becomes_an_error() {
-        assert_eq!(guarded(|| panic!("a bug")), FAILED);
+        assert_eq!(catch_errors(|| panic!("a bug")), FAILED);
         assert!(
             LAST_ERROR.with_borrow(|text| text.to_bytes().starts_with(b"the library panicked"))
         );

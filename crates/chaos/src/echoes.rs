@@ -41,14 +41,14 @@ impl EchoWorkload {
             0 => 0,
             bits => {
                 let (low, high) = (1_usize << (bits - 1), limit.min((1 << bits) - 1));
-                let span = u64::try_from(high - low + 1).unwrap_or(1);
-                low + usize::try_from(self.rng.below(span)).unwrap_or(0)
+                let length_count = u64::try_from(high - low + 1).unwrap_or(1);
+                low + usize::try_from(self.rng.below(length_count)).unwrap_or(0)
             }
         };
-        let origin = self.rng.next_u64();
-        self.waiting.push_back((origin, length, false));
+        let content_seed = self.rng.next_u64();
+        self.waiting.push_back((content_seed, length, false));
         self.message.clear();
-        self.message.extend(content(origin).take(length));
+        self.message.extend(content(content_seed).take(length));
         &self.message
     }
 
@@ -56,7 +56,8 @@ impl EchoWorkload {
     pub(crate) fn check_answer(&mut self, number: i64, payload: &[u8]) -> Result<(), String> {
         let index = usize::try_from(number - self.first_number).ok();
         let waiting = index.and_then(|index| self.waiting.get_mut(index));
-        let Some((origin, length, answered)) = waiting.filter(|(_, _, answered)| !answered) else {
+        let Some((content_seed, length, answered)) = waiting.filter(|(_, _, answered)| !answered)
+        else {
             return Err(format!(
                 "answer to message {number}, which was answered before or never sent"
             ));
@@ -68,7 +69,7 @@ impl EchoWorkload {
             ));
         }
         if let Some(offset) =
-            payload.iter().copied().zip(content(*origin)).position(|(a, b)| a != b)
+            payload.iter().copied().zip(content(*content_seed)).position(|(a, b)| a != b)
         {
             return Err(format!(
                 "message {number}: byte {offset} of {length} differs in the answer"
@@ -83,12 +84,14 @@ impl EchoWorkload {
     }
 }
 
-/// Returns an endless sequence of pseudo-random bytes, always the same for the same seed `origin`.
-fn content(origin: u64) -> impl Iterator<Item = u8> {
-    let mut word = origin;
+/// Returns an endless sequence of pseudo-random bytes, always the same for the same seed
+/// `content_seed`.
+fn content(content_seed: u64) -> impl Iterator<Item = u8> {
+    let mut state = content_seed;
     std::iter::repeat_with(move || {
-        word = word.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        word.to_be_bytes()
+        state =
+            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        state.to_be_bytes()
     })
     .flatten()
 }
@@ -110,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_accepts_only_an_equal_answer_and_only_once() {
+    fn an_answer_is_accepted_only_once_and_only_if_it_equals_the_message() {
         let mut echoes = EchoWorkload::new(0, 1);
         let messages: Vec<Vec<u8>> = (0..50).map(|_| echoes.next_message(500).to_vec()).collect();
         for (number, message) in (1..).zip(&messages) {

@@ -48,7 +48,7 @@ enum FaultKind {
     /// The shared memory of a member is full.
     FillMemory,
     /// The files of a member in shared memory are removed, as systemd does when a user logs out.
-    EmptyMemory,
+    RemoveMemoryFiles,
     /// SIGSTOP to all members at once, as when their host is suspended.
     FreezeAll,
     /// The wall clock of a member is moved by up to a day, ahead or back, and stays wrong.
@@ -73,7 +73,7 @@ const KINDS: [(FaultKind, u64); 19] = [
     (FaultKind::ReplaceDisk, 2),
     (FaultKind::FillDisk, 2),
     (FaultKind::FillMemory, 2),
-    (FaultKind::EmptyMemory, 1),
+    (FaultKind::RemoveMemoryFiles, 1),
     (FaultKind::FreezeAll, 1),
     (FaultKind::SetClock, 2),
 ];
@@ -104,7 +104,7 @@ impl fmt::Display for Totals {
         count(", disks replaced", FaultKind::ReplaceDisk)?;
         count("\n  disks full", FaultKind::FillDisk)?;
         count(", shared memory full", FaultKind::FillMemory)?;
-        count(", shared memory emptied", FaultKind::EmptyMemory)?;
+        count(", shared memory emptied", FaultKind::RemoveMemoryFiles)?;
         count(", SIGSTOP to all members", FaultKind::FreezeAll)?;
         count(", clocks set", FaultKind::SetClock)
     }
@@ -123,20 +123,24 @@ struct Fault {
     seconds: i64,
 }
 
-/// Injects faults for `span`, one or two at a time, and checks after each such round that the
-/// cluster recovers. When this function returns `Ok`, all faults have ended, except that clocks
+/// Injects faults for `total_duration`, one or two at a time, and checks after each such round that
+/// the cluster recovers. When this function returns `Ok`, all faults have ended, except that clocks
 /// stay wrong.
 ///
 /// # Errors
 /// A fault cannot be injected or ended, a client or member does not behave as it must, the cluster
 /// does not recover, or a signal has stopped the run.
-pub(crate) fn inject(world: &mut World, seed: u64, span: Nanos) -> Result<Totals, String> {
+pub(crate) fn inject(
+    world: &mut World,
+    seed: u64,
+    total_duration: Nanos,
+) -> Result<Totals, String> {
     let mut rng = Rng::new(seed, "faults");
     let mut totals = Totals::default();
-    let end = clock::now().mono + span;
+    let end = clock::now().mono + total_duration;
     // First each kind is injected once, in random order. After that, kinds are drawn by their
     // frequency.
-    let kinds = supported_kinds(world);
+    let kinds = supported_fault_kinds(world);
     let mut not_injected: Vec<FaultKind> = kinds.iter().map(|(kind, _)| *kind).collect();
     rng.shuffle(&mut not_injected);
     while clock::now().mono < end {
@@ -151,7 +155,8 @@ pub(crate) fn inject(world: &mut World, seed: u64, span: Nanos) -> Result<Totals
         let replaces_disk = faults.iter().any(|fault| fault.kind == FaultKind::ReplaceDisk);
         for fault in &faults {
             *totals.0.entry(fault.kind).or_insert(0) += 1;
-            let result = begin(fault, world).map_err(|cause| format!("{:?}: {cause}", fault.kind));
+            let result =
+                inject_fault(fault, world).map_err(|cause| format!("{:?}: {cause}", fault.kind));
             result?;
         }
         let duration = Nanos::from_millis(100 + rng.below(3_900).cast_signed());
@@ -159,39 +164,37 @@ pub(crate) fn inject(world: &mut World, seed: u64, span: Nanos) -> Result<Totals
         let injected: Vec<FaultKind> = faults.iter().map(|fault| fault.kind).collect();
         result.map_err(|cause| format!("during {injected:?}: {cause}"))?;
         // A member whose files in shared memory were removed must end by itself. `heal` waits for
-        // this exit. So `EmptyMemory` is healed first: if the member was also killed, healing the
-        // kill would restart it with new files.
-        faults.sort_by_key(|fault| fault.kind != FaultKind::EmptyMemory);
+        // this exit. So `RemoveMemoryFiles` is healed first: if the member was also killed, healing
+        // the kill would restart it with new files.
+        faults.sort_by_key(|fault| fault.kind != FaultKind::RemoveMemoryFiles);
         let healed = faults.iter().try_for_each(|fault| heal(fault, world));
         healed.map_err(|cause| format!("healing {injected:?}: {cause}"))?;
         let pause = Nanos::from_millis(rng.below(2_500).cast_signed());
         let result = world.run_for(pause).and_then(|()| world.wait_for_answer());
         result.map_err(|cause| format!("after {injected:?}: {cause}"))?;
         if rng.chance(0.3) || replaces_disk {
-            world
-                .wait_until_in_service()
-                .map_err(|cause| format!("after {injected:?}: {cause}"))?;
+            world.wait_until_active().map_err(|cause| format!("after {injected:?}: {cause}"))?;
         }
     }
     Ok(totals)
 }
 
 /// The kinds of faults that this host supports; prints those that it does not.
-fn supported_kinds(world: &World) -> Vec<(FaultKind, u64)> {
+fn supported_fault_kinds(world: &World) -> Vec<(FaultKind, u64)> {
     let machines = || (0..MEMBERS).map(|id| world.nodes.machine(id));
-    let (is_fillable, has_clock) =
-        (machines().all(|it| it.is_fillable()), machines().all(|it| it.has_clock()));
-    if !is_fillable {
+    let (can_be_filled, can_set_clock) =
+        (machines().all(|it| it.can_be_filled()), machines().all(|it| it.can_set_clock()));
+    if !can_be_filled {
         println!(
             "  not tested: full disks and full shared memory, as no tmpfs can be mounted here"
         );
     }
-    if !has_clock {
+    if !can_set_clock {
         println!("  not tested: wrong clocks, because libfaketime is not installed");
     }
     let is_possible = |(kind, _): &(FaultKind, u64)| match kind {
-        FaultKind::FillDisk | FaultKind::FillMemory => is_fillable,
-        FaultKind::SetClock => has_clock,
+        FaultKind::FillDisk | FaultKind::FillMemory => can_be_filled,
+        FaultKind::SetClock => can_set_clock,
         _ => true,
     };
     KINDS.into_iter().filter(is_possible).collect()
@@ -225,9 +228,12 @@ fn draw_fault(kind: FaultKind, world: &World, rng: &mut Rng) -> Fault {
     Fault { kind, id, other, percent: 1 + rng.below(25), seconds }
 }
 
-fn begin(fault: &Fault, world: &mut World) -> Result<(), String> {
+fn inject_fault(fault: &Fault, world: &mut World) -> Result<(), String> {
     let Fault { id, other, percent, seconds, .. } = *fault;
-    if matches!(fault.kind, FaultKind::FillDisk | FaultKind::FillMemory | FaultKind::EmptyMemory) {
+    if matches!(
+        fault.kind,
+        FaultKind::FillDisk | FaultKind::FillMemory | FaultKind::RemoveMemoryFiles
+    ) {
         world.nodes.allow_exit(id);
     }
     match fault.kind {
@@ -245,16 +251,16 @@ fn begin(fault: &Fault, world: &mut World) -> Result<(), String> {
         FaultKind::DropRandom => {
             (0..MEMBERS).try_for_each(|id| world.network.drop_random(id, percent))
         }
-        FaultKind::Snapshot => world.nodes.request(id, &["snapshot", "--timeout=5"]),
+        FaultKind::Snapshot => world.nodes.run_command(id, &["snapshot", "--timeout=5"]),
         FaultKind::FollowerSnapshot => {
-            world.nodes.request(id, &["snapshot", "--follower", "--timeout=5"])
+            world.nodes.run_command(id, &["snapshot", "--follower", "--timeout=5"])
         }
-        FaultKind::Transfer => world.nodes.request(id, &["cluster", "transfer-leadership"]),
+        FaultKind::Transfer => world.nodes.run_command(id, &["cluster", "transfer-leadership"]),
         FaultKind::Terminate => world.nodes.terminate(id),
         FaultKind::ReplaceDisk => world.nodes.replace_disk(id),
         FaultKind::FillDisk => world.nodes.machine(id).fill_disk(),
         FaultKind::FillMemory => world.nodes.machine(id).fill_memory(),
-        FaultKind::EmptyMemory => world.nodes.machine(id).empty_memory(),
+        FaultKind::RemoveMemoryFiles => world.nodes.machine(id).remove_memory_files(),
         FaultKind::FreezeAll => (0..MEMBERS).try_for_each(|id| world.nodes.freeze(id, true)),
         FaultKind::SetClock => world.nodes.machine(id).set_clock(seconds),
     }
@@ -263,16 +269,16 @@ fn begin(fault: &Fault, world: &mut World) -> Result<(), String> {
 fn heal(fault: &Fault, world: &mut World) -> Result<(), String> {
     match fault.kind {
         FaultKind::Kill | FaultKind::KillAll | FaultKind::ReplaceDisk => {
-            world.nodes.start_missing()
+            world.nodes.start_stopped_nodes()
         }
         FaultKind::Terminate => world.wait_for_termination(fault.id),
         FaultKind::FillDisk | FaultKind::FillMemory => {
-            world.nodes.machine(fault.id).free_space();
+            world.nodes.machine(fault.id).remove_fill_files();
             // The member may end a little later, because of a write that failed before.
             world.nodes.allow_exit(fault.id);
             Ok(())
         }
-        FaultKind::EmptyMemory => {
+        FaultKind::RemoveMemoryFiles => {
             // A member that another fault has frozen cannot notice the missing files.
             world.nodes.freeze(fault.id, false)?;
             // `World::wait_for_answer` starts the member again.

@@ -58,7 +58,7 @@ pub(crate) struct Load {
     /// Time of the last answer.
     pub(crate) last_answer: Nanos,
     /// The longest time in which no client got an answer.
-    pub(crate) longest_silence: Nanos,
+    pub(crate) longest_answer_gap: Nanos,
 }
 
 impl Load {
@@ -85,7 +85,7 @@ impl Load {
             is_sending: true,
             acknowledged: 0,
             last_answer: clock::now().mono,
-            longest_silence: Nanos(0),
+            longest_answer_gap: Nanos(0),
         })
     }
 
@@ -112,13 +112,13 @@ impl Load {
     pub(crate) fn step(&mut self, now: Now) -> Result<bool, String> {
         let (mut answered, mut sent) = (0, false);
         for (number, client) in self.clients.iter_mut().enumerate() {
-            let in_client = |cause| format!("client {number}: {cause}");
-            answered += client.check_answers(now).map_err(in_client)?;
-            sent |= client.send(self.is_sending, now).map_err(in_client)?;
+            let with_client_number = |cause| format!("client {number}: {cause}");
+            answered += client.check_answers(now).map_err(with_client_number)?;
+            sent |= client.send(self.is_sending, now).map_err(with_client_number)?;
         }
         if answered > 0 {
             self.acknowledged += answered;
-            self.longest_silence = self.longest_silence.max(now.mono - self.last_answer);
+            self.longest_answer_gap = self.longest_answer_gap.max(now.mono - self.last_answer);
             self.last_answer = now.mono;
         }
         Ok(sent || answered > 0)
@@ -172,7 +172,7 @@ impl LoadClient {
     /// Checks the answers that have arrived; returns their number.
     fn check_answers(&mut self, now: Now) -> Result<u64, String> {
         let Self { client, workload, .. } = self;
-        let (mut wrong, mut answered) = (None, 0);
+        let (mut wrong_answer, mut answered) = (None, 0);
         let polled = client.poll(ANSWERS_MAX, now, |number, payload| {
             let checked = match workload {
                 Workload::Orders(orders) => orders.check_answer(number, payload),
@@ -180,11 +180,12 @@ impl LoadClient {
             };
             match checked {
                 Ok(()) => answered += 1,
-                Err(cause) => wrong = Some(cause),
+                Err(cause) => wrong_answer = Some(cause),
             }
         });
         polled.map_err(|error| error.to_string())?;
-        wrong.map_or(Ok(answered), |wrong| Err(format!("wrong answer: {wrong}")))
+        wrong_answer
+            .map_or(Ok(answered), |wrong_answer| Err(format!("wrong answer: {wrong_answer}")))
     }
 
     /// Creates the messages that are due, if `is_sending` is set, and steps the client. Returns

@@ -28,8 +28,8 @@ pub(crate) struct Machine {
     /// Directory in shared memory that contains the directories of the member's drivers.
     pub(crate) memory: PathBuf,
     /// The file from which libfaketime reads the offset of the clock.
-    clock: PathBuf,
-    has_clock: bool,
+    clock_file: PathBuf,
+    can_set_clock: bool,
     /// Those of `disk` and `memory` on which a file system of limited size is mounted. Only these
     /// can be filled without harm to the host.
     mounted: Vec<PathBuf>,
@@ -37,7 +37,7 @@ pub(crate) struct Machine {
     keep: bool,
     /// Running `fallocate` processes. They run in the background, because filling gigabytes takes
     /// seconds on a busy host, and the clients have to be stepped in the meantime.
-    fillers: Mutex<Vec<Child>>,
+    fill_processes: Mutex<Vec<Child>>,
 }
 
 impl Machine {
@@ -46,13 +46,20 @@ impl Machine {
     ///
     /// # Errors
     /// The directories or the file with the clock offset cannot be created.
-    pub(crate) fn make(disk: PathBuf, memory: PathBuf, keep: bool) -> Result<Self, String> {
-        let clock = disk.with_extension("clock");
-        fs::write(&clock, "+0").map_err(|error| error.to_string())?;
-        let has_clock = find_libfaketime().is_some();
-        let fillers = Mutex::default();
-        let mut machine =
-            Self { disk, memory, clock, has_clock, mounted: Vec::new(), keep, fillers };
+    pub(crate) fn create(disk: PathBuf, memory: PathBuf, keep: bool) -> Result<Self, String> {
+        let clock_file = disk.with_extension("clock");
+        fs::write(&clock_file, "+0").map_err(|error| error.to_string())?;
+        let can_set_clock = find_libfaketime().is_some();
+        let fill_processes = Mutex::default();
+        let mut machine = Self {
+            disk,
+            memory,
+            clock_file,
+            can_set_clock,
+            mounted: Vec::new(),
+            keep,
+            fill_processes,
+        };
         machine.mount(|directory, size| {
             let path = directory.to_string_lossy();
             run(&["mount", "-t", "tmpfs", "-o", size, "chaos", &path]).is_ok()
@@ -73,19 +80,19 @@ impl Machine {
     }
 
     /// Whether disk and shared memory have file systems of their own, which can be filled.
-    pub(crate) const fn is_fillable(&self) -> bool {
+    pub(crate) const fn can_be_filled(&self) -> bool {
         self.mounted.len() == 2
     }
 
     /// Whether the wall clock can be set, because libfaketime is installed.
-    pub(crate) const fn has_clock(&self) -> bool {
-        self.has_clock
+    pub(crate) const fn can_set_clock(&self) -> bool {
+        self.can_set_clock
     }
 
     /// Gives the process of `command` the wall clock of this member, if that clock can be set.
     pub(crate) fn use_clock(&self, command: &mut Command) {
         if let Some(library) = find_libfaketime() {
-            command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", &self.clock);
+            command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", &self.clock_file);
             command.env("FAKETIME_CACHE_DURATION", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         }
     }
@@ -96,7 +103,7 @@ impl Machine {
     /// # Errors
     /// The file with the offset cannot be written.
     pub(crate) fn set_clock(&self, seconds: i64) -> Result<(), String> {
-        fs::write(&self.clock, format!("{seconds:+}")).map_err(|error| error.to_string())
+        fs::write(&self.clock_file, format!("{seconds:+}")).map_err(|error| error.to_string())
     }
 
     /// Starts to fill the disk, in the background.
@@ -124,8 +131,8 @@ impl Machine {
             .args(["--length", &free_bytes.to_string()])
             .arg(directory.join(FILL_FILE))
             .stderr(Stdio::null());
-        let filler = command.spawn().map_err(|error| format!("fallocate: {error}"))?;
-        self.fillers.lock().unwrap_or_else(PoisonError::into_inner).push(filler);
+        let process = command.spawn().map_err(|error| format!("fallocate: {error}"))?;
+        self.fill_processes.lock().unwrap_or_else(PoisonError::into_inner).push(process);
         Ok(())
     }
 
@@ -133,7 +140,7 @@ impl Machine {
     ///
     /// # Errors
     /// A file cannot be removed.
-    pub(crate) fn empty_memory(&self) -> Result<(), String> {
+    pub(crate) fn remove_memory_files(&self) -> Result<(), String> {
         let entries = fs::read_dir(&self.memory).map_err(|error| error.to_string())?;
         for entry in entries.flatten() {
             fs::remove_dir_all(entry.path()).map_err(|error| error.to_string())?;
@@ -142,11 +149,13 @@ impl Machine {
     }
 
     /// Frees the space on disk and in shared memory that was filled.
-    pub(crate) fn free_space(&self) {
-        for mut filler in self.fillers.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+    pub(crate) fn remove_fill_files(&self) {
+        for mut process in
+            self.fill_processes.lock().unwrap_or_else(PoisonError::into_inner).drain(..)
+        {
             // The process has usually ended already.
-            let _ = filler.kill();
-            let _ = filler.wait();
+            let _ = process.kill();
+            let _ = process.wait();
         }
         for directory in [&self.disk, &self.memory] {
             // The file exists only in a directory that was filled.
@@ -157,7 +166,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        self.free_space();
+        self.remove_fill_files();
         for directory in [&self.disk, &self.memory] {
             if self.keep && directory == &self.disk {
                 continue;
@@ -188,11 +197,11 @@ impl Machine {
         Self {
             disk: base.join("disk"),
             memory: base.join("memory"),
-            clock: base.join("clock"),
-            has_clock: false,
+            clock_file: base.join("clock"),
+            can_set_clock: false,
             mounted: Vec::new(),
             keep,
-            fillers: Mutex::default(),
+            fill_processes: Mutex::default(),
         }
     }
 }
@@ -202,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kept_disk_does_not_stay_filled() {
+    fn the_fill_file_is_removed_even_if_the_disk_is_kept() {
         let base = std::env::temp_dir().join(format!("coracle-kept-{}", std::process::id()));
         let disk = base.join("disk");
         fs::create_dir_all(&disk).unwrap();
@@ -221,7 +230,7 @@ mod tests {
         let disk = base.join("disk");
         let mut machine = Machine::without_mounts(&base, false);
         machine.mount(|directory, _| directory == disk).unwrap();
-        assert!(!machine.is_fillable());
+        assert!(!machine.can_be_filled());
         // `take` empties the list, so that the drop does not call `umount`: nothing was really
         // mounted.
         assert_eq!(std::mem::take(&mut machine.mounted), [disk]);

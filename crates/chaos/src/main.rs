@@ -66,7 +66,7 @@ struct Arguments {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     for service in [Service::OrderBook, Service::Echo] {
-        let network = match Network::make() {
+        let network = match Network::create() {
             Ok(network) => network,
             Err(Unavailable(cause)) => {
                 println!("result: {cause}");
@@ -118,7 +118,7 @@ fn run(arguments: &Arguments, network: Network, service: Service) -> Result<Stri
     println!("chaos: {name}, seed {seed}, {seconds} s of faults, {network_description}");
     let mut world = World::start(network, (program, service), &ports, arguments.keep)?;
     let outcome = faults::inject(&mut world, seed, Nanos::from_secs(i64::from(seconds)));
-    let outcome = outcome.and_then(|totals| Ok((totals, world.settle()?)));
+    let outcome = outcome.and_then(|totals| Ok((totals, world.drain_and_verify()?)));
     match outcome {
         Ok((totals, end)) => {
             world.close()?;

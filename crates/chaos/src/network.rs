@@ -24,7 +24,7 @@ impl Network {
     ///
     /// # Errors
     /// This machine lacks a program, a permission or a kernel feature.
-    pub(crate) fn make() -> Result<Self, Unavailable> {
+    pub(crate) fn create() -> Result<Self, Unavailable> {
         for program in ["ip", "nft"] {
             run(&[program, "-V"])
                 .map_err(|_| Unavailable(format!("{program} is missing or does not run")))?;

@@ -54,8 +54,8 @@ impl Service {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Status {
     role: i64,
-    state: i64,
-    election: i64,
+    module_state: i64,
+    election_state: i64,
     /// The leadership term id.
     pub(crate) term: i64,
     /// Hash of the order book, or number of echoed messages; `None` until the service has started.
@@ -87,9 +87,9 @@ impl Status {
                 Some(7) => status.position = value,
                 Some(_) => {}
                 None => match Gauge::ALL.into_iter().find(|gauge| gauge.type_id() == type_id) {
-                    Some(Gauge::ModuleState) => status.state = value,
+                    Some(Gauge::ModuleState) => status.module_state = value,
                     Some(Gauge::NodeRole) => status.role = value,
-                    Some(Gauge::ElectionState) => status.election = value,
+                    Some(Gauge::ElectionState) => status.election_state = value,
                     Some(Gauge::LeadershipTermId) => status.term = value,
                     Some(_) | None => {}
                 },
@@ -100,22 +100,22 @@ impl Status {
 
     /// Whether the member takes part in the cluster: its consensus module is active, no election is
     /// in progress, and its service runs.
-    pub(crate) fn is_in_service(&self) -> bool {
-        self.state == ModuleState::Active as i64
-            && self.election == ElectionState::Closed as i64
+    pub(crate) fn is_active(&self) -> bool {
+        self.module_state == ModuleState::Active as i64
+            && self.election_state == ElectionState::Closed as i64
             && self.hash.is_some()
     }
 
     /// Whether the member is leader, with no election in progress.
     pub(crate) fn is_leading(&self) -> bool {
-        self.is_in_service() && self.role == Role::Leader as i64
+        self.is_active() && self.role == Role::Leader as i64
     }
 }
 
 struct Node {
     machine: Machine,
     /// How many times the node was started. Each process has its own driver directory.
-    starts: usize,
+    start_count: usize,
     /// Until this time the process may exit by itself without failing the test, because a fault was
     /// injected.
     exit_allowed_until: Nanos,
@@ -124,7 +124,7 @@ struct Node {
     /// `None` while the node does not run.
     child: Option<Child>,
     /// Driver directory of the last process.
-    driver: PathBuf,
+    driver_directory: PathBuf,
     /// The opened driver directory, from which the state is read.
     counters: Option<DriverDirectory>,
 }
@@ -132,10 +132,10 @@ struct Node {
 impl Node {
     /// Removes the driver directory of the last process, which has ended. This frees space in the
     /// member's limited shared memory: the next process uses a new directory.
-    fn remove_driver(&mut self) {
+    fn remove_driver_directory(&mut self) {
         (self.counters, self.is_terminating) = (None, false);
         // The process may have ended before it created the directory.
-        let _ = std::fs::remove_dir_all(&self.driver);
+        let _ = std::fs::remove_dir_all(&self.driver_directory);
     }
 }
 
@@ -178,15 +178,15 @@ impl Nodes {
         };
         let node = |id| {
             let name = format!("member-{id}");
-            let machine = Machine::make(disk.join(&name), memory.join(name), keep)?;
-            let (driver, exit_allowed_until) = (PathBuf::new(), Nanos(0));
+            let machine = Machine::create(disk.join(&name), memory.join(name), keep)?;
+            let (driver_directory, exit_allowed_until) = (PathBuf::new(), Nanos(0));
             Ok(Node {
                 machine,
-                starts: 0,
+                start_count: 0,
                 exit_allowed_until,
                 is_terminating: false,
                 child: None,
-                driver,
+                driver_directory,
                 counters: None,
             })
         };
@@ -217,9 +217,9 @@ impl Nodes {
     ///
     /// # Errors
     /// A process or its output file cannot be created.
-    pub(crate) fn start_missing(&mut self) -> Result<(), String> {
-        let missing = (0..MEMBERS).filter(|id| !self.is_running(*id)).collect::<Vec<_>>();
-        missing.into_iter().try_for_each(|id| self.start(id))
+    pub(crate) fn start_stopped_nodes(&mut self) -> Result<(), String> {
+        let stopped = (0..MEMBERS).filter(|id| !self.is_running(*id)).collect::<Vec<_>>();
+        stopped.into_iter().try_for_each(|id| self.start(id))
     }
 
     /// The ingress endpoints of all members.
@@ -234,8 +234,8 @@ impl Nodes {
     /// The process or its output file cannot be created.
     pub(crate) fn start(&mut self, id: usize) -> Result<(), String> {
         let node = &mut self.nodes[id];
-        node.starts += 1;
-        node.driver = node.machine.memory.join(format!("driver-{}", node.starts));
+        node.start_count += 1;
+        node.driver_directory = node.machine.memory.join(format!("driver-{}", node.start_count));
         let output = self.disk.join(format!("member-{id}.txt"));
         let output = File::options().create(true).append(true).open(output);
         let output = output.map_err(|error| error.to_string())?;
@@ -247,7 +247,7 @@ impl Nodes {
         command.arg(node.machine.disk.join("node"));
         command.args(["--keep-snapshots", "2", "--snapshot-by", "follower"]);
         command.args(["--snapshot-log-length", self.service.snapshot_log_length()]);
-        command.arg("--aeron-directory").arg(&node.driver);
+        command.arg("--aeron-directory").arg(&node.driver_directory);
         command.stdin(Stdio::null()).stdout(output).stderr(errors);
         node.machine.use_clock(&mut command);
         bind_to_parent(&mut command);
@@ -264,7 +264,7 @@ impl Nodes {
         let Some(mut child) = node.child.take() else { return Ok(()) };
         child.kill().and_then(|()| child.wait()).map_err(|error| error.to_string())?;
         remove_clock_files(child.id());
-        node.remove_driver();
+        node.remove_driver_directory();
         Ok(())
     }
 
@@ -317,7 +317,7 @@ impl Nodes {
     /// Whether a node runs although the directory of its driver does not exist. This also holds for
     /// a node that has just started, until it creates the directory.
     pub(crate) fn runs_without_driver_directory(&self, id: usize) -> bool {
-        self.is_running(id) && !self.nodes[id].driver.exists()
+        self.is_running(id) && !self.nodes[id].driver_directory.exists()
     }
 
     /// The state of a node; `None` if it does not run, or has no driver directory yet.
@@ -325,7 +325,7 @@ impl Nodes {
         let node = &mut self.nodes[id];
         node.child.as_ref()?;
         if node.counters.is_none() {
-            node.counters = DriverDirectory::open(&node.driver).ok();
+            node.counters = DriverDirectory::open(&node.driver_directory).ok();
         }
         node.counters.as_ref().map(Status::read)
     }
@@ -335,8 +335,8 @@ impl Nodes {
     ///
     /// # Errors
     /// The process cannot be created.
-    pub(crate) fn request(&mut self, id: usize, arguments: &[&str]) -> Result<(), String> {
-        self.operator.run(&self.program, arguments, &self.nodes[id].driver)
+    pub(crate) fn run_command(&mut self, id: usize, arguments: &[&str]) -> Result<(), String> {
+        self.operator.run(&self.program, arguments, &self.nodes[id].driver_directory)
     }
 
     /// Everything that the nodes have printed.
@@ -357,7 +357,7 @@ impl Nodes {
                 remove_clock_files(child.id());
                 node.child = None;
                 if node.is_terminating && status.success() {
-                    node.remove_driver();
+                    node.remove_driver_directory();
                     continue;
                 }
                 let path = self.disk.join(format!("member-{id}.txt"));
@@ -371,7 +371,7 @@ impl Nodes {
                     && status.code().is_some()
                     && has_error_message
                 {
-                    node.remove_driver();
+                    node.remove_driver_directory();
                     self.fault_exits += 1;
                     println!("  member {id}: {}", lines.last().unwrap_or(&""));
                     continue;
@@ -401,18 +401,18 @@ mod tests {
     fn a_node_that_ends_because_of_a_fault_leaves_no_driver_directory() {
         let base = std::env::temp_dir().join(format!("coracle-nodes-{}", std::process::id()));
         let machine = Machine::without_mounts(&base, false);
-        let driver = machine.memory.join("driver-1");
-        std::fs::create_dir_all(&driver).unwrap();
+        let driver_directory = machine.memory.join("driver-1");
+        std::fs::create_dir_all(&driver_directory).unwrap();
         std::fs::write(base.join("member-0.txt"), "coracle: the disk is full\n").unwrap();
         let mut child = Command::new("false").spawn().unwrap();
         child.wait().unwrap();
         let node = Node {
             machine,
-            starts: 1,
+            start_count: 1,
             exit_allowed_until: Nanos(i64::MAX),
             is_terminating: false,
             child: Some(child),
-            driver: driver.clone(),
+            driver_directory: driver_directory.clone(),
             counters: None,
         };
         let mut nodes = Nodes {
@@ -426,7 +426,7 @@ mod tests {
             fault_exits: 0,
         };
         nodes.check().unwrap();
-        assert_eq!((nodes.fault_exits, driver.exists()), (1, false));
+        assert_eq!((nodes.fault_exits, driver_directory.exists()), (1, false));
         drop(nodes);
         std::fs::remove_dir_all(base).unwrap();
     }

@@ -23,7 +23,7 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
-    /// Starts `program arguments... place`, where `place` is the driver directory of a member. The
+    /// Starts `program arguments... driver_directory`, where the directory belongs to a member. The
     /// result of the command is ignored, because the member may have lost its leadership meanwhile,
     /// or may be frozen.
     ///
@@ -33,11 +33,11 @@ impl Operator {
         &mut self,
         program: &Path,
         arguments: &[&str],
-        place: &Path,
+        driver_directory: &Path,
     ) -> Result<(), String> {
         self.check()?;
         let mut command = Command::new(program);
-        command.args(arguments).arg(place);
+        command.args(arguments).arg(driver_directory);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         self.commands.push(command.spawn().map_err(|error| error.to_string())?);
         Ok(())
@@ -95,7 +95,7 @@ mod tests {
     fn refused_arguments_fail_the_run_but_a_failed_command_does_not() {
         for (script, is_ok) in [("echo no leader >&2; exit 2", true), ("echo Usage: >&2", false)] {
             let mut operator = Operator::default();
-            operator.run(Path::new("sh"), &["-c", script], Path::new("place")).unwrap();
+            operator.run(Path::new("sh"), &["-c", script], Path::new("driver")).unwrap();
             operator.commands[0].wait().unwrap();
             assert_eq!(operator.check().is_ok(), is_ok, "{script}");
         }

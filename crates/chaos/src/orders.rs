@@ -80,8 +80,8 @@ impl OrderWorkload {
     fn draw_command(&mut self) -> Command {
         if self.order_count > 0 && self.rng.chance(if self.is_trading { 0.3 } else { 0.5 }) {
             // Cancels one of the latest 200 orders, which may be open, filled or cancelled.
-            let back = 1 + self.rng.below(200.min(self.order_count));
-            return Command::Cancel { id: self.first_order_id + self.order_count - back };
+            let age = 1 + self.rng.below(200.min(self.order_count));
+            return Command::Cancel { id: self.first_order_id + self.order_count - age };
         }
         let id = self.first_order_id + self.order_count;
         self.order_count += 1;
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_accepts_only_its_expected_answer_and_only_once() {
+    fn an_answer_is_accepted_only_once_and_only_if_it_is_the_expected_report() {
         let mut workload = OrderWorkload::new(0, 1);
         for _ in 0..3 {
             workload.next_command();
@@ -142,19 +142,19 @@ mod tests {
     fn the_reports_to_a_client_do_not_depend_on_other_clients() {
         let mut workloads: Vec<OrderWorkload> =
             (0..3).map(|client| OrderWorkload::new(client, 7)).collect();
-        let mut all = OrderBook::new();
+        let mut shared_book = OrderBook::new();
         for turn in 0..6_000 {
             let workload = &mut workloads[turn % 3];
             let command = workload.next_command();
             let expected = workload.waiting.pop_back().map(|(report, _)| report);
             // `execute` uses only the field `book`. So a temporary workload can execute the command
             // in the book that has the orders of all clients.
-            let mut shared = OrderWorkload { book: all, ..OrderWorkload::new(0, 0) };
+            let mut shared = OrderWorkload { book: shared_book, ..OrderWorkload::new(0, 0) };
             let report = shared.execute(command);
-            all = shared.book;
+            shared_book = shared.book;
             assert_eq!(Some(report), expected);
         }
         // The shared book also contains orders of the other clients.
-        assert!(all.len() > workloads[0].book.len());
+        assert!(shared_book.len() > workloads[0].book.len());
     }
 }

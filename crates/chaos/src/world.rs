@@ -34,7 +34,7 @@ pub(crate) struct World {
     stop: Arc<AtomicBool>,
     /// The last known state of each member: see [`Nodes::status`].
     members: [Option<Status>; MEMBERS],
-    next_status: Nanos,
+    next_status_read: Nanos,
     leader: Option<usize>,
     /// How many times the leader changed.
     pub(crate) failovers: u64,
@@ -51,7 +51,7 @@ struct RunDirectories {
 }
 
 impl RunDirectories {
-    fn make(service: Service, keep: bool) -> Result<Self, String> {
+    fn create(service: Service, keep: bool) -> Result<Self, String> {
         let name = format!("coracle-chaos-{}-{}", std::process::id(), service.name());
         let memory = PathBuf::from("/dev/shm");
         let memory = if memory.is_dir() { memory } else { std::env::temp_dir() };
@@ -79,8 +79,8 @@ impl Drop for RunDirectories {
 }
 
 impl World {
-    /// Starts nodes and clients, and waits until all members are ready (see `is_in_service`) and a
-    /// client has got an answer.
+    /// Starts nodes and clients, and waits until all members are active (see `are_all_active`) and
+    /// a client has got an answer.
     ///
     /// # Errors
     /// The nodes or clients cannot be started, or get no correct answer in time.
@@ -91,7 +91,7 @@ impl World {
         keep: bool,
     ) -> Result<Self, String> {
         let stop = coracle::os::signal::termination().map_err(|error| error.to_string())?;
-        let directories = RunDirectories::make(service, keep)?;
+        let directories = RunDirectories::create(service, keep)?;
         let mut nodes = Nodes::new(
             (program, service),
             &network,
@@ -110,25 +110,25 @@ impl World {
             _directories: directories,
             stop,
             members: [None; MEMBERS],
-            next_status: clock::now().mono,
+            next_status_read: clock::now().mono,
             leader: None,
             failovers: 0,
             longest_recovery: Nanos(0),
         };
-        world.wait_for("all members to be in service", |world| world.is_in_service())?;
+        world.wait_for("all members to be active", |world| world.are_all_active())?;
         world.wait_for_answer()?;
         // The report leaves out the elections and the time without answers during the start.
-        (world.failovers, world.load.longest_silence) = (0, Nanos(0));
+        (world.failovers, world.load.longest_answer_gap) = (0, Nanos(0));
         Ok(world)
     }
 
-    /// Steps the clients for `span`, and checks meanwhile that the nodes run.
+    /// Steps the clients for `duration`, and checks meanwhile that the nodes run.
     ///
     /// # Errors
     /// An answer is wrong, a client failed, a node ended unexpectedly, or a signal has stopped the
     /// run.
-    pub(crate) fn run_for(&mut self, span: Nanos) -> Result<(), String> {
-        let end = clock::now().mono + span;
+    pub(crate) fn run_for(&mut self, duration: Nanos) -> Result<(), String> {
+        let end = clock::now().mono + duration;
         while clock::now().mono < end {
             self.step()?;
         }
@@ -138,14 +138,14 @@ impl World {
     fn step(&mut self) -> Result<(), String> {
         // Acquire: pairs with the store of the signal handler.
         if self.stop.load(Ordering::Acquire) {
-            return Err("stopped by a signal before the end".to_string());
+            return Err("the run was interrupted by a signal".to_string());
         }
         let now = clock::now();
         if !self.load.step(now)? {
             coracle::os::thread::sleep(IDLE_SLEEP);
         }
-        if now.mono >= self.next_status {
-            self.next_status = now.mono + STATUS_INTERVAL;
+        if now.mono >= self.next_status_read {
+            self.next_status_read = now.mono + STATUS_INTERVAL;
             self.nodes.check()?;
             self.members = std::array::from_fn(|id| self.nodes.status(id));
             // An isolated member may still have the role of leader after another one was elected,
@@ -166,10 +166,10 @@ impl World {
         self.leader
     }
 
-    /// Whether all members are ready: each has completed its election and runs its service, and one
-    /// of them is the leader.
-    fn is_in_service(&self) -> bool {
-        self.members.iter().all(|member| member.is_some_and(|it| it.is_in_service()))
+    /// Whether all members are active: each has completed its election and runs its service, and
+    /// one of them is the leader.
+    fn are_all_active(&self) -> bool {
+        self.members.iter().all(|member| member.is_some_and(|it| it.is_active()))
             && self.members.iter().flatten().any(Status::is_leading)
     }
 
@@ -179,7 +179,7 @@ impl World {
         let end = clock::now().mono + RECOVERY_MAX;
         while !condition(self) {
             // Restarts nodes that have ended because of an earlier fault.
-            self.nodes.start_missing()?;
+            self.nodes.start_stopped_nodes()?;
             self.step()?;
             if clock::now().mono > end {
                 let seconds = RECOVERY_MAX.as_millis() / 1000;
@@ -216,7 +216,7 @@ impl World {
         // A member that another fault has frozen cannot end.
         self.nodes.freeze(id, false)?;
         self.wait_for("a member to end after SIGTERM", |world| !world.nodes.is_terminating(id))?;
-        self.nodes.start_missing()
+        self.nodes.start_stopped_nodes()
     }
 
     /// Waits until a client gets an answer. Call this only while there is no fault.
@@ -234,9 +234,9 @@ impl World {
     /// the leader. Call this only while there is no fault.
     ///
     /// # Errors
-    /// The members are not ready in time, or an error of [`World::run_for`].
-    pub(crate) fn wait_until_in_service(&mut self) -> Result<(), String> {
-        self.wait_for("all members to be in service", Self::is_in_service)
+    /// The members are not active in time, or an error of [`World::run_for`].
+    pub(crate) fn wait_until_active(&mut self) -> Result<(), String> {
+        self.wait_for("all members to be active", Self::are_all_active)
     }
 
     /// Sends no more new messages, waits until all messages are answered and every member has
@@ -245,10 +245,10 @@ impl World {
     /// # Errors
     /// The wait takes too long, the states differ, a command was executed twice, or an error of
     /// [`World::run_for`].
-    pub(crate) fn settle(&mut self) -> Result<String, String> {
+    pub(crate) fn drain_and_verify(&mut self) -> Result<String, String> {
         self.load.is_sending = false;
         self.wait_for("the answers to all messages", |world| world.load.unanswered() == 0)?;
-        self.wait_until_in_service()?;
+        self.wait_until_active()?;
         let acknowledged = self.load.acknowledged;
         let have_executed_all = |world: &Self| {
             let first_position = world.members[0].map(|it| it.position);
@@ -256,7 +256,7 @@ impl World {
                 member.is_some_and(|it| u64::try_from(it.executed) == Ok(acknowledged))
                     && member.map(|it| it.position) == first_position
             };
-            world.is_in_service() && world.members.iter().all(is_up_to_date)
+            world.are_all_active() && world.members.iter().all(is_up_to_date)
         };
         self.wait_for("all members to execute all messages", have_executed_all)?;
         // Gives each service time to set all of its counters, which it sets one after the other.
@@ -282,7 +282,7 @@ impl World {
             self.nodes.fault_exits,
             self.failovers,
             self.load.sessions_lost(),
-            self.load.longest_silence.as_millis(),
+            self.load.longest_answer_gap.as_millis(),
             self.longest_recovery.as_millis(),
             first.position,
             first.hash.unwrap_or(0),

@@ -13,7 +13,7 @@ use crate::properties::{self, Properties};
 use crate::{Failure, output};
 
 /// How often to check whether a signal has asked the program to end, or the archive has failed.
-const INTERVAL: Nanos = Nanos::from_millis(20);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(20);
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -69,7 +69,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     coracle::os::systemd::notify("READY=1");
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && archive.is_running() {
-        coracle::os::thread::sleep(INTERVAL);
+        coracle::os::thread::sleep(POLL_INTERVAL);
     }
     archive.close()?;
     output::report(format_args!("archive closed"));

@@ -15,7 +15,7 @@ use crate::{Failure, output};
 
 /// How often to check whether the program has received a signal, or the driver or the archive has
 /// ended.
-const INTERVAL: Nanos = Nanos::from_millis(20);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(20);
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -97,7 +97,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     coracle::os::systemd::notify("READY=1");
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && driver.is_running() && archive.is_running() {
-        coracle::os::thread::sleep(INTERVAL);
+        coracle::os::thread::sleep(POLL_INTERVAL);
     }
     let archive_result = archive.close();
     // If the driver has failed, the archive fails too, so the error of the driver is returned

@@ -110,10 +110,12 @@ struct Settings {
     #[arg(long, value_name = "GIB", default_value_t = 0)]
     touch: u16,
     /// Override an option of all Coracle processes, except the client of `growth`.
-    #[arg(long = "coracle-option", alias = "ours", value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long = "coracle-option", alias = "ours", value_name = "NAME=VALUE")]
+    #[arg(value_parser = parse_option)]
     coracle_options: Vec<(String, String)>,
     /// Override an option of all Aeron processes.
-    #[arg(long = "aeron-option", alias = "theirs", value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long = "aeron-option", alias = "theirs", value_name = "NAME=VALUE")]
+    #[arg(value_parser = parse_option)]
     aeron_options: Vec<(String, String)>,
 }
 
@@ -129,7 +131,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Parses the value of `--coracle-option` or `--aeron-option`: NAME=VALUE.
-fn pair(text: &str) -> Result<(String, String), String> {
+fn parse_option(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_string(), value.to_string()))
 }
@@ -148,7 +150,7 @@ fn measure_cluster(arguments: &ClusterArguments) -> Result<(), Failure> {
     config.length = *length;
     config.shape = *shape;
     let length_text = length.map(|length| format!(", {length} B")).unwrap_or_default();
-    config.details = format!("{length_text}{shape}");
+    config.title_suffix = format!("{length_text}{shape}");
     if rates.is_empty() {
         run_cases(settings, cluster::cases(*length, shape), &config)
     } else {
@@ -176,23 +178,23 @@ fn prepare(settings: &Settings) -> Result<([WorkDirectory; 2], BenchConfig), Fai
     // Drivers keep their directories in shared memory, if the host has it.
     let memory = PathBuf::from("/dev/shm");
     let memory = if memory.is_dir() { memory } else { std::env::temp_dir() };
-    let memory = WorkDirectory::make(&memory)?;
-    let disk = WorkDirectory::make(&settings.disk)?;
+    let memory = WorkDirectory::create(&memory)?;
+    let disk = WorkDirectory::create(&settings.disk)?;
     let class_path = settings.aeron.as_deref();
     let config = BenchConfig {
         aeron: class_path.map(|jar| AeronRoles::prepare(jar, memory.path())).transpose()?,
         memory: memory.path().to_path_buf(),
         disk: disk.path().to_path_buf(),
         pairs: settings.pairs.max(1),
-        patience: Nanos::from_secs(i64::from(settings.patience)),
-        span: Nanos::from_secs(i64::from(settings.seconds.max(1))),
+        quiet_timeout: Nanos::from_secs(i64::from(settings.patience)),
+        duration: Nanos::from_secs(i64::from(settings.seconds.max(1))),
         warm_up: Nanos::from_secs(i64::from(settings.warm_up.max(1))),
-        touch: usize::from(settings.touch) << 30,
+        touch_bytes: usize::from(settings.touch) << 30,
         coracle_options: settings.coracle_options.clone(),
         aeron_options: settings.aeron_options.clone(),
         length: None,
         shape: ClusterShape::default(),
-        details: String::new(),
+        title_suffix: String::new(),
     };
     Ok(([memory, disk], config))
 }

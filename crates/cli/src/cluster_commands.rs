@@ -23,7 +23,7 @@ use coracle::runtime::config::Setting as _;
 use coracle::runtime::files::{FileLock, Files as _};
 use coracle::runtime::{Nanos, Now};
 
-use crate::member::{LIVENESS_MS, Member, MemberSelector};
+use crate::member::{LIVENESS_TIMEOUT_MS, Member, MemberSelector};
 use crate::output::Report;
 use crate::{Failure, control};
 
@@ -202,7 +202,7 @@ impl<'a> LockedMember<'a> {
             let text = format!(
                 "the member in {path} may be running: stop it first, or wait for {} s if it was \
                  killed",
-                LIVENESS_MS / 1000
+                LIVENESS_TIMEOUT_MS / 1000
             );
             return Err(text.into());
         }

@@ -10,7 +10,7 @@ use crate::member::{Member, MemberSelector};
 use crate::{Failure, describe, output};
 
 /// How often to check whether the request is done.
-const INTERVAL: Nanos = Nanos::from_millis(10);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -106,7 +106,7 @@ pub(crate) fn execute(arguments: &Arguments, request: Toggle) -> Result<String, 
             )
             .into());
         }
-        os::thread::sleep(INTERVAL);
+        os::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -141,7 +141,7 @@ fn outcome(control: &ClusterControl, request: Toggle, before: SnapshotCounters) 
             Outcome::Done("the cluster is suspended".to_string())
         }
         Toggle::Resume if is_neutral && is_active => {
-            Outcome::Done("the cluster is in service".to_string())
+            Outcome::Done("the cluster is active".to_string())
         }
         Toggle::Snapshot if is_neutral && is_active => snapshot_outcome(control, before),
         // A leader that executes `shutdown` or `abort` ends without resetting the toggle. If the

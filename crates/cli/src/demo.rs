@@ -26,13 +26,13 @@ use clap::value_parser;
 use crate::Failure;
 use crate::orders::source::{self, Generator, Request};
 use pacer::Pacer;
-use report::STREAM_MIN;
+use report::SEND_DURATION_MIN;
 use runner::{Demo, Input};
 
 /// Generated orders and cancels per second, by default.
-const RATE: u64 = 4_000;
+const DEFAULT_RATE: u64 = 4_000;
 /// For how many seconds orders are sent, by default.
-const DURATION: u64 = 12;
+const DEFAULT_DURATION: u64 = 12;
 /// Allowed durations in seconds. Less than 8 s is too short for all stages of the demo.
 const DURATIONS: RangeInclusive<u64> = 8..=86_400;
 /// Minimum number of orders and cancels, so that every stage of the demo has enough of them.
@@ -66,12 +66,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn input(arguments: &Arguments) -> Result<Input, Failure> {
     let Some(file) = &arguments.orders else {
-        let rate = arguments.rate.unwrap_or(RATE);
-        let total = rate * arguments.duration.unwrap_or(DURATION);
+        let rate = arguments.rate.unwrap_or(DEFAULT_RATE);
+        let total = rate * arguments.duration.unwrap_or(DEFAULT_DURATION);
         let count = usize::try_from(total)?;
         let requests: Box<dyn Iterator<Item = Request>> =
             Box::new(Generator::new(arguments.seed).take(count));
-        return Ok(Input { requests, pacer: pacer(total, rate)?, reported: None });
+        return Ok(Input { requests, pacer: pacer(total, rate)?, trades_in_file: None });
     };
     let orders = source::read(file)?;
     let total = orders.requests.len() as u64;
@@ -81,11 +81,11 @@ fn input(arguments: &Arguments) -> Result<Input, Failure> {
             return Err("with --orders, give --rate or --duration, not both".into());
         }
         // Rounded down, so that sending takes at least this duration.
-        (None, duration) => (total / duration.unwrap_or(DURATION)).max(1),
+        (None, duration) => (total / duration.unwrap_or(DEFAULT_DURATION)).max(1),
     };
-    let reported = Some((orders.trades_reported, orders.volume_reported));
+    let trades_in_file = Some((orders.trades_reported, orders.volume_reported));
     let requests = Box::new(orders.requests.into_iter());
-    Ok(Input { requests, pacer: pacer(total, rate)?, reported })
+    Ok(Input { requests, pacer: pacer(total, rate)?, trades_in_file })
 }
 
 /// Schedules `total` requests. Refuses schedules that are too short for the demo.
@@ -97,7 +97,7 @@ fn pacer(total: u64, rate: u64) -> Result<Pacer, Failure> {
         )
         .into());
     }
-    if pacer.span() < STREAM_MIN {
+    if pacer.span() < SEND_DURATION_MIN {
         let millis = pacer.span().as_millis();
         return Err(format!(
             "{total} orders and cancels at {rate} per second take {millis} ms: lower --rate, so \
@@ -122,7 +122,7 @@ mod tests {
         let input = input(&arguments(None, Some(500), Some(9))).unwrap();
         assert_eq!((input.pacer.total(), input.pacer.span()), (4_500, Nanos::from_secs(9)));
         assert_eq!(input.requests.count(), 4_500);
-        assert_eq!(input.reported, None);
+        assert_eq!(input.trades_in_file, None);
     }
 
     #[test]
@@ -137,7 +137,7 @@ mod tests {
         };
         assert_eq!(span(Some(200), None), Ok(Nanos::from_secs(10)));
         assert!(span(None, Some(11)).unwrap() >= Nanos::from_secs(11));
-        assert!(span(None, None).unwrap() >= Nanos::from_secs(DURATION.cast_signed()));
+        assert!(span(None, None).unwrap() >= Nanos::from_secs(DEFAULT_DURATION.cast_signed()));
         let short = span(Some(2_000), None).unwrap_err();
         assert!(short.starts_with("2000 orders and cancels at 2000 per second take 1000 ms: "));
         assert!(span(Some(200), Some(10)).is_err());

@@ -275,22 +275,22 @@ pub(crate) enum Slot<'a> {
 /// All slots of a `recording.log`, in file order.
 pub(crate) fn slots(bytes: &[u8]) -> impl Iterator<Item = Slot<'_>> {
     let mut reader = Reader::new(bytes);
-    let mut is_over = false;
+    let mut is_finished = false;
     std::iter::from_fn(move || {
-        if is_over || reader.rest().is_empty() {
+        if is_finished || reader.rest().is_empty() {
             return None;
         }
         let head = &reader.rest()[..reader.rest().len().min(ENTRY_ALIGNMENT)];
         // A complete entry is not all zeros, because it has a time stamp.
         if head.iter().all(|&byte| byte == 0) {
-            is_over = true;
+            is_finished = true;
             return Some(Slot::Torn);
         }
         Some(match Entry::read(&mut reader) {
             Ok(Some(entry)) => Slot::Entry(entry),
             Ok(None) => Slot::Removed,
             Err(error) => {
-                is_over = true;
+                is_finished = true;
                 Slot::Corrupt(error.to_string())
             }
         })

@@ -14,7 +14,7 @@ use coracle::{NodeConfiguration, NodeOptions};
 use serde_json::json;
 
 use crate::Failure;
-use crate::output::{No, Report, printable};
+use crate::output::{NegativeResult, Report, printable};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -61,7 +61,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         report.end_list("")
     })?;
     let has_failure = checks.iter().any(|(_, verdict)| matches!(verdict, Verdict::Failure(_)));
-    if has_failure { Err(No.into()) } else { Ok(()) }
+    if has_failure { Err(NegativeResult.into()) } else { Ok(()) }
 }
 
 /// The subject and the verdict of each check.

@@ -13,7 +13,7 @@ use crate::properties::{self, Properties};
 use crate::{Failure, output};
 
 /// How often to check whether the program has received a signal, or the driver has ended.
-const INTERVAL: Nanos = Nanos::from_millis(20);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(20);
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -48,7 +48,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     coracle::os::systemd::notify("READY=1");
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && driver.is_running() {
-        coracle::os::thread::sleep(INTERVAL);
+        coracle::os::thread::sleep(POLL_INTERVAL);
     }
     driver.close()?;
     output::report(format_args!("driver closed"));

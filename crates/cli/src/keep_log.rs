@@ -34,19 +34,22 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let stored = MembershipFile::new(&files, directory).read()?;
     let stored = stored.ok_or("membership.dat is missing or corrupt: start the member once")?;
-    let has_loss = has_truncated_loss(&files, directory)?;
+    let has_loss = has_lost_log_tail(&files, directory)?;
     output::report(format_args!("{}", log_end::describe(&member).trim_end()));
     if has_loss {
         output::report(format_args!(
             "A part of this log was corrupt and is lost. Another member may have that part: keep\n\
-             the log with the newest term, and among equals the one that ends last."
+             the log with the newest term, and for equal terms the one that ends last."
         ));
     }
-    output::report(format_args!("{}", losses(directory, mark.member_id, &stored.known)));
+    output::report(format_args!(
+        "{}",
+        describe_possible_loss(directory, mark.member_id, &stored.known)
+    ));
     if !arguments.accept_loss {
         return Err("nothing was changed: repeat the command with --accept-loss".into());
     }
-    keep(&files, directory, MemberId(mark.member_id))?;
+    keep_only_this_member(&files, directory, MemberId(mark.member_id))?;
     output::report(format_args!("done: start this member, and all others with empty directories"));
     Ok(())
 }
@@ -54,8 +57,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 /// Changes the stored membership so that it contains only this member. If the member has lost a
 /// part of its log, also removes the record of that loss. Otherwise the member would wait for a
 /// leader that has the lost part.
-fn keep(files: &Arc<dyn Files>, directory: &Path, member: MemberId) -> Result<(), Failure> {
-    let has_loss = has_truncated_loss(files, directory)?;
+fn keep_only_this_member(
+    files: &Arc<dyn Files>,
+    directory: &Path,
+    member: MemberId,
+) -> Result<(), Failure> {
+    let has_loss = has_lost_log_tail(files, directory)?;
     keep_log(files, directory, member)?;
     // The record of the loss is removed last, because it keeps the member from voting. If the
     // record were removed first and this command then failed, the member could vote in its old
@@ -72,7 +79,7 @@ fn keep(files: &Arc<dyn Files>, directory: &Path, member: MemberId) -> Result<()
 /// # Errors
 /// An I/O error, or the log is not truncated at the lost part yet. Until the log is truncated, its
 /// end cannot be compared with the ends of other members' logs.
-fn has_truncated_loss(files: &Arc<dyn Files>, directory: &Path) -> Result<bool, Failure> {
+fn has_lost_log_tail(files: &Arc<dyn Files>, directory: &Path) -> Result<bool, Failure> {
     // If the file is corrupt, `read` returns its argument as the leadership term of the loss. Any
     // value will do, because this function does not use the term.
     let loss = LossFile::new(files, directory).read(LeadershipTermId::NONE)?;
@@ -87,9 +94,9 @@ fn has_truncated_loss(files: &Arc<dyn Files>, directory: &Path) -> Result<bool, 
 
 /// Describes what the cluster may lose. `own_id` is the member whose log is kept. `known` has the
 /// memberships that may be in force, as far as this member knows.
-fn losses(directory: &Path, own_id: i32, known: &KnownMemberships) -> String {
-    let seats = known.settled.iter().chain(&known.proposed).flat_map(|it| &it.seats);
-    let mut others: Vec<i32> = seats.map(|seat| seat.member.0).filter(|&id| id != own_id).collect();
+fn describe_possible_loss(directory: &Path, own_id: i32, known: &KnownMemberships) -> String {
+    let members = known.settled.iter().chain(&known.proposed).flat_map(|it| &it.seats);
+    let mut others: Vec<i32> = members.map(|it| it.member.0).filter(|&id| id != own_id).collect();
     others.sort_unstable();
     others.dedup();
     let others: Vec<String> = others.iter().map(ToString::to_string).collect();
@@ -126,11 +133,11 @@ mod tests {
         let loss_file = LossFile::new(&files, &directory);
         let (term, acknowledged) = (LeadershipTermId(2), Position(640));
         loss_file.store(&Loss { cut: Some(Position(64)), term, acknowledged }).unwrap();
-        assert!(keep(&files, &directory, member).is_err());
+        assert!(keep_only_this_member(&files, &directory, member).is_err());
         let stored = || MembershipFile::new(&files, &directory).read().unwrap().unwrap().known;
         assert_eq!(stored(), KnownMemberships::default());
         loss_file.store(&Loss { cut: None, term, acknowledged }).unwrap();
-        keep(&files, &directory, member).unwrap();
+        keep_only_this_member(&files, &directory, member).unwrap();
         assert_eq!(stored(), KnownMemberships::alone(member, incarnation));
         assert_eq!(loss_file.read(term).unwrap(), None);
         std::fs::remove_dir_all(&directory).unwrap();

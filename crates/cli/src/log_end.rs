@@ -102,7 +102,7 @@ fn recording(bytes: &[u8], id: i64) -> Result<Option<Recording>, String> {
     {
         if frame.descriptor.recording_id == id {
             if frame.state != RecordingState::Valid {
-                return Err(format!("recording {id} is deleted or out of service"));
+                return Err(format!("recording {id} is deleted or marked invalid"));
             }
             let recording = Recording::from(frame.descriptor);
             let (term, segment) = (recording.term_buffer_length, recording.segment_file_length);

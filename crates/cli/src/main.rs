@@ -121,13 +121,13 @@ impl Directory {
     }
 }
 
-/// Why a command failed. `main` prints it to standard error, except [`output::Closed`] and
-/// [`output::No`].
+/// Why a command failed. `main` prints it to standard error, except [`output::StdoutClosed`] and
+/// [`output::NegativeResult`].
 type Failure = Box<dyn std::error::Error>;
 
 fn main() -> ExitCode {
     let command = Arguments::parse().command;
-    // Scripts use these commands. Their exit code is 1 if the answer is no, and 2 after an error.
+    // Scripts use these commands. Their exit code is 1 for a negative result, and 2 after an error.
     let is_for_scripts =
         matches!(command, Command::Cluster(_) | Command::Recordings(_) | Command::Replay(_));
     let result = match command {
@@ -163,9 +163,9 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         // The program that reads the output, such as `head`, has ended.
-        Err(failure) if failure.is::<output::Closed>() => ExitCode::SUCCESS,
-        // The command has already printed that the answer is no.
-        Err(failure) if failure.is::<output::No>() => ExitCode::FAILURE,
+        Err(failure) if failure.is::<output::StdoutClosed>() => ExitCode::SUCCESS,
+        // The command has already printed its negative result.
+        Err(failure) if failure.is::<output::NegativeResult>() => ExitCode::FAILURE,
         Err(failure) => {
             output::report_error(format_args!("{failure}"));
             if is_for_scripts { ExitCode::from(2) } else { ExitCode::FAILURE }

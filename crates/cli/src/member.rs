@@ -20,7 +20,7 @@ use coracle::wire::message::Message as _;
 use crate::Failure;
 
 /// A member or archive whose last heartbeat is older than this, in milliseconds, counts as dead.
-pub(crate) const LIVENESS_MS: i64 = 10_000;
+pub(crate) const LIVENESS_TIMEOUT_MS: i64 = 10_000;
 
 /// Selects a member by the path of its files.
 #[derive(clap::Args)]
@@ -78,7 +78,7 @@ impl Member {
             return false;
         };
         let lock = directory.join(LOCK_FILE_NAME);
-        !mark.is_active(now) || has_released(&lock, mark.process_id, mark.start_ms)
+        !mark.is_active(now) || has_released_lock(&lock, mark.process_id, mark.start_ms)
     }
 
     /// The mark files of the consensus module and of the services.
@@ -102,7 +102,7 @@ impl Member {
 impl Mark {
     /// Whether the member's last heartbeat is recent.
     pub(crate) fn is_active(&self, now: Now) -> bool {
-        self.activity_ms != -1 && now.epoch_millis() - self.activity_ms < LIVENESS_MS
+        self.activity_ms != -1 && now.epoch_millis() - self.activity_ms < LIVENESS_TIMEOUT_MS
     }
 }
 
@@ -194,7 +194,7 @@ fn read_mark(cluster: &Path) -> Result<Mark, Failure> {
 /// Whether the process with this id and start time held the lock, and has released it. A member of
 /// Coracle holds the lock as long as its process lives. A member of Aeron takes no lock, but may
 /// run in a directory that has the lock file of an earlier member of Coracle.
-fn has_released(lock: &Path, process_id: i64, start_ms: i64) -> bool {
+fn has_released_lock(lock: &Path, process_id: i64, start_ms: i64) -> bool {
     let is_owner = |owners: LockOwners| process_id < 0 || owners.includes(process_id, start_ms);
     read_only::is_unlocked(lock) && LockOwners::read(&OsFiles, lock).map_or(true, is_owner)
 }
@@ -204,15 +204,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_free_lock_shows_the_end_only_of_a_process_that_had_it() {
+    fn a_free_lock_counts_as_released_only_by_its_last_owner() {
         let path = std::env::temp_dir().join(format!("coracle-lock-{}", std::process::id()));
         let now = coracle::os::clock::now();
         let lock = OsFiles.lock(&path).unwrap().unwrap();
         LockOwners::replace(&OsFiles, &*lock, &path, 700, now).unwrap();
-        assert!(!has_released(&path, 700, now.epoch_millis()));
+        assert!(!has_released_lock(&path, 700, now.epoch_millis()));
         drop(lock);
-        assert!(has_released(&path, 700, now.epoch_millis()));
-        assert!(!has_released(&path, 800, now.epoch_millis() + 5_000));
+        assert!(has_released_lock(&path, 700, now.epoch_millis()));
+        assert!(!has_released_lock(&path, 800, now.epoch_millis() + 5_000));
         std::fs::remove_file(&path).unwrap();
     }
 }

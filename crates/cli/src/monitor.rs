@@ -10,7 +10,7 @@ use coracle::runtime::Nanos;
 use crate::{Failure, output};
 
 /// How often to check whether the program has received a signal.
-const INTERVAL: Nanos = Nanos::from_millis(100);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(100);
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -41,11 +41,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let status = observer.status(os::clock::now());
     if let Some(problem) = status.problem.filter(|_| !status.is_healthy) {
-        output::report(format_args!("waiting for it to run: {}", output::printable(&problem)));
+        output::report(format_args!(
+            "waiting for the monitored process: {}",
+            output::printable(&problem)
+        ));
     }
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) {
-        os::thread::sleep(INTERVAL);
+        os::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

@@ -47,7 +47,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (name, source) = (package_name(directory)?, source(arguments)?);
     let shown = directory.display();
     fs::create_dir(directory).map_err(|error| format!("cannot create {shown}: {error}"))?;
-    if let Err(cause) = fill(arguments, name, &source) {
+    if let Err(cause) = write_project(arguments, name, &source) {
         // An incomplete project would be in the way of the next attempt.
         let _ = fs::remove_dir_all(directory);
         return Err(cause.into());
@@ -61,7 +61,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Writes all files into the new, empty directory of the project.
-fn fill(arguments: &Arguments, name: &str, source: &str) -> Result<(), String> {
+fn write_project(arguments: &Arguments, name: &str, source: &str) -> Result<(), String> {
     let directory = &arguments.directory;
     let patches = arguments.packages.as_ref().map(|it| packages::unpack(it, directory));
     let patches = patches.transpose()?.unwrap_or_default();
@@ -103,7 +103,7 @@ fn source(arguments: &Arguments) -> Result<String, Failure> {
         Some(_) => {
             format!("--path: expected Coracle's repository: {}: {error}", manifest.display())
         }
-        None => "say where Coracle's source is, with --git, --path or --packages".to_string(),
+        None => "Coracle's source was not found: give --git, --path or --packages".to_string(),
     })?;
     path.pop();
     Ok(format!("path = {}", serde_json::to_string(&path)?))

@@ -181,14 +181,14 @@ fn configure(arguments: &Arguments) -> Result<NodeConfiguration, Failure> {
         .extend(arguments.standby_of.iter().map(|it| format!("coracle.standby.of={it}")));
     let is_toml =
         |path: &PathBuf| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"));
-    let (mut in_toml, property_files): (Vec<_>, _) = sources.files.drain(..).partition(is_toml);
+    let (mut toml_files, property_files): (Vec<_>, _) = sources.files.drain(..).partition(is_toml);
     sources.files = property_files;
-    in_toml.extend(arguments.config.clone());
-    if let [first, second, ..] = &in_toml[..] {
+    toml_files.extend(arguments.config.clone());
+    if let [first, second, ..] = &toml_files[..] {
         let (first, second) = (first.display(), second.display());
         return Err(format!("{first} and {second}: expected only one configuration file").into());
     }
-    Ok(NodeConfiguration::read(in_toml.pop().as_deref(), flags(arguments), &sources)?)
+    Ok(NodeConfiguration::read(toml_files.pop().as_deref(), flags(arguments), &sources)?)
 }
 
 fn flags(arguments: &Arguments) -> NodeOptions {
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_runs_the_default_service_several_or_none() {
+    fn the_service_flag_selects_one_several_or_no_services() {
         let names = |line: &[&str]| describe(&flags(&parse(line)).service_names());
         assert_eq!(names(&[]), "echo");
         assert_eq!(names(&["--service=order-book"]), "order-book");

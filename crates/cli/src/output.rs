@@ -11,33 +11,33 @@ use crate::Failure;
 
 /// The reader has closed standard output. The command then ends early, with exit code 0.
 #[derive(Debug)]
-pub(crate) struct Closed;
+pub(crate) struct StdoutClosed;
 
-impl fmt::Display for Closed {
+impl fmt::Display for StdoutClosed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("standard output is closed")
     }
 }
 
-impl std::error::Error for Closed {}
+impl std::error::Error for StdoutClosed {}
 
-/// The command has answered no, for example that a recording is corrupt. It has already printed the
-/// answer. The program ends with exit code 1.
+/// The command has run, but its result is negative: for example, a recording is corrupt. The
+/// command has already printed the result. The program ends with exit code 1.
 #[derive(Debug)]
-pub(crate) struct No;
+pub(crate) struct NegativeResult;
 
-impl fmt::Display for No {
+impl fmt::Display for NegativeResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the answer is no")
+        f.write_str("the result is negative")
     }
 }
 
-impl std::error::Error for No {}
+impl std::error::Error for NegativeResult {}
 
 /// Writes the result of a command.
 ///
 /// # Errors
-/// [`Closed`], or an error of the system, such as a full disk.
+/// [`StdoutClosed`], or an error of the system, such as a full disk.
 pub(crate) fn print(text: fmt::Arguments<'_>) -> Result<(), Failure> {
     let mut output = io::stdout().lock();
     output.write_fmt(text).and_then(|()| output.flush()).map_err(failure)
@@ -46,7 +46,7 @@ pub(crate) fn print(text: fmt::Arguments<'_>) -> Result<(), Failure> {
 /// Converts an error of standard output.
 fn failure(error: io::Error) -> Failure {
     match error.kind() {
-        io::ErrorKind::BrokenPipe => Closed.into(),
+        io::ErrorKind::BrokenPipe => StdoutClosed.into(),
         _ => format!("standard output: {error}").into(),
     }
 }
@@ -79,12 +79,12 @@ impl<'a> Report<'a> {
 
     /// Writes a whole result. `json` is an object.
     pub(crate) fn write(&mut self, json: &Value, text: &str) -> Result<(), Failure> {
-        if self.is_json { self.put(format_args!("{json}\n")) } else { self.text(text) }
+        if self.is_json { self.write_raw(format_args!("{json}\n")) } else { self.text(text) }
     }
 
     /// Writes a line of text. Does nothing if the result is written as JSON.
     pub(crate) fn text(&mut self, text: &str) -> Result<(), Failure> {
-        if self.is_json { Ok(()) } else { self.put(format_args!("{text}\n")) }
+        if self.is_json { Ok(()) } else { self.write_raw(format_args!("{text}\n")) }
     }
 
     /// Begins a result with a list called `name`. `json` is an object with the other fields of the
@@ -95,9 +95,9 @@ impl<'a> Report<'a> {
             return Ok(());
         }
         let json = json.to_string();
-        let members = json.strip_suffix('}').unwrap_or(&json);
-        let comma = if members == "{" { "" } else { "," };
-        self.put(format_args!("{members}{comma}\"{name}\":["))
+        let fields = json.strip_suffix('}').unwrap_or(&json);
+        let comma = if fields == "{" { "" } else { "," };
+        self.write_raw(format_args!("{fields}{comma}\"{name}\":["))
     }
 
     /// Adds an item to the list. Calls `json` if the result is written as JSON, otherwise `text`.
@@ -109,7 +109,7 @@ impl<'a> Report<'a> {
         let comma = if self.item_count == 0 { "" } else { "," };
         self.item_count += 1;
         if self.is_json {
-            self.put(format_args!("{comma}\n{}", json()))
+            self.write_raw(format_args!("{comma}\n{}", json()))
         } else {
             self.text(&text())
         }
@@ -118,12 +118,12 @@ impl<'a> Report<'a> {
     /// Ends the list and the result. `summary` is only written as text.
     pub(crate) fn end_list(&mut self, summary: &str) -> Result<(), Failure> {
         if self.is_json {
-            return self.put(format_args!("\n]}}\n"));
+            return self.write_raw(format_args!("\n]}}\n"));
         }
         if summary.is_empty() { Ok(()) } else { self.text(summary) }
     }
 
-    fn put(&mut self, text: fmt::Arguments<'_>) -> Result<(), Failure> {
+    fn write_raw(&mut self, text: fmt::Arguments<'_>) -> Result<(), Failure> {
         self.target.write_fmt(text).map_err(failure)
     }
 }

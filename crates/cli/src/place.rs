@@ -49,9 +49,9 @@ impl PlaceSelector {
 /// # Errors
 /// The member does not run, or is in an election.
 pub(crate) fn check_member(status: &Status) -> Result<(), Failure> {
-    let is_in_service = status.consensus().is_some_and(|it| it.phase == Phase::InService);
+    let is_active = status.consensus().is_some_and(|it| it.phase == Phase::InService);
     match &status.problem {
-        Some(problem) if status.member.is_some() && !is_in_service => {
+        Some(problem) if status.member.is_some() && !is_active => {
             Err(format!("not ready: {}", output::printable(problem)).into())
         }
         _ => Ok(()),

@@ -30,7 +30,7 @@ use coracle::wire::archive::mark::{
 use coracle::wire::message::Message as _;
 
 use crate::Failure;
-use crate::member::{LIVENESS_MS, linked_directory};
+use crate::member::{LIVENESS_TIMEOUT_MS, linked_directory};
 use crate::output::Report;
 
 pub(crate) use listing::{add_driver_errors, add_error};
@@ -275,7 +275,7 @@ impl ArchiveSelector {
             let text = format!(
                 "the archive in {path} may be running: stop it first, or wait for {} s if it was \
                  killed",
-                LIVENESS_MS / 1000
+                LIVENESS_TIMEOUT_MS / 1000
             );
             return Err(text.into());
         }
@@ -323,7 +323,8 @@ impl Mark {
     /// Whether the archive's last heartbeat is recent. A time in the future counts as recent: an
     /// archive writes such a time while it takes over the directory from an earlier one.
     const fn is_active(&self, now: Now) -> bool {
-        self.activity_ms != -1 && now.epoch_millis().saturating_sub(self.activity_ms) < LIVENESS_MS
+        self.activity_ms != -1
+            && now.epoch_millis().saturating_sub(self.activity_ms) < LIVENESS_TIMEOUT_MS
     }
 }
 

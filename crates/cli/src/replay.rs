@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use coracle::replay::EventText;
 
 use crate::Failure;
-use crate::output::{self, No, printable};
+use crate::output::{self, NegativeResult, printable};
 use pass::{Build, Pass};
 use source::{Origin, Source};
 
@@ -60,7 +60,7 @@ pub(crate) struct Arguments {
 }
 
 /// # Errors
-/// [`No`] if the service fails, or the two builds differ.
+/// [`NegativeResult`] if the service fails, or the two builds differ.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let source = Source::open(arguments)?;
     let build = match (&arguments.program, &arguments.service) {
@@ -100,7 +100,7 @@ fn show(source: &Source, build: Build, arguments: &Arguments) -> Result<(), Fail
     }
     if has_failed {
         output::print(format_args!("the service has failed at this event\n"))?;
-        return Err(No.into());
+        return Err(NegativeResult.into());
     }
     let state = pass.state(0)?;
     let (count, position) = (pass.count(), pass.position());

@@ -183,7 +183,7 @@ fn a_driver_starts_with_files_for_low_latency_and_for_many_streams() {
 }
 
 #[test]
-fn a_driver_with_a_file_for_artificial_loss_names_its_own_option() {
+fn a_driver_given_aerons_loss_options_names_the_coracle_option() {
     let base = directory("loss", LOSS);
     let driver = Program::start(&base, &["driver", "--strict", "all.properties"], &[]);
     let warning = "warning: all.properties:1: aeron.debug.receive.data.loss.rate has no effect in \
@@ -284,7 +284,7 @@ fn a_node_without_a_service_starts_with_each_kind_of_file_for_drivers_and_archiv
 }
 
 #[test]
-fn an_option_on_the_command_line_overrides_the_variable_with_the_directory() {
+fn a_directory_on_the_command_line_overrides_the_environment_variable() {
     for program in ["driver", "archive", "archiving-driver"] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_coracle"));
         command.args([program, "--print-configuration"]).env("AERON_DIR", "/from/variable");

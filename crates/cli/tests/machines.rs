@@ -163,7 +163,7 @@ fn one_command_replaces_a_machine_by_one_with_another_address() {
 }
 
 #[test]
-fn a_standby_follows_its_cluster_and_is_promoted_once_that_is_lost() {
+fn a_standby_follows_its_cluster_and_is_promoted_after_the_cluster_is_lost() {
     let mut machines = Machines::new(24_300);
     machines.start(1, &[1], "");
     machines.echo(1);
@@ -203,7 +203,7 @@ fn a_standby_is_promoted_to_the_place_of_a_lost_member() {
 }
 
 #[test]
-fn a_copy_begins_no_second_cluster_without_the_checks_of_a_promotion() {
+fn a_copy_cannot_start_a_second_cluster_without_a_promotion() {
     let (mut machines, old) = (Machines::new(24_650), [1, 2, 3]);
     for number in old {
         machines.start(number, &old, "");

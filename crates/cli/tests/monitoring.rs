@@ -249,7 +249,7 @@ fn a_driver_alone_is_ready_and_reports_its_losses() {
 }
 
 #[test]
-fn a_port_that_is_in_use_is_named() {
+fn the_error_names_a_port_that_is_in_use() {
     let host = Host::new("ports");
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();

@@ -94,7 +94,7 @@ fn invalid_arguments_create_nothing_and_an_existing_project_is_kept() {
 }
 
 #[test]
-fn a_project_from_packages_has_the_needed_ones_and_needs_no_registry_for_them() {
+fn a_project_from_packages_vendors_the_crates_that_it_needs() {
     let directory = Directory::new("packages");
     let table = |kind: &str, name: &str| {
         format!("\n[{kind}.{name}]\nversion = \"{VERSION}\"\npackage = \"coracle-{name}\"\n")

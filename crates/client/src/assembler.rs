@@ -55,7 +55,7 @@ impl FragmentAssembler {
         if fragment.is_whole() {
             return on_message(fragment);
         }
-        self.find_or_create(fragment.session_id()).on_part(fragment, on_message)
+        self.find_or_create(fragment.session_id()).on_partial_fragment(fragment, on_message)
     }
 
     /// Drops the buffer of a session, with any incomplete message.
@@ -122,13 +122,13 @@ impl ImageAssembler {
         if fragment.is_whole() {
             return on_message(fragment);
         }
-        self.on_part(fragment, on_message)
+        self.on_partial_fragment(fragment, on_message)
     }
 
     /// Adds a fragment that is not a whole message.
     #[cold]
     #[inline(never)]
-    fn on_part(
+    fn on_partial_fragment(
         &mut self,
         fragment: Fragment<'_>,
         on_message: impl FnOnce(Fragment<'_>) -> Action,
@@ -304,7 +304,7 @@ mod tests {
     fn an_aborted_last_fragment_can_be_added_again() {
         let mut assembler = FragmentAssembler::new();
         let end = fragment(A, END, 64, b"2");
-        let never = |_: Fragment<'_>| unreachable!("not complete");
+        let never = |_: Fragment<'_>| unreachable!("the message is not complete");
         assembler.on_fragment_controlled(fragment(A, BEGIN, 0, b"1"), never);
         for answer in [Action::Abort, Action::Abort, Action::Commit] {
             let action = assembler.on_fragment_controlled(end, |message| {
@@ -319,7 +319,7 @@ mod tests {
     #[test]
     fn removing_a_session_drops_its_incomplete_message() {
         let mut assembler = FragmentAssembler::new();
-        let never = |_: Fragment<'_>| unreachable!("not complete");
+        let never = |_: Fragment<'_>| unreachable!("the message is not complete");
         assembler.on_fragment(fragment(A, BEGIN, 0, b"1"), never);
         assembler.remove(A);
         assembler.on_fragment(fragment(A, END, 64, b"2"), never);

@@ -36,7 +36,7 @@ pub(crate) struct Conductor {
     config: Config,
     inbox: Receiver<Request>,
     /// Commands that are not written to the driver's ring buffer yet, the oldest first.
-    stash: VecDeque<EncodedCommand>,
+    unsent: VecDeque<EncodedCommand>,
     /// Reads the driver's broadcast.
     receiver: BroadcastReceiver,
     registry: Registry,
@@ -66,7 +66,7 @@ impl Conductor {
             driver: LivenessTracker::new(),
             registry: Registry::new(handle, logs, config.driver_timeout),
             inbox,
-            stash: VecDeque::new(),
+            unsent: VecDeque::new(),
             receiver,
             random: ports.rng("client session ids"),
             last_pass: now.mono,
@@ -98,7 +98,7 @@ impl Conductor {
         done += self.receive()?;
         // An answer may name a resource that came too late or cannot be used. The command that
         // removes such a resource is sent in the same pass.
-        done += self.registry.drain_removals(&mut self.stash);
+        done += self.registry.drain_removals(&mut self.unsent);
         done += self.send();
         done += self.registry.time_out(now);
         if now.mono >= self.next_check {
@@ -125,7 +125,7 @@ impl Conductor {
         self.handle().shared().is_closed.store(true, Ordering::Release);
         self.registry.end(&error);
         close_inbox(&mut self.inbox, &error);
-        self.stash.clear();
+        self.unsent.clear();
         self.ended = Some(error);
     }
 
@@ -167,7 +167,7 @@ impl Conductor {
             return;
         }
         self.registry.before_command(&tracked.message);
-        self.stash.push_back(tracked.message);
+        self.unsent.push_back(tracked.message);
         self.registry.expect(tracked.id, tracked.expected, now);
     }
 
@@ -184,7 +184,7 @@ impl Conductor {
             return;
         }
         let message = self.encode_removal(id, resource, revoke);
-        self.stash.push_back(message);
+        self.unsent.push_back(message);
     }
 
     fn encode_removal(
@@ -201,14 +201,14 @@ impl Conductor {
         EncodedCommand::new(&Command { client_id, correlation_id: id, request })
     }
 
-    /// Sends stashed commands until the ring buffer is full. Returns how many were sent.
+    /// Sends queued commands until the ring buffer is full. Returns how many were sent.
     fn send(&mut self) -> usize {
         let mut count = 0;
-        while let Some(message) = self.stash.front() {
+        while let Some(message) = self.unsent.front() {
             if !self.registry.handle().shared().cnc.offer(message) {
                 break;
             }
-            self.stash.pop_front();
+            self.unsent.pop_front();
             count += 1;
         }
         count

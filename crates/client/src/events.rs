@@ -116,6 +116,6 @@ mod tests {
         let mut polled = Vec::new();
         assert_eq!(events.poll(|event| polled.push(event)), EVENTS_MAX);
         assert_eq!((events.lost(), &polled[0]), (3, &event(3)));
-        assert_eq!(events.poll(|_| unreachable!("polled all")), 0);
+        assert_eq!(events.poll(|_| unreachable!("all events were polled before")), 0);
     }
 }

@@ -203,7 +203,7 @@ impl Handle {
     /// same channel and stream, both share one log.
     pub fn add_publication(&self, channel: &str, stream_id: StreamId) -> Pending<Publication> {
         let request = DriverRequest::AddPublication { stream_id, channel };
-        self.ask(request, checked_channel(channel), |reply| ExpectedAnswer::Publication {
+        self.send_request(request, check_channel(channel), |reply| ExpectedAnswer::Publication {
             channel: channel.to_string(),
             stream_id,
             reply,
@@ -217,10 +217,8 @@ impl Handle {
         stream_id: StreamId,
     ) -> Pending<ExclusivePublication> {
         let request = DriverRequest::AddExclusivePublication { stream_id, channel };
-        self.ask(request, checked_channel(channel), |reply| ExpectedAnswer::ExclusivePublication {
-            channel: channel.to_string(),
-            stream_id,
-            reply,
+        self.send_request(request, check_channel(channel), |reply| {
+            ExpectedAnswer::ExclusivePublication { channel: channel.to_string(), stream_id, reply }
         })
     }
 
@@ -228,7 +226,7 @@ impl Handle {
     /// at first.
     pub fn add_subscription(&self, channel: &str, stream_id: StreamId) -> Pending<Subscription> {
         let request = DriverRequest::AddSubscription { stream_id, channel };
-        self.ask(request, checked_channel(channel), |reply| ExpectedAnswer::Subscription {
+        self.send_request(request, check_channel(channel), |reply| ExpectedAnswer::Subscription {
             channel: channel.to_string(),
             stream_id,
             reply,
@@ -242,7 +240,7 @@ impl Handle {
     /// 1000 are reserved for Aeron.
     pub fn add_counter(&self, type_id: CounterTypeId, key: &[u8], label: &str) -> Pending<Counter> {
         let request = DriverRequest::AddCounter { type_id, key, label };
-        self.ask(request, checked_counter(key, label), |reply| ExpectedAnswer::Counter {
+        self.send_request(request, check_counter(key, label), |reply| ExpectedAnswer::Counter {
             type_id,
             reply,
         })
@@ -259,10 +257,8 @@ impl Handle {
         label: &str,
     ) -> Pending<Counter> {
         let request = DriverRequest::AddStaticCounter { registration_id, type_id, key, label };
-        self.ask(request, checked_counter(key, label), |reply| ExpectedAnswer::StaticCounter {
-            type_id,
-            registration_id,
-            reply,
+        self.send_request(request, check_counter(key, label), |reply| {
+            ExpectedAnswer::StaticCounter { type_id, registration_id, reply }
         })
     }
 
@@ -270,7 +266,7 @@ impl Handle {
     /// `control-mode=manual`. [`Pending::registration_id`] identifies the destination.
     pub fn add_destination(&self, publication: CorrelationId, channel: &str) -> Pending<()> {
         let request = DriverRequest::AddDestination { registration_id: publication, channel };
-        self.ask_for_success(request, checked_channel(channel), || {
+        self.send_request_without_result(request, check_channel(channel), || {
             format!("add destination {channel}")
         })
     }
@@ -278,7 +274,7 @@ impl Handle {
     /// Removes a destination from a publication, by its channel.
     pub fn remove_destination(&self, publication: CorrelationId, channel: &str) -> Pending<()> {
         let request = DriverRequest::RemoveDestination { registration_id: publication, channel };
-        self.ask_for_success(request, checked_channel(channel), || {
+        self.send_request_without_result(request, check_channel(channel), || {
             format!("remove destination {channel}")
         })
     }
@@ -291,7 +287,9 @@ impl Handle {
     ) -> Pending<()> {
         let request =
             DriverRequest::RemoveDestinationById { registration_id: publication, destination };
-        self.ask_for_success(request, Ok(()), || format!("remove destination {}", destination.0))
+        self.send_request_without_result(request, Ok(()), || {
+            format!("remove destination {}", destination.0)
+        })
     }
 
     /// Adds a destination to the subscription with this registration id, whose channel must have
@@ -303,7 +301,7 @@ impl Handle {
     ) -> Pending<()> {
         let request =
             DriverRequest::AddReceiveDestination { registration_id: subscription, channel };
-        self.ask_for_success(request, checked_channel(channel), || {
+        self.send_request_without_result(request, check_channel(channel), || {
             format!("add receive destination {channel}")
         })
     }
@@ -316,7 +314,7 @@ impl Handle {
     ) -> Pending<()> {
         let request =
             DriverRequest::RemoveReceiveDestination { registration_id: subscription, channel };
-        self.ask_for_success(request, checked_channel(channel), || {
+        self.send_request_without_result(request, check_channel(channel), || {
             format!("remove receive destination {channel}")
         })
     }
@@ -325,7 +323,7 @@ impl Handle {
     /// request (control protocol below 1.0.0), the id is random.
     pub fn next_session_id(&self, stream_id: StreamId) -> Pending<SessionId> {
         let request = DriverRequest::NextAvailableSessionId { stream_id };
-        self.ask(request, Ok(()), |reply| ExpectedAnswer::SessionId { stream_id, reply })
+        self.send_request(request, Ok(()), |reply| ExpectedAnswer::SessionId { stream_id, reply })
     }
 
     /// Rejects an image and sends the reason, at most 1023 bytes, to the publisher. `position` is
@@ -341,8 +339,8 @@ impl Handle {
         reason: &str,
     ) -> Pending<()> {
         let request = DriverRequest::RejectImage { image, position, reason };
-        let check = checked("reason", reason.len(), REASON_LENGTH_MAX);
-        self.ask_for_success(request, check, || format!("reject image {}", image.0))
+        let check = check_length("reason", reason.len(), REASON_LENGTH_MAX);
+        self.send_request_without_result(request, check, || format!("reject image {}", image.0))
     }
 
     /// Closes a publication by its id, even if another thread owns the [`Publication`].
@@ -367,16 +365,19 @@ impl Handle {
         let _ = self.shared.inbox.send(request);
     }
 
-    fn ask_for_success(
+    fn send_request_without_result(
         &self,
         request: DriverRequest<'_>,
         check: Result<(), AddError>,
         describe: impl FnOnce() -> String,
     ) -> Pending<()> {
-        self.ask(request, check, |reply| ExpectedAnswer::Success { request: describe(), reply })
+        self.send_request(request, check, |reply| ExpectedAnswer::Success {
+            request: describe(),
+            reply,
+        })
     }
 
-    fn ask<T>(
+    fn send_request<T>(
         &self,
         request: DriverRequest<'_>,
         check: Result<(), AddError>,
@@ -426,15 +427,15 @@ pub enum ChannelStatus {
     Errored,
 }
 
-fn checked(what: &'static str, length: usize, max: usize) -> Result<(), AddError> {
+fn check_length(what: &'static str, length: usize, max: usize) -> Result<(), AddError> {
     if length <= max { Ok(()) } else { Err(AddError::TooLong { what, length, max }) }
 }
 
-fn checked_channel(channel: &str) -> Result<(), AddError> {
-    checked("channel", channel.len(), CHANNEL_LENGTH_MAX)
+fn check_channel(channel: &str) -> Result<(), AddError> {
+    check_length("channel", channel.len(), CHANNEL_LENGTH_MAX)
 }
 
-fn checked_counter(key: &[u8], label: &str) -> Result<(), AddError> {
-    checked("counter key", key.len(), KEY_LENGTH_MAX)?;
-    checked("counter label", label.len(), LABEL_LENGTH_MAX)
+fn check_counter(key: &[u8], label: &str) -> Result<(), AddError> {
+    check_length("counter key", key.len(), KEY_LENGTH_MAX)?;
+    check_length("counter label", label.len(), LABEL_LENGTH_MAX)
 }

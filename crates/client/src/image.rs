@@ -5,7 +5,7 @@ use std::sync::Arc;
 use memory::counters::Counter;
 use memory::log::LogBuffer;
 use memory::log::read::{Progress, ReadAction};
-use runtime::point::{Point, strikes};
+use runtime::point::{Point, should_inject};
 use wire::control::CorrelationId;
 use wire::counters::CounterId;
 use wire::frame::DataHeader;
@@ -19,8 +19,8 @@ use crate::state::ClosedFlag;
 use crate::untethered::{self, CopyResult};
 
 /// Longest block in bytes when a simulation test injects the fault [`Point::BlockShort`]: see
-/// [`strikes`].
-const SHORT_BLOCK: usize = 2_048;
+/// [`should_inject`].
+const SHORT_BLOCK_LENGTH: usize = 2_048;
 
 /// The stream of one publisher. An image belongs to a [`Subscription`](crate::Subscription), unless
 /// [`take_image`](crate::Subscription::take_image) has removed the image from there.
@@ -31,7 +31,7 @@ pub struct Image {
     setup: ImageSetup,
     position: Position,
     join_position: Position,
-    /// Copy of the current fragment: see [`Reading`].
+    /// Copy of the current fragment: see [`ReadMode`].
     copy: Vec<u8>,
     is_overtaken: bool,
 }
@@ -46,7 +46,7 @@ pub(crate) struct ImageSetup {
     pub(crate) session_id: SessionId,
     pub(crate) stream_id: StreamId,
     pub(crate) source_identity: String,
-    pub(crate) reading: Reading,
+    pub(crate) read_mode: ReadMode,
     pub(crate) closed: ClosedFlag,
     pub(crate) handle: Handle,
 }
@@ -54,18 +54,18 @@ pub(crate) struct ImageSetup {
 /// How polls read the log. That depends on whether the subscription is tethered: the publisher
 /// waits for a tethered subscription, and may overwrite data that an untethered one is reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reading {
+pub(crate) enum ReadMode {
     /// The subscription is tethered: fragments and blocks are read in place, without a copy.
     InPlace,
     /// The subscription is untethered: each fragment is copied, and block polls return nothing.
     Copied,
     /// The subscription is probably untethered, but its channel does not say so: see
-    /// [`Reading::choose`]. Fragments are copied. Blocks are still read in place, because an
+    /// [`ReadMode::choose`]. Fragments are copied. Blocks are still read in place, because an
     /// archive needs block polls to record the stream.
     CopiedExceptBlocks,
 }
 
-impl Reading {
+impl ReadMode {
     /// Decides by the `tether` parameter of the subscription's channel.
     ///
     /// Without that parameter, the driver's configuration applies, which the client cannot read.
@@ -134,12 +134,12 @@ impl Image {
         limit: usize,
         mut on_fragment: impl FnMut(Fragment<'_>),
     ) -> usize {
-        // `strikes` is true only while a simulation test injects this fault.
-        if self.is_closed() || strikes(Point::PollNothing) {
+        // `should_inject` is true only while a simulation test injects this fault.
+        if self.is_closed() || should_inject(Point::PollNothing) {
             return 0;
         }
-        let limit = if strikes(Point::PollOne) { limit.min(1) } else { limit };
-        if self.setup.reading != Reading::InPlace {
+        let limit = if should_inject(Point::PollOne) { limit.min(1) } else { limit };
+        if self.setup.read_mode != ReadMode::InPlace {
             return self.copied_poll(bound, limit, |fragment| {
                 on_fragment(fragment);
                 Action::Continue
@@ -171,11 +171,11 @@ impl Image {
         limit: usize,
         mut on_fragment: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        if self.is_closed() || strikes(Point::PollNothing) {
+        if self.is_closed() || should_inject(Point::PollNothing) {
             return 0;
         }
-        let limit = if strikes(Point::PollOne) { limit.min(1) } else { limit };
-        if self.setup.reading != Reading::InPlace {
+        let limit = if should_inject(Point::PollOne) { limit.min(1) } else { limit };
+        if self.setup.read_mode != ReadMode::InPlace {
             return self.copied_poll(bound, limit, on_fragment);
         }
         let ImageSetup { log, position: counter, closed, .. } = &mut self.setup;
@@ -206,11 +206,14 @@ impl Image {
     /// Returns 0 if the channel has `tether=false`, because the publisher could overwrite the block
     /// while the handler reads it.
     pub fn block_poll(&mut self, length_max: usize, on_block: impl FnOnce(Block<'_>)) -> usize {
-        if self.is_closed() || self.setup.reading == Reading::Copied {
+        if self.is_closed() || self.setup.read_mode == ReadMode::Copied {
             return 0;
         }
-        let length_max =
-            if strikes(Point::BlockShort) { length_max.min(SHORT_BLOCK) } else { length_max };
+        let length_max = if should_inject(Point::BlockShort) {
+            length_max.min(SHORT_BLOCK_LENGTH)
+        } else {
+            length_max
+        };
         let ImageSetup { log, session_id, .. } = &self.setup;
         let (position, session_id) = (self.position, *session_id);
         let term_id = log.term_id_at(position);
@@ -223,7 +226,7 @@ impl Image {
         self.advance(Progress { position: Position(after), fragments: length })
     }
 
-    /// Like a controlled poll, but passes copies of the fragments to the handler: see [`Reading`].
+    /// Like a controlled poll, but passes copies of the fragments to the handler: see [`ReadMode`].
     /// Closes the image if the publisher has overwritten unread data.
     #[cold]
     #[inline(never)]
@@ -413,18 +416,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_tether_parameter_the_log_decides() {
+    fn without_a_tether_parameter_the_flags_of_the_log_select_the_read_mode() {
         let mut log = LogDescription { kind: LogKind::IMAGE, ..LogDescription::default() };
-        assert_eq!(Reading::choose(None, &log), Reading::CopiedExceptBlocks);
-        assert_eq!(Reading::choose(Some(true), &log), Reading::InPlace);
-        assert_eq!(Reading::choose(Some(false), &log), Reading::Copied);
+        assert_eq!(ReadMode::choose(None, &log), ReadMode::CopiedExceptBlocks);
+        assert_eq!(ReadMode::choose(Some(true), &log), ReadMode::InPlace);
+        assert_eq!(ReadMode::choose(Some(false), &log), ReadMode::Copied);
         log.switches.tether = true;
-        assert_eq!(Reading::choose(None, &log), Reading::InPlace);
+        assert_eq!(ReadMode::choose(None, &log), ReadMode::InPlace);
         let mut publication =
             LogDescription { kind: LogKind::EXCLUSIVE_PUBLICATION, ..LogDescription::default() };
-        assert_eq!(Reading::choose(None, &publication), Reading::InPlace);
+        assert_eq!(ReadMode::choose(None, &publication), ReadMode::InPlace);
         publication.switches.rejoin = true;
-        assert_eq!(Reading::choose(None, &publication), Reading::CopiedExceptBlocks);
-        assert_eq!(Reading::choose(Some(true), &publication), Reading::InPlace);
+        assert_eq!(ReadMode::choose(None, &publication), ReadMode::CopiedExceptBlocks);
+        assert_eq!(ReadMode::choose(Some(true), &publication), ReadMode::InPlace);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use memory::counters::CounterReader;
 use memory::log::LogBuffer;
 use memory::log::append::{AppendError, Claim};
-use runtime::point::{Point, strikes};
+use runtime::point::{Point, should_inject};
 use wire::control::CorrelationId;
 use wire::counters::CounterId;
 use wire::position::{Position, SessionId, StreamId};
@@ -44,14 +44,14 @@ impl PublicationSetup {
     /// Returns the publisher limit, or an error if the publication is closed. Simulation tests
     /// inject other errors here.
     #[inline]
-    pub(crate) fn open_limit(&self) -> Result<Position, OfferError> {
+    pub(crate) fn limit_if_open(&self) -> Result<Position, OfferError> {
         if self.closed.is_set() {
             return Err(OfferError::Closed);
         }
-        if strikes(Point::OfferBackPressure) {
+        if should_inject(Point::OfferBackPressure) {
             return Err(OfferError::BackPressured);
         }
-        if strikes(Point::OfferAdminAction) {
+        if should_inject(Point::OfferAdminAction) {
             return Err(OfferError::AdminAction);
         }
         Ok(Position(self.limit.get()))
@@ -84,7 +84,7 @@ impl PublicationSetup {
 }
 
 /// Methods that `Publication` and `ExclusivePublication` have in common.
-macro_rules! describe_publication {
+macro_rules! common_publication_methods {
     () => {
         /// Whether the publication was closed or its client has ended.
         #[must_use]
@@ -102,7 +102,7 @@ macro_rules! describe_publication {
         /// the publication is closed.
         #[must_use]
         pub fn position_limit(&self) -> Position {
-            self.setup.open_limit().unwrap_or_else(|_| self.position())
+            self.setup.limit_if_open().unwrap_or_else(|_| self.position())
         }
 
         /// Number of bytes that may be offered before back pressure, including frame headers.
@@ -222,7 +222,7 @@ macro_rules! describe_publication {
         }
     };
 }
-pub(crate) use describe_publication;
+pub(crate) use common_publication_methods;
 
 impl Publication {
     pub(crate) const fn new(setup: PublicationSetup) -> Self {
@@ -237,7 +237,7 @@ impl Publication {
     /// See [`OfferError`].
     #[inline]
     pub fn offer(&self, message: &[u8]) -> Result<Position, OfferError> {
-        let limit = self.setup.open_limit()?;
+        let limit = self.setup.limit_if_open()?;
         let appended = self.setup.log.append_one(limit, message, |_, _| 0);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -275,7 +275,7 @@ impl Publication {
     /// May panic if `as_ref` returns slices of different lengths for the same message.
     #[inline]
     pub fn offer_batch<M: AsRef<[u8]>>(&self, messages: &[M]) -> Result<usize, OfferError> {
-        let limit = self.setup.open_limit()?;
+        let limit = self.setup.limit_if_open()?;
         let appended = self.setup.log.append_batch(limit, messages, |_, _| 0);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -301,7 +301,7 @@ impl Publication {
         parts: &[&[u8]],
         reserved: impl FnMut(i32, i32) -> i64,
     ) -> Result<Position, OfferError> {
-        let limit = self.setup.open_limit()?;
+        let limit = self.setup.limit_if_open()?;
         let appended = self.setup.log.append(limit, parts, reserved);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -315,7 +315,7 @@ impl Publication {
     /// See [`OfferError`].
     #[inline]
     pub fn try_claim(&self, length: usize) -> Result<Claim<'_>, OfferError> {
-        let limit = self.setup.open_limit()?;
+        let limit = self.setup.limit_if_open()?;
         let claim = self.setup.log.claim(limit, length);
         claim.map_err(|error| self.setup.offer_error(error))
     }
@@ -327,7 +327,7 @@ impl Publication {
         self.setup.log.producer_position()
     }
 
-    describe_publication!();
+    common_publication_methods!();
 }
 
 impl Drop for Publication {

@@ -21,7 +21,7 @@ use crate::error::{AddError, ClientError};
 use crate::events::{ClientEvent, Events};
 use crate::exclusive_publication::ExclusivePublication;
 use crate::handle::{EncodedCommand, ExpectedAnswer, Handle, Resource};
-use crate::image::{Image, ImageSetup, Reading};
+use crate::image::{Image, ImageSetup, ReadMode};
 use crate::logs::Logs;
 use crate::publication::{Publication, PublicationSetup};
 use crate::resources::{
@@ -116,8 +116,8 @@ impl Registry {
         self.pending.iter().find(|(_, it)| it.deadline <= now.mono).map(|(id, _)| *id)
     }
 
-    /// Appends to `stash` a command for each resource in `removals`. Returns how many.
-    pub(crate) fn drain_removals(&mut self, stash: &mut VecDeque<EncodedCommand>) -> usize {
+    /// Appends to `unsent` a command for each resource in `removals`. Returns how many.
+    pub(crate) fn drain_removals(&mut self, unsent: &mut VecDeque<EncodedCommand>) -> usize {
         let count = self.removals.len();
         let revoke = false;
         for (id, resource) in self.removals.drain(..) {
@@ -126,7 +126,7 @@ impl Registry {
                 correlation_id: self.handle.next_correlation_id(),
                 request: removal(id, resource, revoke),
             };
-            stash.push_back(EncodedCommand::new(&command));
+            unsent.push_back(EncodedCommand::new(&command));
         }
         count
     }
@@ -397,12 +397,12 @@ impl Registry {
         let closed = ClosedFlag::of_image(record.changes.clone());
         let may_be_overwritten =
             record.has_untethered_destination && log.description().kind != LogKind::IMAGE;
-        let reading = match Reading::choose(record.tether, log.description()) {
-            Reading::InPlace if may_be_overwritten => Reading::CopiedExceptBlocks,
-            reading => reading,
+        let read_mode = match ReadMode::choose(record.tether, log.description()) {
+            ReadMode::InPlace if may_be_overwritten => ReadMode::CopiedExceptBlocks,
+            read_mode => read_mode,
         };
         let setup = ImageSetup {
-            reading,
+            read_mode,
             log,
             position,
             correlation_id: image.id,
@@ -466,11 +466,11 @@ impl Registry {
         self.events.push(ClientEvent::PublicationError {
             registration_id: error.registration_id,
             // -1 means that there is no destination, or no group tag.
-            destination: some_unless(error.destination, CorrelationId(-1)),
+            destination: none_if_equal(error.destination, CorrelationId(-1)),
             session_id: error.session_id,
             stream_id: error.stream_id,
             receiver_id: error.receiver_id,
-            group_tag: some_unless(error.group_tag, -1),
+            group_tag: none_if_equal(error.group_tag, -1),
             source: error.source.socket_address(),
             code: error.code,
             message: error.text.to_string(),
@@ -478,7 +478,7 @@ impl Registry {
     }
 }
 
-fn some_unless<T: PartialEq>(value: T, none: T) -> Option<T> {
+fn none_if_equal<T: PartialEq>(value: T, none: T) -> Option<T> {
     if value == none { None } else { Some(value) }
 }
 

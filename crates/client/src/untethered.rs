@@ -88,10 +88,10 @@ fn checked_lengths(length: i32, room: usize) -> Option<(usize, i64)> {
 /// Always false for the log of a network image, whose active term count stays 0. There, only the
 /// frame's header shows that the frame was overwritten.
 fn is_term_overwritten(log: &LogBuffer, position: Position) -> bool {
-    let written = i64::from(log.active_term_count());
-    let read = position.0 >> log.bits_to_shift();
+    let active_term_count = i64::from(log.active_term_count());
+    let reader_term_count = position.0 >> log.bits_to_shift();
     // A log has three term buffers.
-    written - read >= 3
+    active_term_count - reader_term_count >= 3
 }
 
 fn header_at(term: &AtomicBuffer, offset: usize) -> DataHeader {

@@ -65,13 +65,13 @@ impl ClusterClient {
     /// until [`ClusterClient::reconnect`]. Such a pass still runs the media driver's client, if the
     /// session owns it.
     pub fn do_work(&mut self, now: Now) -> Result<Work, SessionError> {
-        let transport = self.transport.do_work(now);
-        let session = match transport {
+        let transport_result = self.transport.do_work(now);
+        let session_result = match transport_result {
             Ok(_) => self.step(now),
             Err(ref error) => Err(self.transport_error(error)),
         };
-        match session {
-            Ok(work) => Ok(work.and(transport.unwrap_or(Work::NONE))),
+        match session_result {
+            Ok(work) => Ok(work.and(transport_result.unwrap_or(Work::NONE))),
             Err(error) => {
                 if !matches!(self.phase, Phase::Closed(_)) {
                     self.phase = Phase::Closed(error.clone());
@@ -138,11 +138,11 @@ impl ClusterClient {
     /// send a message of `length` bytes, session header included. Returns false, and changes
     /// nothing, if no session is open, if the configured term buffers are long enough already, or
     /// if the cluster accepts only shorter messages.
-    pub(crate) fn lengthen_terms(&mut self, length: usize, now: Now) -> bool {
+    pub(crate) fn reconnect_with_longer_terms(&mut self, length: usize, now: Now) -> bool {
         if !self.open_session().is_some_and(|session| session.is_accepted_by_cluster(length)) {
             return false;
         }
-        let Some(channel) = with_terms_for(&self.config.ingress_channel, length) else {
+        let Some(channel) = with_term_length_for(&self.config.ingress_channel, length) else {
             return false;
         };
         self.config.ingress_channel = channel;
@@ -324,7 +324,7 @@ fn start_connecting(config: &Config, handle: &Handle, now: Now) -> Phase {
 
 /// Sets the `term-length` of a channel to the shortest one that allows a message of `length` bytes.
 /// Returns `None` if the channel already has a sufficient `term-length`, or if none is sufficient.
-fn with_terms_for(channel: &str, length: usize) -> Option<String> {
+fn with_term_length_for(channel: &str, length: usize) -> Option<String> {
     let uri = ChannelUri::parse(channel).ok()?;
     let fits = |term_length: i32| {
         usize::try_from(message_length_max(term_length)).is_ok_and(|max| length <= max)
@@ -343,9 +343,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn terms_are_as_long_as_a_message_needs() {
+    fn a_channel_gets_the_shortest_term_length_that_fits_the_message() {
         let term_length = |channel: &str, length| {
-            let channel = with_terms_for(channel, length)?;
+            let channel = with_term_length_for(channel, length)?;
             ChannelUri::parse(&channel).unwrap().size(key::TERM_LENGTH).unwrap()
         };
         // A message may have at most an eighth of the term length, and at most 16 MiB.

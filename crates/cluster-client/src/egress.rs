@@ -147,7 +147,7 @@ pub(crate) enum Answer {
 pub(crate) fn decode_answer(message: &[u8], correlation_id: i64) -> Option<Answer> {
     match Egress::decode(message).ok()?? {
         Egress::SessionEvent(event) if event.correlation_id == correlation_id => {
-            let detail = text(event.detail);
+            let detail = lossy_text(event.detail);
             match event.code {
                 EventCode::Ok => Some(Answer::Opened {
                     session_id: event.cluster_session_id,
@@ -188,7 +188,7 @@ fn longest_message(detail: &str) -> Option<usize> {
 }
 
 /// Converts received bytes to text. Replaces invalid UTF-8.
-pub(crate) fn text(bytes: &[u8]) -> String {
+pub(crate) fn lossy_text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 

@@ -72,7 +72,7 @@ pub enum SessionError {
         detail: String,
     },
     /// The ingress publication has reached its maximum position.
-    #[error("ingress stream has no positions left")]
+    #[error("ingress publication has reached its maximum position")]
     PositionsUsedUp,
     /// The client of the media driver has ended.
     #[error("driver's client: {0}")]

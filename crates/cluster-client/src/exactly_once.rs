@@ -46,13 +46,14 @@ impl ExactlyOnceOptions {
     }
 }
 
-/// Why a message was given up, or why no more messages can be sent.
+/// Why a message was discarded, or why no more messages can be sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExactlyOnceError {
     /// The session failed, and a new one would fail with the same error.
     #[error(transparent)]
     Session(SessionError),
-    /// A message is too long. Usually only this message is given up: see [`ExactlyOnce::given_up`].
+    /// A message is too long. Usually only this message is discarded: see
+    /// [`ExactlyOnce::last_discarded`].
     ///
     /// If the message was accepted earlier, and the cluster now has a lower limit, no more messages
     /// are sent, and every pass returns this error. `length` and `max` then include the headers.
@@ -117,19 +118,19 @@ pub struct ExactlyOnce {
     /// Id of the session and of the leadership term in which messages were sent last.
     last_session_and_term: Option<(i64, i64)>,
     /// The longest payload in bytes that could be sent in the last session.
-    longest: Option<usize>,
-    /// Messages that were given up as too long and not reported yet: their numbers and errors.
-    given_up: VecDeque<(i64, ExactlyOnceError)>,
+    payload_length_max: Option<usize>,
+    /// Messages that were discarded as too long and not reported yet: their numbers and errors.
+    discarded: VecDeque<(i64, ExactlyOnceError)>,
     /// How many messages [`ExactlyOnce::submit`] did not add to the window because they were too
     /// long.
     submitted_too_long: i64,
-    /// See [`ExactlyOnce::given_up`].
-    last_given_up: Option<i64>,
+    /// See [`ExactlyOnce::last_discarded`].
+    last_discarded: Option<i64>,
     last_error: Option<SessionError>,
     sessions_lost: u64,
     refused_as_unnumbered: u64,
     /// Why no more messages are sent; `None` while messages can still be sent.
-    ended: Option<ExactlyOnceError>,
+    terminal_error: Option<ExactlyOnceError>,
 }
 
 impl ExactlyOnce {
@@ -145,14 +146,14 @@ impl ExactlyOnce {
             reconnect_after,
             reconnect_at: None,
             last_session_and_term: None,
-            longest: None,
-            given_up: VecDeque::new(),
+            payload_length_max: None,
+            discarded: VecDeque::new(),
             submitted_too_long: 0,
-            last_given_up: None,
+            last_discarded: None,
             last_error: None,
             sessions_lost: 0,
             refused_as_unnumbered: 0,
-            ended: None,
+            terminal_error: None,
         }
     }
 
@@ -160,7 +161,7 @@ impl ExactlyOnce {
     /// have the same number.
     ///
     /// A message that is too long is accepted but never sent: one call of [`ExactlyOnce::do_work`]
-    /// returns an error for it, see [`ExactlyOnce::given_up`]. If the length limit is known
+    /// returns an error for it, see [`ExactlyOnce::last_discarded`]. If the length limit is known
     /// already, this method returns a negative number for such a message, whereas
     /// [`ExactlyOnce::try_submit`] returns an error.
     ///
@@ -174,14 +175,14 @@ impl ExactlyOnce {
                 ExactlyOnceError::MessageTooLong { length, max }
             }
         };
-        let waiting = self.numbered.waiting() + self.given_up.len();
+        let waiting = self.numbered.waiting() + self.discarded.len();
         if waiting >= self.window {
             return Err(WindowFull(waiting));
         }
         // The service counts only messages that are sent, so this message must not use up one of
         // the positive numbers.
         self.submitted_too_long += 1;
-        self.given_up.push_back((-self.submitted_too_long, error));
+        self.discarded.push_back((-self.submitted_too_long, error));
         Ok(-self.submitted_too_long)
     }
 
@@ -189,7 +190,7 @@ impl ExactlyOnce {
     ///
     /// # Errors
     /// See [`SubmitError`]. The length limit is known once the first session is open. Before that,
-    /// a message that is too long is accepted, and given up later.
+    /// a message that is too long is accepted, and discarded later.
     pub fn try_submit(&mut self, payload: &[u8]) -> Result<i64, SubmitError> {
         match self.longest_message() {
             Some(max) if payload.len() > max => {
@@ -202,7 +203,7 @@ impl ExactlyOnce {
     /// The longest message that can be sent, in bytes; `None` until the first session is open.
     #[must_use]
     pub fn longest_message(&self) -> Option<usize> {
-        longest_payload(&self.cluster).or(self.longest)
+        longest_payload(&self.cluster).or(self.payload_length_max)
     }
 
     /// One pass: keeps a session open and sends messages that are due.
@@ -212,34 +213,36 @@ impl ExactlyOnce {
     ///   error too. If the client of the media driver has ended, continue with
     ///   [`ExactlyOnce::replace_cluster`].
     /// - A message is too long. The error is returned once, and the next pass continues with the
-    ///   other messages: see [`ExactlyOnce::given_up`].
+    ///   other messages: see [`ExactlyOnce::last_discarded`].
     ///
     /// A lost session that can be replaced causes no error here: see [`ExactlyOnce::last_error`].
     pub fn do_work(&mut self, now: Now) -> Result<Work, ExactlyOnceError> {
-        if let Some(error) = self.ended.clone() {
-            return Err(self.next_given_up().unwrap_or(error));
+        if let Some(error) = self.terminal_error.clone() {
+            return Err(self.pop_discarded().unwrap_or(error));
         }
         let work = match self.cluster.do_work(now) {
             Ok(work) => work,
-            Err(error) if is_final(&error) => return self.end(ExactlyOnceError::Session(error)),
+            Err(error) if is_permanent(&error) => {
+                return self.end(ExactlyOnceError::Session(error));
+            }
             Err(error) => self.on_session_lost(error, now),
         };
         let sent = self.send(now)?;
-        match self.next_given_up() {
+        match self.pop_discarded() {
             Some(error) => Err(error),
             None => Ok(work.and(Work::done(sent)).due(self.next_resend(now))),
         }
     }
 
-    /// Returns the error for the next message that was given up and is not reported yet.
-    fn next_given_up(&mut self) -> Option<ExactlyOnceError> {
-        let (number, error) = self.given_up.pop_front()?;
-        self.last_given_up = Some(number);
+    /// Returns the error for the next message that was discarded and is not reported yet.
+    fn pop_discarded(&mut self) -> Option<ExactlyOnceError> {
+        let (number, error) = self.discarded.pop_front()?;
+        self.last_discarded = Some(number);
         Some(error)
     }
 
     fn end<T>(&mut self, error: ExactlyOnceError) -> Result<T, ExactlyOnceError> {
-        self.ended = Some(error.clone());
+        self.terminal_error = Some(error.clone());
         Err(error)
     }
 
@@ -270,7 +273,7 @@ impl ExactlyOnce {
         if session_and_term != self.last_session_and_term {
             self.last_session_and_term = session_and_term;
             self.numbered.on_new_leader();
-            self.give_up_too_long();
+            self.discard_too_long();
         }
         let cluster = &mut self.cluster;
         let mut too_long = None;
@@ -284,29 +287,29 @@ impl ExactlyOnce {
         });
         let Some((length, max)) = too_long else { return Ok(sent) };
         // The message was accepted when the limit was higher, for example because an earlier driver
-        // had longer term buffers. It cannot be given up any more: it may have been executed, or
+        // had longer term buffers. It cannot be discarded any more: it may have been executed, or
         // the application may have stored the numbers of later messages.
-        if self.cluster.lengthen_terms(length, now) {
+        if self.cluster.reconnect_with_longer_terms(length, now) {
             // Adds 1 to the work count for the new session, so that the next pass follows at once.
             return Ok(sent + 1);
         }
         self.end(ExactlyOnceError::MessageTooLong { length, max })
     }
 
-    /// Gives up messages that are too long and were submitted before the length limit was known.
+    /// Discards messages that are too long and were submitted before the length limit was known.
     ///
-    /// Gives up nothing once [`ExactlyOnce::epoch`] is positive, because the application may have
+    /// Discards nothing once [`ExactlyOnce::epoch`] is positive, because the application may have
     /// stored that epoch and the numbers of its messages. After a restart, the application compares
-    /// these numbers with the service's count. The service does not count a message that was given
-    /// up, so the comparison would be wrong for all later messages.
-    fn give_up_too_long(&mut self) {
-        self.longest = longest_payload(&self.cluster);
-        let Some(max) = self.longest else { return };
+    /// these numbers with the service's count. The service does not count a message that was
+    /// discarded, so the comparison would be wrong for all later messages.
+    fn discard_too_long(&mut self) {
+        self.payload_length_max = longest_payload(&self.cluster);
+        let Some(max) = self.payload_length_max else { return };
         if self.numbered.epoch().is_some_and(|epoch| epoch > 0) {
             return;
         }
-        while let Some((number, length)) = self.numbered.give_up_longer_than(max) {
-            self.given_up.push_back((number, ExactlyOnceError::MessageTooLong { length, max }));
+        while let Some((number, length)) = self.numbered.discard_longer_than(max) {
+            self.discarded.push_back((number, ExactlyOnceError::MessageTooLong { length, max }));
         }
     }
 
@@ -350,7 +353,7 @@ impl ExactlyOnce {
         now: Now,
         mut on_event: impl FnMut(ExactlyOnceEvent<'_>),
     ) -> Result<usize, ExactlyOnceError> {
-        if let Some(error) = &self.ended {
+        if let Some(error) = &self.terminal_error {
             return Err(error.clone());
         }
         let numbered = &mut self.numbered;
@@ -392,8 +395,8 @@ impl ExactlyOnce {
         // A message that was too long may fit if the new cluster has a higher limit.
         let is_repairable =
             |error: &ExactlyOnceError| matches!(error, Session(_) | MessageTooLong { .. });
-        if self.ended.as_ref().is_some_and(is_repairable) {
-            self.ended = None;
+        if self.terminal_error.as_ref().is_some_and(is_repairable) {
+            self.terminal_error = None;
         }
         self.reconnect_at = None;
         // Sessions of another cluster may have the same ids.
@@ -421,11 +424,18 @@ impl ExactlyOnce {
         self.numbered.is_superseded()
     }
 
-    /// The number of the last message that [`ExactlyOnce::do_work`] reported as too long and gave
-    /// up. It was never sent, so it will not be executed.
+    /// The number of the last message that [`ExactlyOnce::do_work`] reported as too long and
+    /// discarded. It was never sent, so it will not be executed.
+    #[must_use]
+    pub const fn last_discarded(&self) -> Option<i64> {
+        self.last_discarded
+    }
+
+    /// The former name of [`ExactlyOnce::last_discarded`].
+    #[deprecated(note = "use `last_discarded`")]
     #[must_use]
     pub const fn given_up(&self) -> Option<i64> {
-        self.last_given_up
+        self.last_discarded()
     }
 
     /// The messages without an answer, by number.
@@ -491,7 +501,7 @@ fn longest_payload(cluster: &ClusterClient) -> Option<usize> {
 }
 
 /// Whether a new session would end with the same error.
-fn is_final(error: &SessionError) -> bool {
+fn is_permanent(error: &SessionError) -> bool {
     match error {
         SessionError::AuthenticationRejected { .. }
         | SessionError::Endpoints { .. }

@@ -20,7 +20,7 @@ const INBOX_LENGTH_MAX: usize = 1 << 20;
 ///
 /// The last keep-alive may have been sent one interval before the last pass, so the cluster may
 /// have received nothing for nine intervals. By default, the cluster closes a session after ten.
-const SILENT_INTERVALS_MAX: i64 = 8;
+const MISSED_INTERVALS_MAX: i64 = 8;
 /// If the last pass was longer ago than this, [`KeptSession::offer`] first does a pass.
 const PASS_INTERVAL: Nanos = Nanos::from_millis(1);
 
@@ -50,7 +50,7 @@ pub struct KeptSession {
     keep_alive_interval: Nanos,
     last_pass: Nanos,
     /// Set if the session counts as lost because no pass was done for too long.
-    lost: Option<SessionError>,
+    lost_error: Option<SessionError>,
 }
 
 impl KeptSession {
@@ -66,7 +66,7 @@ impl KeptSession {
             snapshot_answer: None,
             keep_alive_interval: config.keep_alive_interval,
             last_pass: now.mono,
-            lost: None,
+            lost_error: None,
         }
     }
 
@@ -106,18 +106,18 @@ impl KeptSession {
     /// # Errors
     /// The session has ended. Further passes return an error too, until [`KeptSession::reconnect`].
     pub fn do_work(&mut self, now: Now) -> Result<usize, SessionError> {
-        if let Some(error) = &self.lost {
+        if let Some(error) = &self.lost_error {
             return Err(error.clone());
         }
         // If no pass was done for a long time, for example because the process was suspended, the
         // cluster may have closed the session. The cluster would then silently drop messages, so
         // the session is treated as lost.
-        let silence = now.mono - self.last_pass;
-        if silence.0 > SILENT_INTERVALS_MAX.saturating_mul(self.keep_alive_interval.0) {
+        let since_last_pass = now.mono - self.last_pass;
+        if since_last_pass.0 > MISSED_INTERVALS_MAX.saturating_mul(self.keep_alive_interval.0) {
             self.cluster.close();
-            let detail = format!("no keep-alive was sent for {} ms", silence.as_millis());
+            let detail = format!("no keep-alive was sent for {} ms", since_last_pass.as_millis());
             let error = SessionError::ClosedByCluster { detail };
-            self.lost = Some(error.clone());
+            self.lost_error = Some(error.clone());
             return Err(error);
         }
         self.last_pass = now.mono;
@@ -147,8 +147,8 @@ impl KeptSession {
     /// delay of a keep-alive is at most a quarter of the interval.
     pub fn keep_alive(&mut self, now: Now) -> Work {
         let due = self.last_pass + Nanos(self.keep_alive_interval.0 / 4);
-        if now.mono < due || self.lost.is_some() {
-            return Work::NONE.due(if self.lost.is_some() { Nanos::MAX } else { due });
+        if now.mono < due || self.lost_error.is_some() {
+            return Work::NONE.due(if self.lost_error.is_some() { Nanos::MAX } else { due });
         }
         // The owner gets the error from its next call.
         let done = self.do_work(now).unwrap_or(0);
@@ -165,7 +165,7 @@ impl KeptSession {
     /// Replaces a session that has ended by a new one. Messages that were received before can still
     /// be taken.
     pub fn reconnect(&mut self, now: Now) {
-        self.lost = None;
+        self.lost_error = None;
         self.last_pass = now.mono;
         self.cluster.reconnect(now);
     }

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! Opening --the service opens an epoch for this process-------------> Open
-//!    |______the service has the first version of the message format_> Plain
+//!    |______the service has the first version of the message format_> WithoutEpochs
 //! ```
 //! Each process of a client sends its messages in a separate epoch. docs/exactly-once.md explains
 //! why. Opening an epoch takes one round trip, or two if the client's name was used before. No
@@ -28,21 +28,21 @@ pub struct Numbered {
     resend_after: Nanos,
     stage: Stage,
     /// How many messages were submitted.
-    submitted: i64,
-    /// How many of them were given up.
-    given_up: i64,
+    submitted_count: i64,
+    /// How many of them were discarded.
+    discarded_count: i64,
     /// Ordinal of the first message in the window, among all messages of this process, from 1.
-    /// Messages that were given up are not counted, because the service never receives them.
-    oldest: i64,
+    /// Messages that were discarded are not counted, because the service never receives them.
+    window_start: i64,
     /// The window: the oldest message without an answer, and all later ones.
-    waiting: VecDeque<WindowEntry>,
+    entries: VecDeque<WindowEntry>,
     /// How many messages at the start of the window count as sent. All later ones are due.
-    sent: usize,
+    sent_count: usize,
     /// The first number that will never be executed. Set once the service reports that another
     /// process has opened an epoch with the client's name.
-    superseded: Option<i64>,
+    superseded_from: Option<i64>,
     /// Buffers of answered messages, reused for new messages.
-    spare: Vec<Vec<u8>>,
+    free_buffers: Vec<Vec<u8>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -51,11 +51,11 @@ enum Stage {
     Opening {
         current: i64,
         /// When the process last requested an epoch; `None` if the next request is due at once.
-        asked_at: Option<Nanos>,
+        requested_at: Option<Nanos>,
     },
     Open(EpochOpened),
     /// The service has the first version of the message format, without epochs.
-    Plain,
+    WithoutEpochs,
 }
 
 #[derive(Debug)]
@@ -119,7 +119,7 @@ pub enum Answer<'a> {
     },
 }
 
-/// Which messages of an earlier process were executed.
+/// Which messages of an earlier process with the same client name were executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Earlier {
     /// The epoch of that process: see [`Numbered::epoch`].
@@ -139,14 +139,14 @@ impl Numbered {
             client,
             window,
             resend_after,
-            stage: Stage::Opening { current: 0, asked_at: None },
-            submitted: 0,
-            given_up: 0,
-            oldest: 1,
-            waiting: VecDeque::with_capacity(window),
-            sent: 0,
-            superseded: None,
-            spare: Vec::with_capacity(window),
+            stage: Stage::Opening { current: 0, requested_at: None },
+            submitted_count: 0,
+            discarded_count: 0,
+            window_start: 1,
+            entries: VecDeque::with_capacity(window),
+            sent_count: 0,
+            superseded_from: None,
+            free_buffers: Vec::with_capacity(window),
         }
     }
 
@@ -156,16 +156,16 @@ impl Numbered {
     /// # Errors
     /// The window is full.
     pub fn submit(&mut self, payload: &[u8]) -> Result<i64, WindowFull> {
-        if self.waiting.len() >= self.window {
-            return Err(WindowFull(self.waiting.len()));
+        if self.entries.len() >= self.window {
+            return Err(WindowFull(self.entries.len()));
         }
-        let mut message = self.spare.pop().unwrap_or_default();
+        let mut message = self.free_buffers.pop().unwrap_or_default();
         message.clear();
         message.resize(MARKED_HEADER_LENGTH, 0);
         message.extend_from_slice(payload);
-        self.submitted += 1;
-        let number = self.submitted;
-        self.waiting.push_back(WindowEntry {
+        self.submitted_count += 1;
+        let number = self.submitted_count;
+        self.entries.push_back(WindowEntry {
             number,
             message,
             sent_at: Nanos::MAX,
@@ -174,20 +174,26 @@ impl Numbered {
         Ok(number)
     }
 
-    /// Gives up the first message that was never sent and whose payload is longer than `max`.
+    /// Discards the first message that was never sent and whose payload is longer than `max`.
     /// Returns its number and the length of its payload.
     ///
     /// The service does not count such a message, so the next process cannot compare the numbers of
     /// later ones with [`Earlier::executed`]. That is why [`Numbered::epoch`] returns 0 from then
     /// on. Do not call this method once a program has stored an epoch other than 0: the next
     /// process would compare the wrong numbers.
-    pub fn give_up_longer_than(&mut self, max: usize) -> Option<(i64, usize)> {
+    pub fn discard_longer_than(&mut self, max: usize) -> Option<(i64, usize)> {
         let length = |entry: &WindowEntry| entry.message.len() - MARKED_HEADER_LENGTH;
         let is_too_long = |entry: &WindowEntry| entry.sent_at == Nanos::MAX && length(entry) > max;
-        let index = self.waiting.iter().position(is_too_long)?;
-        let entry = self.waiting.remove(index)?;
-        self.given_up += 1;
+        let index = self.entries.iter().position(is_too_long)?;
+        let entry = self.entries.remove(index)?;
+        self.discarded_count += 1;
         Some((entry.number, length(&entry)))
+    }
+
+    /// The former name of [`Numbered::discard_longer_than`].
+    #[deprecated(note = "use `discard_longer_than`")]
+    pub fn give_up_longer_than(&mut self, max: usize) -> Option<(i64, usize)> {
+        self.discard_longer_than(max)
     }
 
     /// The epoch in which this process sends; `None` until the service has opened one. A service
@@ -198,15 +204,15 @@ impl Numbered {
     /// number too late for this, so the program itself counts its messages, from 1. The next
     /// process compares the stored epoch and numbers with [`Numbered::earlier`].
     ///
-    /// Returns `Some(0)` once a message was given up, because the program and the service then
+    /// Returns `Some(0)` once a message was discarded, because the program and the service then
     /// count later messages differently. The next process cannot find out whether a message that
     /// was stored with epoch 0 was executed.
     #[must_use]
     pub const fn epoch(&self) -> Option<i64> {
         match &self.stage {
-            Stage::Open(_) if self.given_up > 0 => Some(0),
+            Stage::Open(_) if self.discarded_count > 0 => Some(0),
             Stage::Open(opened) => Some(opened.epoch),
-            Stage::Opening { .. } | Stage::Plain => None,
+            Stage::Opening { .. } | Stage::WithoutEpochs => None,
         }
     }
 
@@ -219,49 +225,49 @@ impl Numbered {
             Stage::Open(EpochOpened { earlier: epoch @ 1.., executed, .. }) => {
                 Some(Earlier { epoch: *epoch, executed: *executed })
             }
-            Stage::Open(_) | Stage::Opening { .. } | Stage::Plain => None,
+            Stage::Open(_) | Stage::Opening { .. } | Stage::WithoutEpochs => None,
         }
     }
 
     /// Whether the service has reported that a later process uses the client's name. If so, this
     /// process's messages with numbers below `expected` in [`Answer::Forgotten`] were executed,
-    /// except those that were given up. The others never will be.
+    /// except those that were discarded. The others never will be.
     #[must_use]
     pub const fn is_superseded(&self) -> bool {
-        self.superseded.is_some()
+        self.superseded_from.is_some()
     }
 
     /// How many messages are in the window: the oldest one without an answer, and all later ones.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.waiting.len()
+        self.entries.len()
     }
 
     /// The messages without an answer, by number.
     pub fn unanswered(&self) -> impl Iterator<Item = (i64, &[u8])> {
-        let unanswered = self.waiting.iter().filter(|entry| !entry.answered);
+        let unanswered = self.entries.iter().filter(|entry| !entry.answered);
         unanswered.map(|entry| (entry.number, &entry.message[MARKED_HEADER_LENGTH..]))
     }
 
     /// How many messages were sent to the current leader and still wait for an answer.
     #[must_use]
     pub fn in_flight(&self) -> usize {
-        self.waiting.iter().take(self.sent).filter(|entry| !entry.answered).count()
+        self.entries.iter().take(self.sent_count).filter(|entry| !entry.answered).count()
     }
 
     /// Whether a message, or the request for an epoch, still has to be sent to the current leader.
     #[must_use]
     pub fn has_unsent(&self) -> bool {
-        let has_unsent_request = matches!(self.stage, Stage::Opening { asked_at: None, .. });
-        has_unsent_request || self.sent < self.waiting.len()
+        let has_unsent_request = matches!(self.stage, Stage::Opening { requested_at: None, .. });
+        has_unsent_request || self.sent_count < self.entries.len()
     }
 
     /// Called when the session was replaced or the leader has changed. [`Numbered::poll_send`] then
     /// sends all messages without answers again, in order.
     pub fn on_new_leader(&mut self) {
-        self.sent = 0;
-        if let Stage::Opening { asked_at, .. } = &mut self.stage {
-            *asked_at = None;
+        self.sent_count = 0;
+        if let Stage::Opening { requested_at, .. } = &mut self.stage {
+            *requested_at = None;
         }
     }
 
@@ -271,21 +277,21 @@ impl Numbered {
     /// `send` returns false if it cannot send the message now, for example under back pressure.
     pub fn poll_send(&mut self, now: Nanos, mut send: impl FnMut(&[u8]) -> bool) -> usize {
         let (epoch, number_offset) = match &mut self.stage {
-            Stage::Opening { current, asked_at } => {
-                if asked_at.is_some_and(|asked_at| now - asked_at < self.resend_after) {
+            Stage::Opening { current, requested_at } => {
+                if requested_at.is_some_and(|requested_at| now - requested_at < self.resend_after) {
                     return 0;
                 }
                 let request = OpenEpoch { client: self.client, current: *current };
                 let is_sent = send(&request.encode());
-                *asked_at = if is_sent { Some(now) } else { None };
+                *requested_at = if is_sent { Some(now) } else { None };
                 return usize::from(is_sent);
             }
             Stage::Open(EpochOpened { epoch, first, .. }) => (Some(*epoch), *first - 1),
-            Stage::Plain => (None, 0),
+            Stage::WithoutEpochs => (None, 0),
         };
         // The service's numbers continue over all processes of the client. All messages before the
         // window are answered, so the window begins with the number after `acknowledged`.
-        let acknowledged = number_offset + self.oldest - 1;
+        let acknowledged = number_offset + self.window_start - 1;
         let client = self.client;
         let mut count = 0;
         let mut send_entry = |entry: &mut WindowEntry, number| {
@@ -297,22 +303,23 @@ impl Numbered {
             }
             is_sent
         };
-        for (index, entry) in self.waiting.iter_mut().enumerate() {
+        for (index, entry) in self.entries.iter_mut().enumerate() {
             let number = acknowledged + 1 + index as i64;
-            let is_new = index >= self.sent;
-            let is_late = !is_new && !entry.answered && now - entry.sent_at >= self.resend_after;
-            // `self.sent` was reduced to send messages again, but this one is answered already.
+            let is_new = index >= self.sent_count;
+            let is_overdue = !is_new && !entry.answered && now - entry.sent_at >= self.resend_after;
+            // `self.sent_count` was reduced to send messages again, but this one is answered
+            // already.
             if entry.answered && is_new {
-                self.sent += 1;
+                self.sent_count += 1;
                 continue;
             }
-            if !is_new && !is_late {
+            if !is_new && !is_overdue {
                 continue;
             }
             if !send_entry(entry, number) {
                 break;
             }
-            self.sent += usize::from(is_new);
+            self.sent_count += usize::from(is_new);
         }
         count
     }
@@ -320,10 +327,11 @@ impl Numbered {
     /// When the next message is due to be sent again; [`Nanos::MAX`] when none is.
     #[must_use]
     pub fn next_deadline(&self) -> Nanos {
-        if let Stage::Opening { asked_at, .. } = self.stage {
-            return asked_at.map_or(Nanos::MAX, |asked_at| asked_at + self.resend_after);
+        if let Stage::Opening { requested_at, .. } = self.stage {
+            return requested_at
+                .map_or(Nanos::MAX, |requested_at| requested_at + self.resend_after);
         }
-        let sent = self.waiting.iter().take(self.sent).filter(|entry| !entry.answered);
+        let sent = self.entries.iter().take(self.sent_count).filter(|entry| !entry.answered);
         sent.map(|entry| entry.sent_at + self.resend_after).min().unwrap_or(Nanos::MAX)
     }
 
@@ -342,7 +350,9 @@ impl Numbered {
             // with the same client name sent in this session.
             (_, Some(_)) => Answer::Nothing,
             (Stage::Open(_), None) => Answer::Foreign,
-            (Stage::Opening { .. } | Stage::Plain, None) => self.on_plain(message),
+            (Stage::Opening { .. } | Stage::WithoutEpochs, None) => {
+                self.on_unmarked_message(message)
+            }
         }
     }
 
@@ -351,7 +361,7 @@ impl Numbered {
             return Answer::Foreign;
         }
         // The answer repeats `current` of its request. Answers to earlier requests are ignored.
-        if let Stage::Opening { current, asked_at } = &mut self.stage
+        if let Stage::Opening { current, requested_at } = &mut self.stage
             && *current == opened.current
         {
             if opened.first > 0 {
@@ -359,7 +369,7 @@ impl Numbered {
             } else {
                 // Refused: the name was used before, or another process opened an epoch first. The
                 // next request contains the epoch in this answer.
-                (*current, *asked_at) = (opened.epoch, None);
+                (*current, *requested_at) = (opened.epoch, None);
             }
         }
         Answer::Nothing
@@ -368,7 +378,7 @@ impl Numbered {
     /// Handles a message without a mark. The mark is a checksum that only headers with an epoch
     /// have (see [`wire::numbered`]). The message may be an answer in the first version of the
     /// message format.
-    fn on_plain<'a>(&mut self, message: &'a [u8]) -> Answer<'a> {
+    fn on_unmarked_message<'a>(&mut self, message: &'a [u8]) -> Answer<'a> {
         let Some((header, payload)) = AnswerHeader::decode(message) else {
             return Answer::Foreign;
         };
@@ -386,13 +396,13 @@ impl Numbered {
             if header.number != 1 {
                 return Answer::Forgotten { expected: header.number };
             }
-            self.stage = Stage::Plain;
+            self.stage = Stage::WithoutEpochs;
             return Answer::Nothing;
         }
-        if header.status == AnswerStatus::Forgotten && header.number >= self.oldest {
+        if header.status == AnswerStatus::Forgotten && header.number >= self.window_start {
             // This is not the answer to a message. The service answers `Forgotten` to a message
             // only if that message acknowledges `header.number` or a higher number, but this
-            // process acknowledges only numbers below `oldest`. So this is a late answer to a
+            // process acknowledges only numbers below `window_start`. So this is a late answer to a
             // request for an epoch, which was sent more than once.
             return Answer::Nothing;
         }
@@ -412,8 +422,8 @@ impl Numbered {
             AnswerStatus::Executed => self.on_executed(header.number, payload),
             AnswerStatus::Expected => {
                 // A number below the window is outdated: the service has received that message.
-                if let Ok(index) = usize::try_from(header.number - self.oldest) {
-                    self.sent = self.sent.min(index);
+                if let Ok(index) = usize::try_from(header.number - self.window_start) {
+                    self.sent_count = self.sent_count.min(index);
                 }
                 Answer::Nothing
             }
@@ -422,11 +432,13 @@ impl Numbered {
             // forgotten the client, and answers with the number 1. Subtracting `number_offset`
             // above may have made that number 0 or negative, so `max` raises it to 1 again.
             AnswerStatus::Forgotten => Answer::Forgotten {
-                expected: self.superseded.unwrap_or_else(|| self.number_of(header.number.max(1))),
+                expected: self
+                    .superseded_from
+                    .unwrap_or_else(|| self.submitted_number_of(header.number.max(1))),
             },
             AnswerStatus::SUPERSEDED => {
-                let expected = self.number_of(header.number);
-                Answer::Forgotten { expected: *self.superseded.get_or_insert(expected) }
+                let expected = self.submitted_number_of(header.number);
+                Answer::Forgotten { expected: *self.superseded_from.get_or_insert(expected) }
             }
             AnswerStatus::Other(_) => Answer::Nothing,
         }
@@ -435,28 +447,30 @@ impl Numbered {
     /// The number that [`Numbered::submit`] returned for the message that the service counts as
     /// `count`: see [`Numbered::on_executed`]. A count below the window stays as it is, because it
     /// comes from a service that has forgotten the client.
-    fn number_of(&self, count: i64) -> i64 {
-        let Ok(index) = usize::try_from(count.saturating_sub(self.oldest)) else { return count };
-        let after_window = count.saturating_add(self.given_up);
-        self.waiting.get(index).map_or(after_window, |entry| entry.number)
+    fn submitted_number_of(&self, count: i64) -> i64 {
+        let Ok(index) = usize::try_from(count.saturating_sub(self.window_start)) else {
+            return count;
+        };
+        let after_window = count.saturating_add(self.discarded_count);
+        self.entries.get(index).map_or(after_window, |entry| entry.number)
     }
 
     /// Marks a message as answered. `count` is the number in the answer minus `number_offset`. The
-    /// service counts only the messages that were sent. So if earlier messages were given up,
+    /// service counts only the messages that were sent. So if earlier messages were discarded,
     /// `count` is lower than the number that [`Numbered::submit`] returned.
     fn on_executed<'a>(&mut self, count: i64, payload: &'a [u8]) -> Answer<'a> {
-        let index = usize::try_from(count - self.oldest).ok();
-        let Some(entry) = index.and_then(|index| self.waiting.get_mut(index)) else {
+        let index = usize::try_from(count - self.window_start).ok();
+        let Some(entry) = index.and_then(|index| self.entries.get_mut(index)) else {
             return Answer::Nothing;
         };
         if std::mem::replace(&mut entry.answered, true) {
             return Answer::Nothing;
         }
         let number = entry.number;
-        while self.waiting.front().is_some_and(|entry| entry.answered) {
-            self.spare.extend(self.waiting.pop_front().map(|entry| entry.message));
-            self.oldest += 1;
-            self.sent = self.sent.saturating_sub(1);
+        while self.entries.front().is_some_and(|entry| entry.answered) {
+            self.free_buffers.extend(self.entries.pop_front().map(|entry| entry.message));
+            self.window_start += 1;
+            self.sent_count = self.sent_count.saturating_sub(1);
         }
         Answer::Executed { number, payload }
     }
@@ -565,7 +579,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_of_the_first_version_accepts_only_unused_names() {
+    fn a_service_without_epochs_accepts_only_unused_client_names() {
         let refusal =
             |number| AnswerHeader { client: 7, number, status: AnswerStatus::Forgotten }.encode();
         let mut numbered = Numbered::new(7, 4, RESEND);
@@ -656,14 +670,14 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_given_up_leaves_no_gap() {
+    fn a_discarded_message_leaves_no_gap_in_the_numbers() {
         let mut numbered = numbered(1);
         assert_eq!(sent(&mut numbered, 0), [(1, 0)]);
         assert_eq!(numbered.submit(b"too long"), Ok(2));
         assert_eq!(numbered.submit(b"do"), Ok(3));
-        assert_eq!(numbered.give_up_longer_than(2), Some((2, 8)));
-        assert_eq!(numbered.give_up_longer_than(2), None);
-        assert_eq!(numbered.give_up_longer_than(1), Some((3, 2)), "message 1 was sent already");
+        assert_eq!(numbered.discard_longer_than(2), Some((2, 8)));
+        assert_eq!(numbered.discard_longer_than(2), None);
+        assert_eq!(numbered.discard_longer_than(1), Some((3, 2)), "message 1 was sent already");
         assert_eq!(numbered.submit(b"do"), Ok(4));
         assert_eq!(sent(&mut numbered, 1), [(2, 0)]);
         let message = answer(2, AnswerStatus::Executed);
@@ -672,12 +686,12 @@ mod tests {
 
     #[test]
     fn a_superseded_process_learns_the_number_that_submit_returned() {
-        // Message 2 is given up, so the service receives the messages 1, 3 and 4. It has executed
+        // Message 2 is discarded, so the service receives the messages 1, 3 and 4. It has executed
         // the first `executed` of them, and would execute `expected` next.
         for (executed, expected) in [(0, 1), (1, 3), (2, 4), (3, 5)] {
             let mut numbered = numbered_from(9, 1);
             numbered.submit(b"too long").unwrap();
-            assert_eq!(numbered.give_up_longer_than(2), Some((2, 8)));
+            assert_eq!(numbered.discard_longer_than(2), Some((2, 8)));
             assert_eq!((numbered.submit(b"do"), numbered.submit(b"do")), (Ok(3), Ok(4)));
             assert_eq!(sent(&mut numbered, 0), [(9, 8), (10, 8), (11, 8)]);
             let superseded = answer(9 + executed, AnswerStatus::SUPERSEDED);
@@ -691,10 +705,10 @@ mod tests {
     /// The next process compares the stored epoch with that of [`Earlier`], which is at least 1. So
     /// a stored epoch of 0 never matches.
     #[test]
-    fn the_epoch_is_zero_after_a_message_was_given_up() {
+    fn the_epoch_is_zero_after_a_message_was_discarded() {
         let mut numbered = Numbered::new(7, 4, RESEND);
         numbered.submit(b"too long").unwrap();
-        numbered.give_up_longer_than(2);
+        numbered.discard_longer_than(2);
         assert_eq!(numbered.epoch(), None);
         numbered.on_message(&opened(0, EPOCH, 1));
         assert_eq!(numbered.epoch(), Some(0));

@@ -32,7 +32,7 @@ const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
 /// with the egress of an ordinary cluster session.
 const RESPONSE_STREAM_OFFSET: i32 = 1_000;
 /// The attempt timeout of a query doubles with each attempt, at most this many times.
-const DOUBLINGS_MAX: u32 = 3;
+const TIMEOUT_DOUBLINGS_MAX: u32 = 3;
 
 /// Options of a [`QueryClient`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,12 +100,12 @@ pub struct QueryClient {
     transport: Transport,
     credentials: Box<dyn Credentials>,
     ingress: Ingress,
-    responses: Responses,
+    responses: ResponseSubscription,
     assembler: FragmentAssembler,
     router: Router,
 }
 
-enum Responses {
+enum ResponseSubscription {
     Requested(Pending<Subscription>),
     /// `channel` has the port that the system chose.
     Open {
@@ -171,8 +171,9 @@ impl QueryClient {
             Member::new(options.client_id.wrapping_add(index), route, now.mono)
         });
         let stream_id = StreamId(config.egress_stream_id.wrapping_add(RESPONSE_STREAM_OFFSET));
-        let responses =
-            Responses::Requested(handle.add_subscription(&config.egress_channel, stream_id));
+        let responses = ResponseSubscription::Requested(
+            handle.add_subscription(&config.egress_channel, stream_id),
+        );
         let router = Router {
             members: members.collect(),
             last_member: 0,
@@ -249,12 +250,13 @@ impl QueryClient {
     ) -> Result<Work, SessionError> {
         let Self { options, transport, credentials, ingress, responses, assembler, router } = self;
         let mut work = transport.do_work(now).map_err(SessionError::Client)?;
-        if let Responses::Requested(pending) = responses
+        if let ResponseSubscription::Requested(pending) = responses
             && let Some(subscription) = pending.poll().map_err(SessionError::Egress)?
         {
-            *responses = Responses::Open { subscription: Box::new(subscription), channel: None };
+            *responses =
+                ResponseSubscription::Open { subscription: Box::new(subscription), channel: None };
         }
-        if let Responses::Open { subscription, channel } = responses {
+        if let ResponseSubscription::Open { subscription, channel } = responses {
             if channel.is_none() {
                 *channel = subscription.resolved_channel();
             }
@@ -278,7 +280,7 @@ impl QueryClient {
             }
         }
         if now.mono >= router.next_check {
-            router.check(options, now.mono, &mut on_result);
+            router.check_queries(options, now.mono, &mut on_result);
         }
         work = work.and(Work::done(router.send(options, now.mono)));
         Ok(if router.queries.is_empty() { work } else { work.due(router.next_check) })
@@ -355,7 +357,7 @@ impl Router {
     }
 
     /// Ends the queries that cannot succeed, and requeues those whose attempt has failed.
-    fn check(
+    fn check_queries(
         &mut self,
         options: &QueryOptions,
         now: Nanos,
@@ -368,7 +370,7 @@ impl Router {
             if let Attempt::Sent { member, deadline } = query.state
                 && deadline <= now
             {
-                members[member].on_silence(now);
+                members[member].on_answer_timeout(now);
             }
             if !matches!(query.state, Attempt::Sent { member, .. } if members[member].is_open()) {
                 query.state = Attempt::Unsent;
@@ -388,8 +390,9 @@ impl Router {
         let mut count = 0;
         while let Some(&query_id) = unsent.front() {
             if let Some(query) = queries.get_mut(&query_id) {
-                let in_turn = (1..=members.len()).map(|step| (*last_member + step) % members.len());
-                let chosen = in_turn
+                let round_robin =
+                    (1..=members.len()).map(|step| (*last_member + step) % members.len());
+                let chosen = round_robin
                     .filter(|&it| members[it].is_open() && !query.unsupported_by.contains(&it))
                     .min_by_key(|&it| {
                         (members[it].has_failed_recently(now), members[it].is_leader)
@@ -402,7 +405,7 @@ impl Router {
                 if !members[index].offer(buffer) {
                     break;
                 }
-                let factor = 1 << query.attempts.min(DOUBLINGS_MAX);
+                let factor = 1 << query.attempts.min(TIMEOUT_DOUBLINGS_MAX);
                 let deadline = now + Nanos(options.attempt_timeout.0.saturating_mul(factor));
                 query.state = Attempt::Sent { member: index, deadline };
                 query.attempts = query.attempts.saturating_add(1);
@@ -423,11 +426,11 @@ impl OpenQuery {
         now: Nanos,
     ) -> Option<QueryFailure> {
         let waited = now - self.submitted_at;
-        let can_help = |(index, member): (usize, &Member)| {
+        let may_answer = |(index, member): (usize, &Member)| {
             let may_open_soon = waited < options.attempt_timeout && !member.is_rejected();
             (member.is_open() || may_open_soon) && !self.unsupported_by.contains(&index)
         };
-        if !members.iter().enumerate().any(can_help) {
+        if !members.iter().enumerate().any(may_answer) {
             if !self.unsupported_by.is_empty() {
                 return Some(QueryFailure::Unsupported);
             }

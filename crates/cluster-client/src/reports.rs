@@ -14,7 +14,7 @@ use wire::numbered::reports::{Acknowledgement, DeliveryState, ReportHeader, Repo
 use crate::client::ClusterClient;
 
 /// The receiver asks for reports again after this time without progress.
-const SILENCE_MAX: Nanos = Nanos::from_secs(1);
+const RESEND_TIMEOUT: Nanos = Nanos::from_secs(1);
 /// Minimum time between two messages to the service, each of which is appended to the log.
 const SEND_INTERVAL: Nanos = Nanos::from_millis(10);
 /// Once this many processed reports are unacknowledged, the receiver acknowledges them without
@@ -39,7 +39,7 @@ pub struct ReportReceiver {
     resend: Resend,
     /// Whether a report has arrived since the last [`ReportReceiver::poll_send`].
     has_progressed: bool,
-    silence_deadline: Nanos,
+    resend_deadline: Nanos,
     next_send: Nanos,
     /// Ids of the session and the leadership term in the last [`ReportReceiver::do_work`].
     session_and_term: Option<(i64, i64)>,
@@ -105,7 +105,7 @@ impl ReportReceiver {
             acknowledged: after,
             resend: Resend::Due,
             has_progressed: false,
-            silence_deadline: Nanos::MAX,
+            resend_deadline: Nanos::MAX,
             next_send: Nanos(i64::MIN),
             session_and_term: None,
             failure: None,
@@ -169,12 +169,12 @@ impl ReportReceiver {
             return Work::NONE;
         }
         if std::mem::take(&mut self.has_progressed) {
-            self.silence_deadline = now + SILENCE_MAX;
+            self.resend_deadline = now + RESEND_TIMEOUT;
         }
-        let wants_resend = self.resend == Resend::Due || now >= self.silence_deadline;
+        let wants_resend = self.resend == Resend::Due || now >= self.resend_deadline;
         let unacknowledged = self.processed - self.acknowledged;
         if !wants_resend && unacknowledged == 0 {
-            return Work::NONE.due(self.silence_deadline);
+            return Work::NONE.due(self.resend_deadline);
         }
         if now < self.next_send && unacknowledged < ACKNOWLEDGEMENT_BATCH {
             return Work::NONE.due(self.next_send);
@@ -185,9 +185,9 @@ impl ReportReceiver {
         }
         self.acknowledged = self.processed;
         if wants_resend {
-            (self.resend, self.silence_deadline) = (Resend::Requested, now + SILENCE_MAX);
+            (self.resend, self.resend_deadline) = (Resend::Requested, now + RESEND_TIMEOUT);
         }
-        Work::done(1).due(self.silence_deadline)
+        Work::done(1).due(self.resend_deadline)
     }
 
     /// The message to send before the session is closed; `None` if no acknowledgement is due.

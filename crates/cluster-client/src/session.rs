@@ -30,7 +30,7 @@ use wire::message::Message;
 
 use crate::config::Config;
 use crate::connect::encode;
-use crate::egress::{EgressEvent, SessionUpdate, decode_update, poll_images, text};
+use crate::egress::{EgressEvent, SessionUpdate, decode_update, lossy_text, poll_images};
 use crate::error::{OfferError, SessionError};
 use crate::ingress::{Ingress, Route};
 use crate::ingress_claim::IngressClaim;
@@ -102,7 +102,7 @@ enum State {
     /// The leader is disconnected. The next call of [`Session::do_work`] changes this state to
     /// `AwaitLeader`, and so starts the timeout. [`Session::offer`] cannot do that, because it does
     /// not know the time.
-    Lost,
+    Disconnected,
     AwaitLeader {
         since: Nanos,
     },
@@ -137,7 +137,7 @@ impl Session {
         let heartbeat_timeout = reported.unwrap_or(LEADER_HEARTBEAT_TIMEOUT);
         let state = match publication {
             Some(publication) => State::Connected(Box::new(publication)),
-            None => State::Lost,
+            None => State::Disconnected,
         };
         let (id, leadership_term_id) = (opened.session_id, opened.leadership_term_id);
         Self {
@@ -202,12 +202,14 @@ impl Session {
             State::Connected(publication) | State::Paused(publication)
                 if has_image && publication.is_connected() =>
             {
-                let done = self.acknowledge() + self.keep_alive(now);
+                let done = self.acknowledge_notice() + self.keep_alive(now);
                 Ok(Work::done(done).due(self.next_keep_alive))
             }
-            State::Connected(_) | State::Paused(_) | State::Lost => Ok(self.await_leader(now)),
+            State::Connected(_) | State::Paused(_) | State::Disconnected => {
+                Ok(self.await_leader(now))
+            }
             State::AwaitConnection { .. } if !has_image => Ok(self.await_leader(now)),
-            State::AwaitConnection { .. } => self.reach_leader(handle, now),
+            State::AwaitConnection { .. } => self.connect_to_leader(handle, now),
             State::AwaitLeader { since } => {
                 let (waited, deadline) = (now.mono - *since, *since + self.new_leader_timeout);
                 if now.mono >= deadline {
@@ -227,19 +229,19 @@ impl Session {
 
     /// Connects to the new leader. The first message is a keep-alive: from it the leader learns
     /// which ingress image belongs to this session.
-    fn reach_leader(&mut self, handle: &Handle, now: Now) -> Result<Work, SessionError> {
+    fn connect_to_leader(&mut self, handle: &Handle, now: Now) -> Result<Work, SessionError> {
         let State::AwaitConnection { since, route } = &mut self.state else {
             return Ok(Work::NONE);
         };
         let since = *since;
         let mut done = usize::from(route.poll(&self.ingress, handle, now));
         let keep_alive = encode_keep_alive(self.leadership_term_id, self.id);
-        let is_reached =
+        let is_keep_alive_sent =
             route.connected_publication().is_some_and(|it| it.offer(&keep_alive).is_ok());
         let deadline = since + self.message_timeout;
-        if is_reached {
+        if is_keep_alive_sent {
             done += 1;
-            let previous = std::mem::replace(&mut self.state, State::Lost);
+            let previous = std::mem::replace(&mut self.state, State::Disconnected);
             if let State::AwaitConnection { route, .. } = previous
                 && let Some(publication) = route.into_publication()
             {
@@ -270,7 +272,7 @@ impl Session {
                 1
             }
             Err(error) => {
-                self.on_refusal(&error);
+                self.on_offer_error(&error);
                 0
             }
         }
@@ -332,7 +334,7 @@ impl Session {
             State::Connected(publication) => publication,
             State::Paused(_) => return Err(OfferError::BackPressured),
             State::Ended(_) => return Err(OfferError::Closed),
-            State::Lost | State::AwaitLeader { .. } | State::AwaitConnection { .. } => {
+            State::Disconnected | State::AwaitLeader { .. } | State::AwaitConnection { .. } => {
                 return Err(OfferError::AwaitingLeader);
             }
         };
@@ -342,7 +344,7 @@ impl Session {
                 Ok(result) => return Ok(result),
                 // The publication has moved to its next term buffer, and now accepts the message.
                 Err(client::OfferError::AdminAction) if !has_retried => has_retried = true,
-                Err(error) => return Err(self.on_refusal(&error)),
+                Err(error) => return Err(self.on_offer_error(&error)),
             }
         }
     }
@@ -355,12 +357,12 @@ impl Session {
             State::Connected(publication) => publication,
             State::Paused(_) => return Err(OfferError::BackPressured),
             State::Ended(_) => return Err(OfferError::Closed),
-            State::Lost | State::AwaitLeader { .. } | State::AwaitConnection { .. } => {
+            State::Disconnected | State::AwaitLeader { .. } | State::AwaitConnection { .. } => {
                 return Err(OfferError::AwaitingLeader);
             }
         };
         let claim = publication.try_claim(SESSION_HEADER_LENGTH.saturating_add(length));
-        // `on_refusal` cannot be called here, because the returned claim borrows the session.
+        // `on_offer_error` cannot be called here, because the returned claim borrows the session.
         let claim = claim.map_err(|error| match error {
             client::OfferError::AdminAction | client::OfferError::BackPressured => {
                 OfferError::BackPressured
@@ -390,25 +392,25 @@ impl Session {
             State::Connected(publication) => publication,
             State::Paused(_) => return Err(OfferError::BackPressured),
             State::Ended(_) => return Err(OfferError::Closed),
-            State::Lost | State::AwaitLeader { .. } | State::AwaitConnection { .. } => {
+            State::Disconnected | State::AwaitLeader { .. } | State::AwaitConnection { .. } => {
                 return Err(OfferError::AwaitingLeader);
             }
         };
         match publication.offer(&request) {
             Ok(_) => Ok(()),
-            Err(error) => Err(self.on_refusal(&error)),
+            Err(error) => Err(self.on_offer_error(&error)),
         }
     }
 
     /// Converts an error of the ingress publication. If the publication cannot be used any more,
     /// also changes the session's state.
-    fn on_refusal(&mut self, error: &client::OfferError) -> OfferError {
+    fn on_offer_error(&mut self, error: &client::OfferError) -> OfferError {
         match *error {
             client::OfferError::AdminAction | client::OfferError::BackPressured => {
                 OfferError::BackPressured
             }
             client::OfferError::NotConnected | client::OfferError::Closed => {
-                self.state = State::Lost;
+                self.state = State::Disconnected;
                 OfferError::AwaitingLeader
             }
             // `WrongBlock` cannot occur, because a session offers no blocks of frames.
@@ -439,17 +441,17 @@ impl Session {
         // Whether `on_event` has ended the poll. `poll_images` then still polls the images of other
         // leaders. Their events have to wait for the next call, except a `NewLeaderEvent`, a
         // `TransferNotice` and the end of the session, which are handled now.
-        let mut is_over = false;
+        let mut has_handler_stopped = false;
         let done = poll_images(&mut self.egress, &mut self.assembler, limit, |image, message| {
             if deferred.is_some() {
                 return Action::Abort;
             }
             let mut action = Action::Continue;
             match decode_update(message, id, term) {
-                SessionUpdate::Event(_) if is_over => action = Action::Abort,
+                SessionUpdate::Event(_) if has_handler_stopped => action = Action::Abort,
                 SessionUpdate::Event(event) => {
                     action = on_event(event);
-                    is_over = matches!(action, Action::Abort | Action::Break);
+                    has_handler_stopped = matches!(action, Action::Abort | Action::Break);
                 }
                 SessionUpdate::Ignored => {}
                 SessionUpdate::Transfer(notice) => {
@@ -457,7 +459,7 @@ impl Session {
                 }
                 SessionUpdate::NewLeader { leadership_term_id, leader_member_id, endpoints } => {
                     on_event(EgressEvent::NewLeader { leadership_term_id, leader_member_id });
-                    let endpoints = text(endpoints);
+                    let endpoints = lossy_text(endpoints);
                     let leader = DeferredEvent::NewLeader {
                         leadership_term_id,
                         leader_member_id,
@@ -466,7 +468,7 @@ impl Session {
                     deferred = Some((image, leader));
                 }
                 SessionUpdate::Closed { detail } => {
-                    deferred = Some((image, DeferredEvent::Closed { detail: text(detail) }));
+                    deferred = Some((image, DeferredEvent::Closed { detail: lossy_text(detail) }));
                 }
             }
             if deferred.is_some() { Action::Break } else { action }
@@ -476,7 +478,7 @@ impl Session {
             Some((_, DeferredEvent::Closed { detail })) => {
                 self.state = State::Ended(SessionError::ClosedByCluster { detail });
             }
-            Some((_, DeferredEvent::Transfer(notice))) => self.on_notice(&notice),
+            Some((_, DeferredEvent::Transfer(notice))) => self.on_transfer_notice(&notice),
             Some((image, leader)) => self.follow_leader(handle, image, leader, now),
         }
         done

@@ -76,7 +76,7 @@ pub(crate) struct Active {
     termination: Option<(Position, bool)>,
     /// Log position that the container acknowledges once it has read the log up to there.
     requested_ack: Option<Position>,
-    commanded: Option<CommandedSnapshot>,
+    commanded_snapshot: Option<CommandedSnapshot>,
     /// `None` before the first pass.
     queries: Option<QueryLink>,
 }
@@ -105,7 +105,7 @@ impl Active {
             snapshot: None,
             termination: None,
             requested_ack: None,
-            commanded: None,
+            commanded_snapshot: None,
             queries: None,
         }
     }
@@ -133,11 +133,11 @@ impl Active {
         // A query waits until the service has reached a certain log position. That position may lie
         // after the last event, within padding or an incomplete message. So the reader's position
         // is used if it is higher than that of the last event.
-        let executed = match &self.log {
+        let executed_position = match &self.log {
             LogState::Reading(reader) => reader.position().max(cycle.host.event.position),
             LogState::None | LogState::Joining(_) => cycle.host.event.position,
         };
-        queries.answer(cycle.host, executed, cycle.pending_errors)
+        queries.answer(cycle.host, executed_position, cycle.pending_errors)
     }
 
     fn step(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Result<Work, StopReason> {
@@ -149,23 +149,25 @@ impl Active {
             self.on_command(command);
             done += 1;
         }
-        let (opened, refused) = cycle.host.sessions.poll(now.mono);
+        let (opened, channel_error) = cycle.host.sessions.poll(now.mono);
         done += opened;
-        cycle.pending_errors.extend(refused);
+        cycle.pending_errors.extend(channel_error);
         if self.snapshot.is_some() {
             return Ok(Work::done(done).and(self.step_snapshot(cycle, now)?));
         }
-        let (sent, is_clear) = cycle.link.flush(&mut cycle.host.requests)?;
+        let (sent, is_flushed) = cycle.link.flush(&mut cycle.host.requests)?;
         done += sent;
         // The service handles no more events until its earlier requests are sent.
-        if !is_clear {
+        if !is_flushed {
             return Ok(Work::done(done));
         }
         self.check_termination(cycle)?;
         self.check_requested_ack(cycle)?;
         let position = cycle.host.event.position;
-        if let Some(commanded) = self.commanded.take_if(|it| position >= it.position) {
-            self.begin_commanded_snapshot(&commanded, cycle, now)?;
+        if let Some(commanded_snapshot) =
+            self.commanded_snapshot.take_if(|it| position >= it.position)
+        {
+            self.begin_commanded_snapshot(&commanded_snapshot, cycle, now)?;
             return Ok(Work::done(done + 1));
         }
         Ok(Work::done(done).and(self.step_log(cycle, now)?))
@@ -186,7 +188,7 @@ impl Active {
             || self.next_join.is_some()
             || self.termination.is_some()
             || self.requested_ack.is_some()
-            || self.commanded.is_some();
+            || self.commanded_snapshot.is_some();
         if has_other_work || !cycle.host.requests.is_empty() || cycle.host.sessions.is_waiting() {
             return Ok(None);
         }
@@ -210,11 +212,12 @@ impl Active {
             }
             ModuleCommand::Acknowledge { position } => self.requested_ack = Some(position),
             ModuleCommand::TakeSnapshot { position, rate } => {
-                self.commanded = Some(CommandedSnapshot { position, rate, is_cancelled: false });
+                self.commanded_snapshot =
+                    Some(CommandedSnapshot { position, rate, is_cancelled: false });
             }
             ModuleCommand::CancelSnapshot => {
-                if let Some(commanded) = &mut self.commanded {
-                    commanded.is_cancelled = true;
+                if let Some(commanded_snapshot) = &mut self.commanded_snapshot {
+                    commanded_snapshot.is_cancelled = true;
                 } else if let Some(task) = &mut self.snapshot {
                     task.cancel();
                 }
@@ -250,7 +253,7 @@ impl Active {
             // The module has requested another log before this one was joined.
             LogState::Joining(_) if self.next_join.is_some() => self.begin_join(cycle, now),
             LogState::Joining(joining) => self.step_join(*joining, cycle, now),
-            LogState::Reading(reader) => self.read(reader, cycle, now),
+            LogState::Reading(reader) => self.read_log(reader, cycle, now),
         }
     }
 
@@ -258,9 +261,9 @@ impl Active {
         let Some(join) = self.next_join.take() else { return Ok(Work::NONE) };
         let position = cycle.host.event.position;
         if join.position != position {
-            let (at, own) = (join.position.0, position.0);
+            let (join_position, service_position) = (join.position.0, position.0);
             return Err(StopReason::Failed(format!(
-                "cannot join the log at {at}: service is at {own}"
+                "cannot join the log at {join_position}: the service is at {service_position}"
             )));
         }
         let joining = Joining::new(join, cycle.config.service_id, cycle.handle, now)?;
@@ -298,7 +301,7 @@ impl Active {
         Ok(Work::done(1))
     }
 
-    fn read(
+    fn read_log(
         &mut self,
         mut reader: Box<LogReader>,
         cycle: &mut CycleContext<'_>,
@@ -331,16 +334,16 @@ impl Active {
 
     fn begin_commanded_snapshot(
         &mut self,
-        commanded: &CommandedSnapshot,
+        commanded_snapshot: &CommandedSnapshot,
         cycle: &mut CycleContext<'_>,
         now: Now,
     ) -> Result<(), String> {
         self.log = LogState::None;
         self.incomplete = IncompleteMessage::default();
-        if commanded.is_cancelled {
+        if commanded_snapshot.is_cancelled {
             return cycle.link.acknowledge(cycle.host.event.position, cycle.host.event.time, -1);
         }
-        self.begin_snapshot(commanded.rate, cycle, now)
+        self.begin_snapshot(commanded_snapshot.rate, cycle, now)
     }
 
     /// `rate` limits the recording, in bytes per second; 0 means no limit.

@@ -47,7 +47,7 @@ pub enum SendError {
     #[error("the client is not connected")]
     NotConnected,
     /// The client does not read fast enough.
-    #[error("the client does not keep up")]
+    #[error("back pressured: the client reads too slowly")]
     BackPressured,
     /// The message is longer than the client's channel allows. For [`Cluster::try_claim`], the
     /// limit is one frame. For [`Cluster::send`], it is at least [`Cluster::longest_message`],
@@ -330,7 +330,7 @@ impl<'a> Cluster<'a> {
     /// error. [`Cluster::try_offer`] returns that error instead.
     pub fn offer(&mut self, message: &[u8]) {
         if let Err(error) = self.try_offer(message) {
-            self.requests.refuse(error);
+            self.requests.record_refusal(error);
         }
     }
 

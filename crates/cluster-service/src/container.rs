@@ -22,7 +22,7 @@ use crate::active::{Active, CycleContext, StopReason};
 use crate::config::Config;
 use crate::counters::{
     CommitPosition, ContainerCounters, GaugeCounters, PendingCounters, RecoveryState,
-    is_restart_requested, next_search,
+    is_restart_requested, next_search_time,
 };
 use crate::event_log::{Activity, ServiceEvents};
 use crate::host::Host;
@@ -41,7 +41,7 @@ pub const RESTART_NEEDED: &str = "this member has fetched a snapshot from anothe
 const ENDING_TIMEOUT: Nanos = Nanos::from_secs(1);
 /// If the driver has no space for a stream, the stream is requested again after this time. The
 /// driver logs an error for each attempt.
-const SPACE_INTERVAL: Nanos = Nanos::from_millis(500);
+const NO_SPACE_RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
 
 /// An [`Agent`] that runs one service and never blocks. A node with several services has a
 /// container for each.
@@ -77,13 +77,13 @@ struct Preparing {
     client: Client,
     counters: PendingCounters,
     /// The counters, once the driver has created all of them.
-    ready: Option<ContainerCounters>,
-    publication: Slot<Publication>,
-    subscription: Slot<Subscription>,
+    ready_counters: Option<ContainerCounters>,
+    publication: Resource<Publication>,
+    subscription: Resource<Subscription>,
 }
 
 /// A resource that the driver is creating, or has created.
-enum Slot<T> {
+enum Resource<T> {
     Pending(Pending<T>),
     /// The driver has no space for the resource, which is requested again at this time.
     NoSpace(Nanos),
@@ -121,7 +121,7 @@ impl Stage {
     }
 }
 
-impl<T> Slot<T> {
+impl<T> Resource<T> {
     /// Returns whether the driver has created the resource. Calls `request` to request it again.
     fn poll(&mut self, now: Now, request: impl FnOnce() -> Pending<T>) -> Result<bool, Halt> {
         match self {
@@ -129,7 +129,7 @@ impl<T> Slot<T> {
                 Ok(None) => {}
                 Ok(Some(value)) => *self = Self::Ready(value),
                 Err(error) if error.is_no_space() => {
-                    *self = Self::NoSpace(now.mono + SPACE_INTERVAL);
+                    *self = Self::NoSpace(now.mono + NO_SPACE_RETRY_INTERVAL);
                 }
                 Err(error) => return Err(failed(error)),
             },
@@ -234,9 +234,9 @@ impl Container {
     fn prepare(&self, client: Client) -> Preparing {
         Preparing {
             counters: PendingCounters::new(&client, &self.config),
-            ready: None,
-            publication: Slot::Pending(self.add_publication(&client)),
-            subscription: Slot::Pending(self.add_subscription(&client)),
+            ready_counters: None,
+            publication: Resource::Pending(self.add_publication(&client)),
+            subscription: Resource::Pending(self.add_subscription(&client)),
             client,
         }
     }
@@ -253,20 +253,20 @@ impl Container {
 
     fn step_preparing(&mut self, mut preparing: Box<Preparing>, now: Now) -> Result<Work, Halt> {
         let work = preparing.client.do_work(now).map_err(failed)?;
-        if preparing.ready.is_none() {
-            preparing.ready = preparing.counters.poll().map_err(failed)?;
+        if preparing.ready_counters.is_none() {
+            preparing.ready_counters = preparing.counters.poll().map_err(failed)?;
         }
         // `&` instead of `&&`, so that each pass polls both.
         let Preparing { client, publication, subscription, .. } = &mut *preparing;
         let is_open = publication.poll(now, || self.add_publication(client))?
             & subscription.poll(now, || self.add_subscription(client))?;
-        if !is_open || preparing.ready.is_none() {
+        if !is_open || preparing.ready_counters.is_none() {
             self.phase = Phase::Preparing(preparing);
             return Ok(work);
         }
-        let Preparing { client, ready, publication, subscription, .. } = *preparing;
-        let (Some(counters), Slot::Ready(publication), Slot::Ready(subscription)) =
-            (ready, publication, subscription)
+        let Preparing { client, ready_counters, publication, subscription, .. } = *preparing;
+        let (Some(counters), Resource::Ready(publication), Resource::Ready(subscription)) =
+            (ready_counters, publication, subscription)
         else {
             unreachable!("streams and counters are ready");
         };
@@ -383,9 +383,9 @@ impl Container {
                 Ok((Stage::Active(active), work))
             }
             Stage::Ending { deadline, halt } => {
-                let (sent, is_clear) = running.link.flush(&mut self.host.requests)?;
+                let (sent, is_flushed) = running.link.flush(&mut self.host.requests)?;
                 // Once everything is sent, the container halts without waiting for the deadline.
-                let deadline = if is_clear { now.mono } else { deadline };
+                let deadline = if is_flushed { now.mono } else { deadline };
                 Ok((Stage::Ending { deadline, halt }, Work::done(sent).due(deadline)))
             }
         }
@@ -405,7 +405,7 @@ impl Container {
             Some((CommitPosition::find(handle, cluster_id, owner_id)?, state))
         });
         let Some((commit, state)) = commit_and_state else {
-            let at = next_search(now);
+            let at = next_search_time(now);
             return Ok((Stage::Recovering { search_at: at }, Work::NONE.due(at)));
         };
         let event = &mut self.host.event;
@@ -490,13 +490,13 @@ impl Agent for Container {
     }
 
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
-        let next_beat = self.mark.beat(now);
+        let next_heartbeat = self.mark.heartbeat(now);
         let work = self.step(now);
         // In the phase `Running`, the cause was recorded when the container began to end.
         if let (Err(Halt::Failed(cause)), Phase::Ended) = (&work, &self.phase) {
             self.mark.record_error(now, cause);
         }
-        Ok(work?.due(next_beat))
+        Ok(work?.due(next_heartbeat))
     }
 
     fn on_close(&mut self, now: Now) {

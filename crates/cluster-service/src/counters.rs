@@ -151,7 +151,7 @@ pub(crate) struct PendingCounters {
 
 impl PendingCounters {
     pub(crate) fn new(handle: &Handle, config: &Config) -> Self {
-        let key = key(config);
+        let key = container_key(config);
         let add = |type_id, name: &str, suffix: &str| {
             let (cluster, service) = (config.cluster_id, config.service_id);
             let label = format!("{name} - clusterId={cluster} serviceId={service}{suffix}");
@@ -230,7 +230,8 @@ impl GaugeCounters {
         let mut refused = None;
         for (index, (type_id, label, value)) in gauges.enumerate() {
             if index == self.counters.len() {
-                let pending = handle.add_counter(CounterTypeId(type_id), &key(config), label);
+                let pending =
+                    handle.add_counter(CounterTypeId(type_id), &container_key(config), label);
                 self.counters.push(GaugeCounter::Pending(pending));
             }
             let gauge = &mut self.counters[index];
@@ -259,7 +260,7 @@ fn key_field<F: Field>(key: &[u8], offset: usize) -> Option<F> {
     Reader::new(key.get(offset..)?).read().ok()
 }
 
-fn key(config: &Config) -> [u8; 8] {
+fn container_key(config: &Config) -> [u8; 8] {
     let mut key = [0; 8];
     key[..4].copy_from_slice(&config.cluster_id.to_le_bytes());
     key[4..].copy_from_slice(&config.service_id.to_le_bytes());
@@ -267,7 +268,7 @@ fn key(config: &Config) -> [u8; 8] {
 }
 
 /// When to search again for a counter that does not exist yet: after 10 ms.
-pub(crate) fn next_search(now: Now) -> Nanos {
+pub(crate) fn next_search_time(now: Now) -> Nanos {
     now.mono + Nanos::from_millis(10)
 }
 

@@ -150,7 +150,7 @@ impl Deduplication {
     ) -> Admission<'s, 'm> {
         let RequestHeader { client, number, acknowledged } = header;
         if number == 1 && !self.plain.contains_key(&client) {
-            self.forgotten = make_room(&mut self.plain, self.limits.clients, &mut self.shared);
+            self.forgotten = evict_if_full(&mut self.plain, self.limits.clients, &mut self.shared);
             self.shared.insert(&mut self.plain, client, Window::default());
         }
         let next = self.plain.get(&client).map_or(1, |window| window.next);
@@ -215,7 +215,7 @@ impl Deduplication {
         }
         let previous = self.shared.remove(&mut self.marked, client);
         if previous.is_none() {
-            self.forgotten = make_room(&mut self.marked, self.limits.clients, &mut self.shared);
+            self.forgotten = evict_if_full(&mut self.marked, self.limits.clients, &mut self.shared);
         }
         // Numbers continue from the previous epoch, so that the service executes each number of a
         // client once.
@@ -234,7 +234,7 @@ impl Deduplication {
             Window { epoch: answer.epoch, first, next: first, earlier, ..Window::default() };
         self.shared.insert(&mut self.marked, client, window);
         if let Some(window) = self.marked.get_mut(&client) {
-            self.shared.count_message(client, window);
+            self.shared.count_admission(client, window);
         }
         answer
     }
@@ -280,7 +280,7 @@ impl Deduplication {
     pub fn state_hash(&self) -> u64 {
         let hash = self.shared.hash.get_or_init(|| {
             let windows = self.plain.iter().chain(&self.marked);
-            let hashes = windows.map(|(&client, window)| window.whole_hash(client));
+            let hashes = windows.map(|(&client, window)| window.full_hash(client));
             hashes.fold(0, u64::wrapping_add)
         });
         hash.wrapping_add(self.last_epoch.cast_unsigned())
@@ -295,7 +295,7 @@ impl Deduplication {
 
 /// Forgets the client that was silent for the longest time, if there is no room for another one.
 /// Returns the forgotten client.
-fn make_room(
+fn evict_if_full(
     clients: &mut BTreeMap<i64, Window>,
     limit: usize,
     shared: &mut Shared,

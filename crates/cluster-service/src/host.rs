@@ -407,11 +407,11 @@ impl Host {
     /// As in Aeron, the major versions must be equal. Logs and snapshots of old releases of Aeron
     /// may have no version, which counts as 0.
     pub(crate) fn check_version(&self, version: SemanticVersion) -> Result<(), String> {
-        let own = self.app_version;
-        if version.major() == own.major() {
+        let service_version = self.app_version;
+        if version.major() == service_version.major() {
             return Ok(());
         }
-        Err(format!("application version {version} is incompatible with {own}"))
+        Err(format!("application version {version} is incompatible with {service_version}"))
     }
 
     /// Called when this member has become leader: opens the channels to clients. Does nothing if
@@ -429,7 +429,7 @@ impl Host {
 
 fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a message")
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("(no panic message)")
 }
 
 #[cfg(test)]
@@ -439,11 +439,11 @@ mod tests {
     /// A service whose background work sets a timer from the second call on. It panics at every
     /// message, and adds a gauge whenever it is informed of its end.
     #[derive(Default)]
-    struct Background {
+    struct TestService {
         calls: usize,
     }
 
-    impl ClusteredService for Background {
+    impl ClusteredService for TestService {
         fn on_snapshot(&mut self, _: &mut Cluster<'_>, _: &[u8]) {}
 
         fn on_session_message(
@@ -479,7 +479,7 @@ mod tests {
     }
 
     fn host() -> Host {
-        Host::new(Box::<Background>::default(), &Config::default())
+        Host::new(Box::<TestService>::default(), &Config::default())
     }
 
     #[test]
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_service_that_has_started_is_informed_of_its_end_and_only_once() {
+    fn on_terminate_is_called_once_and_only_after_on_start() {
         let mut host = host();
         host.on_terminate();
         assert_eq!(host.gauges.iter().len(), 0);

@@ -46,9 +46,9 @@ enum ModuleStream {
         /// a log.
         log: Option<(i32, Handle)>,
         /// The publication with longer term buffers, while the driver creates it.
-        pending_long: Option<Pending<ExclusivePublication>>,
+        pending_long_terms: Option<Pending<ExclusivePublication>>,
     },
-    Long(Box<ExclusivePublication>),
+    LongTerms(Box<ExclusivePublication>),
 }
 
 /// A command of the module to a container.
@@ -98,7 +98,11 @@ pub(crate) struct LogToJoin {
 impl ModuleLink {
     pub(crate) fn new(publication: Publication, subscription: Subscription, service: i32) -> Self {
         Self {
-            to_module: ModuleStream::Configured { publication, log: None, pending_long: None },
+            to_module: ModuleStream::Configured {
+                publication,
+                log: None,
+                pending_long_terms: None,
+            },
             subscription,
             assembler: FragmentAssembler::new(),
             acks: VecDeque::with_capacity(ACKS_MAX),
@@ -215,7 +219,7 @@ impl ModuleStream {
                 }
                 offered
             }
-            Self::Long(publication) => publication.offer_with_reserved(&[message], reserved),
+            Self::LongTerms(publication) => publication.offer_with_reserved(&[message], reserved),
         };
         match offered {
             Ok(_) => Ok(true),
@@ -230,15 +234,16 @@ impl ModuleStream {
     /// new publication and the module has read everything from the old one. So messages stay in
     /// order. Always returns false, because the caller has to offer the message again.
     fn switch_to_long_terms(&mut self) -> Result<bool, String> {
-        let Self::Configured { publication, log: Some((term_length, handle)), pending_long } = self
+        let Self::Configured { publication, log: Some((term_length, handle)), pending_long_terms } =
+            self
         else {
             return Ok(false);
         };
-        let Some(pending) = pending_long else {
+        let Some(pending) = pending_long_terms else {
             let channel = ChannelUri::parse(publication.channel());
             let channel = channel.map_err(|error| error.to_string())?;
             let channel = channel.with(key::TERM_LENGTH, *term_length).to_string();
-            *pending_long =
+            *pending_long_terms =
                 Some(handle.add_exclusive_publication(&channel, publication.stream_id()));
             return Ok(false);
         };
@@ -246,7 +251,7 @@ impl ModuleStream {
             return Ok(false);
         }
         if let Some(publication) = pending.poll().map_err(|error| error.to_string())? {
-            *self = Self::Long(Box::new(publication));
+            *self = Self::LongTerms(Box::new(publication));
         }
         Ok(false)
     }

@@ -33,7 +33,7 @@ pub(crate) struct IncompleteMessage {
 pub(crate) struct Joining {
     pub(crate) join: LogToJoin,
     channel: String,
-    since: Nanos,
+    started: Nanos,
     state: SubscriptionState,
 }
 
@@ -66,7 +66,7 @@ impl Joining {
             .map_err(|error| format!("log channel {}: {error}", join.channel))?;
         let channel = uri.with("alias", format!("log-sc-{service_id}")).to_string();
         let pending = handle.add_subscription(&channel, StreamId(join.stream_id));
-        Ok(Self { join, channel, since: now.mono, state: SubscriptionState::Pending(pending) })
+        Ok(Self { join, channel, started: now.mono, state: SubscriptionState::Pending(pending) })
     }
 
     /// One pass. Returns `self` only with [`JoinProgress::Waiting`]: otherwise joining is over.
@@ -106,14 +106,17 @@ impl Joining {
         {
             let (actual, expected) = (image.join_position(), self.join.position);
             if actual != expected {
-                return Err(format!("joined the log at {}, expected {}", actual.0, expected.0));
+                return Err(format!(
+                    "joined the log at {}, but the service is at {}",
+                    actual.0, expected.0
+                ));
             }
             let image_id = image.correlation_id();
             return Ok(self.start_reading(image_id));
         }
-        let deadline = self.since + timeout;
+        let deadline = self.started + timeout;
         if now.mono >= deadline {
-            let timed_out = JoinProgress::TimedOut(self.describe());
+            let timed_out = JoinProgress::TimedOut(self.describe_timeout());
             return Ok((None, timed_out));
         }
         let due = match &self.state {
@@ -138,7 +141,7 @@ impl Joining {
         (None, JoinProgress::Reading(Box::new(reader)))
     }
 
-    fn describe(&self) -> String {
+    fn describe_timeout(&self) -> String {
         let state = match &self.state {
             SubscriptionState::Pending(_) => "no answer from the driver",
             SubscriptionState::Open(_) => "no image",
@@ -294,6 +297,6 @@ fn handle_event(
     if host.requests.is_empty() {
         return Ok(Flow::Continue);
     }
-    let (_, is_clear) = link.flush(&mut host.requests)?;
-    Ok(if is_clear { Flow::Continue } else { Flow::Pause })
+    let (_, is_flushed) = link.flush(&mut host.requests)?;
+    Ok(if is_flushed { Flow::Continue } else { Flow::Pause })
 }

@@ -32,7 +32,7 @@ use crate::config::Config;
 
 /// Length of a memory page in bytes. The error log has at least this length.
 const PAGE_LENGTH: usize = 4096;
-const KIND: MarkKind = MarkKind {
+const MARK_KIND: MarkKind = MarkKind {
     schema_id: MarkFileHeader::SCHEMA_ID,
     template_id: MarkFileHeader::TEMPLATE_ID,
     layout: Layout {
@@ -81,7 +81,7 @@ pub(crate) struct ServiceMark {
     mark: OwnMark,
     /// Log position of the last snapshot during which an earlier container crashed or failed; 0 if
     /// there was none.
-    fatal_snapshot: i64,
+    fatal_snapshot_position: i64,
     _lock: Box<dyn FileLock>,
 }
 
@@ -93,7 +93,7 @@ impl ServiceMark {
         now: Now,
     ) -> Result<Self, MarkFileError> {
         let (directory, service_id) = (config.directory.as_path(), config.service_id);
-        let failed = |source| MarkFileError::Io { path: directory.to_path_buf(), source };
+        let io_error = |source| MarkFileError::Io { path: directory.to_path_buf(), source };
         let mark_directory = config.mark_file_directory.as_deref().unwrap_or(directory);
         let paths = OwnerFiles {
             directory,
@@ -102,17 +102,20 @@ impl ServiceMark {
             mark: &format!("cluster-mark-service-{service_id}.dat"),
             link: &format!("cluster-mark-service-{service_id}.lnk"),
         };
-        let owner = DirectoryOwner::lock(ports, paths, now).map_err(failed)?.ok_or_else(|| {
-            MarkFileError::Locked { directory: directory.to_path_buf(), service_id }
-        })?;
-        let fatal_snapshot = take_over(&*ports.files, &owner, now)?;
+        let owner =
+            DirectoryOwner::lock(ports, paths, now).map_err(io_error)?.ok_or_else(|| {
+                MarkFileError::Locked { directory: directory.to_path_buf(), service_id }
+            })?;
+        let fatal_snapshot_position = take_over(&*ports.files, &owner, now)?;
         let mark = create_mark_file(config, aeron_directory, ports, &owner.mark_path(), now)?;
-        mark.writer().set_i64(SNAPSHOT_POSITION_OFFSET, fatal_snapshot).map_err(failed)?;
-        Ok(Self { mark, fatal_snapshot, _lock: owner.finish().map_err(failed)? })
+        mark.writer()
+            .set_i64(SNAPSHOT_POSITION_OFFSET, fatal_snapshot_position)
+            .map_err(io_error)?;
+        Ok(Self { mark, fatal_snapshot_position, _lock: owner.finish().map_err(io_error)? })
     }
 
     /// Renews the time stamp once a second. Returns when to call this again.
-    pub(crate) fn beat(&mut self, now: Now) -> Nanos {
+    pub(crate) fn heartbeat(&mut self, now: Now) -> Nanos {
         self.mark.beat(now)
     }
 
@@ -128,19 +131,19 @@ impl ServiceMark {
     /// service wrote this snapshot or a later one. The request for the snapshot stays in the log,
     /// so a service that crashes in its snapshot would otherwise crash again after each start.
     pub(crate) fn begin_snapshot(&self, position: Position) -> bool {
-        let is_new = position.0 > self.fatal_snapshot;
-        if is_new {
-            self.set_snapshot(position.0);
+        let is_allowed = position.0 > self.fatal_snapshot_position;
+        if is_allowed {
+            self.store_snapshot_position(position.0);
         }
-        is_new
+        is_allowed
     }
 
     /// Records that no snapshot is being written, so that a later crash is not attributed to one.
     pub(crate) fn end_snapshot(&self) {
-        self.set_snapshot(self.fatal_snapshot);
+        self.store_snapshot_position(self.fatal_snapshot_position);
     }
 
-    fn set_snapshot(&self, position: i64) {
+    fn store_snapshot_position(&self, position: i64) {
         // If the write fails and the container crashes in this snapshot, the next container takes
         // the snapshot again.
         let _ = self.mark.writer().set_i64(SNAPSHOT_POSITION_OFFSET, position);
@@ -165,15 +168,17 @@ fn take_over(
     now: Now,
 ) -> Result<i64, MarkFileError> {
     let path = owner.mark_path();
-    let failed = |source| MarkFileError::Io { path: path.clone(), source };
-    let Some(old) = EarlierMark::read(files, &path, &KIND).map_err(failed)? else { return Ok(0) };
+    let io_error = |source| MarkFileError::Io { path: path.clone(), source };
+    let Some(old) = EarlierMark::read(files, &path, &MARK_KIND).map_err(io_error)? else {
+        return Ok(0);
+    };
     let is_dead = MarkFileHeader::decode(old.header())
-        .is_ok_and(|header| owner.is_dead(&KIND, header.pid, header.start_timestamp, now));
+        .is_ok_and(|header| owner.is_dead(&MARK_KIND, header.pid, header.start_timestamp, now));
     // `EarlierMark::take_over` writes to the file, which fails on a full disk. It is not needed if
     // the process is dead: `create_mark_file` then removes the old file, which frees space.
     if !is_dead {
         // `false`: the earlier container may be alive. Fails unless its time stamp has expired.
-        let result = old.take_over(files, false, now).map_err(failed)?;
+        let result = old.take_over(files, false, now).map_err(io_error)?;
         result.map_err(|cause| MarkFileError::Active { path: path.clone(), cause })?;
     }
     let snapshot = old.header()[SNAPSHOT_POSITION_OFFSET..].first_chunk();
@@ -187,7 +192,7 @@ fn create_mark_file(
     path: &Path,
     now: Now,
 ) -> Result<OwnMark, MarkFileError> {
-    let failed = |source| MarkFileError::Io { path: path.to_path_buf(), source };
+    let io_error = |source| MarkFileError::Io { path: path.to_path_buf(), source };
     let (aeron_directory, name) = (aeron_directory.to_string_lossy(), config.display_name());
     let error_length = usize::try_from(config.error_buffer_length).unwrap_or(0).max(PAGE_LENGTH);
     // The container sets `member_id` later. The other fields that are -1 or empty here have a value
@@ -219,5 +224,6 @@ fn create_mark_file(
     let mut bytes = vec![0; ERROR_LOG_OFFSET];
     let written = header.encode(&mut bytes).map_err(|_| MarkFileError::TooLong)?;
     let content = (&bytes[..written], MARK_FILE_VERSION.0);
-    OwnMark::replace(&*ports.files, path, content, KIND.layout, error_length, now).map_err(failed)
+    OwnMark::replace(&*ports.files, path, content, MARK_KIND.layout, error_length, now)
+        .map_err(io_error)
 }

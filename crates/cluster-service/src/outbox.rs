@@ -100,7 +100,7 @@ impl Outbox {
             return Err(OutboxError::Full { recipient, limit: kept_bytes });
         }
         queue.push(report);
-        send_due(cluster, recipient, queue, window_bytes);
+        send_unsent_reports(cluster, recipient, queue, window_bytes);
         Ok(queue.last())
     }
 
@@ -137,19 +137,19 @@ impl Outbox {
             return true;
         }
         // Session ids grow, so of two clients the one that connected last gets the reports.
-        let other = queue.open_session(cluster).filter(|&other| other != session);
-        if let Some(other) = other {
-            send_refusal(cluster, other.min(session), recipient, DeliveryState::Superseded);
-            if other > session {
+        let other_session = queue.open_session(cluster).filter(|&open| open != session);
+        if let Some(other_session) = other_session {
+            send_refusal(cluster, other_session.min(session), recipient, DeliveryState::Superseded);
+            if other_session > session {
                 return true;
             }
         }
         queue.acknowledge(acknowledgement.processed);
         if queue.session.replace(session) != Some(session) || acknowledgement.wants_resend {
-            queue.continue_after(acknowledgement.received);
+            queue.resend_after(acknowledgement.received);
             send_status(cluster, recipient, queue);
         }
-        send_due(cluster, recipient, queue, window_bytes);
+        send_unsent_reports(cluster, recipient, queue, window_bytes);
         true
     }
 
@@ -178,7 +178,7 @@ impl Outbox {
     /// A hash of the state. Its cost grows with the number of recipients, not of reports.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
-        let words = self.queues.iter().flat_map(|(&recipient, queue)| queue.words(recipient));
+        let words = self.queues.iter().flat_map(|(&recipient, queue)| queue.to_words(recipient));
         StateHasher::new().word(self.last_removed_number).words(words).finish()
     }
 
@@ -197,7 +197,10 @@ impl Outbox {
                 return Err(OutboxError::TooManyRecipients { recipient, limit });
             }
         }
-        Ok(self.queues.entry(recipient).or_insert_with(|| Queue::after(self.last_removed_number)))
+        Ok(self
+            .queues
+            .entry(recipient)
+            .or_insert_with(|| Queue::starting_after(self.last_removed_number)))
     }
 }
 
@@ -206,7 +209,12 @@ impl Outbox {
 /// fields and for a prefix that the service adds.
 const RESERVED_LENGTH: usize = 32;
 
-fn send_due(cluster: &mut Cluster<'_>, recipient: i64, queue: &mut Queue, window_bytes: usize) {
+fn send_unsent_reports(
+    cluster: &mut Cluster<'_>,
+    recipient: i64,
+    queue: &mut Queue,
+    window_bytes: usize,
+) {
     let Some(session) = queue.open_session(cluster) else { return };
     while let Some((number, report)) = queue.next_to_send(window_bytes) {
         let _ =

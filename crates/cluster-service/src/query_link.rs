@@ -99,12 +99,12 @@ impl QueryLink {
         matches!(self.answers, Stream::Open(_))
     }
 
-    /// Answers the queries whose read position is at or before `executed`, the position up to which
-    /// the service has executed the log.
+    /// Answers the queries whose read position is at or before `executed_position`, the position up
+    /// to which the service has executed the log.
     pub(crate) fn answer(
         &mut self,
         host: &Host,
-        executed: Position,
+        executed_position: Position,
         errors: &mut Vec<String>,
     ) -> Work {
         let Self { queries: Stream::Open(queries), answers: Stream::Open(answers), .. } = self
@@ -121,7 +121,7 @@ impl QueryLink {
                     errors.push("invalid query from the consensus module".to_string());
                     return Action::Continue;
                 };
-                if request.read_position > executed.0 || !unsent.is_empty() {
+                if request.read_position > executed_position.0 || !unsent.is_empty() {
                     return Action::Abort;
                 }
                 let ServiceQuery { session_id, query_id, .. } = request;

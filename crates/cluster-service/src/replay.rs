@@ -18,7 +18,7 @@ use crate::snapshot::{PendingSnapshot, SnapshotWriter};
 use crate::snapshot_records::{self, LoadProgress};
 use crate::trace::{LogEvent, Output};
 
-/// [`Replayer::state`] gives up after this many successive calls of `take_snapshot` that write
+/// [`Replayer::state`] fails after this many successive calls of `take_snapshot` that write
 /// nothing.
 const EMPTY_STEPS_MAX: usize = 1_000_000;
 
@@ -101,7 +101,7 @@ impl Replayer {
     /// # Errors
     /// The snapshot is incomplete, or the service fails.
     pub fn start(&mut self) -> Result<(), String> {
-        if self.progress == LoadProgress::Records {
+        if self.progress == LoadProgress::Sessions {
             return Err("the end marker of the snapshot is missing".to_string());
         }
         self.host.on_start();

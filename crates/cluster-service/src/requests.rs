@@ -84,7 +84,7 @@ impl Requests {
         sent_count
     }
 
-    pub(crate) const fn refuse(&mut self, error: MessageTooLong) {
+    pub(crate) const fn record_refusal(&mut self, error: MessageTooLong) {
         self.refused = Some(error);
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct Sessions {
     /// The session of each id in `ids`, in the same order.
     sessions: Vec<Session>,
     /// Header of the messages that the service sends during the current call; `None` before the
-    /// first call. [`Sessions::route`] sets the session id.
+    /// first call. [`Sessions::publication_and_header`] sets the session id.
     header: Option<SessionMessageHeader>,
     /// Whether this member leads: only the leader sends messages to clients.
     is_leading: bool,
@@ -145,7 +145,7 @@ impl Sessions {
     /// The publication to a client, and the encoded header for a message to this client. `None` if
     /// this member does not lead, and so sends nothing.
     #[inline(always)]
-    fn route(
+    fn publication_and_header(
         &self,
         session: ClusterSessionId,
     ) -> Result<Option<(&Publication, [u8; SESSION_HEADER_LENGTH])>, SendError> {
@@ -193,7 +193,9 @@ impl Sessions {
 
 impl Egress for Sessions {
     fn send(&mut self, session: ClusterSessionId, parts: &[&[u8]]) -> Result<(), SendError> {
-        let Some((publication, header)) = self.route(session)? else { return Ok(()) };
+        let Some((publication, header)) = self.publication_and_header(session)? else {
+            return Ok(());
+        };
         // Most messages have one part and are accepted at once. If this attempt fails, `offer`
         // makes another one and returns the error.
         if let [payload] = parts
@@ -209,7 +211,7 @@ impl Egress for Sessions {
         session: ClusterSessionId,
         length: usize,
     ) -> Result<MessageClaim<'_>, SendError> {
-        let Some((publication, header)) = self.route(session)? else {
+        let Some((publication, header)) = self.publication_and_header(session)? else {
             return Ok(MessageClaim::unsent(length));
         };
         let framed_length = SESSION_HEADER_LENGTH.saturating_add(length);
@@ -257,19 +259,19 @@ fn send_error(error: OfferError) -> SendError {
 /// [`OfferError::AdminAction`]: the publication has only moved to its next term buffer.
 #[inline(never)]
 fn offer(publication: &Publication, header: &[u8], parts: &[&[u8]]) -> Result<(), OfferError> {
-    let mut all: [&[u8]; UNCOPIED_PARTS_MAX + 1] = [&[]; UNCOPIED_PARTS_MAX + 1];
-    all[0] = header;
+    let mut vectors: [&[u8]; UNCOPIED_PARTS_MAX + 1] = [&[]; UNCOPIED_PARTS_MAX + 1];
+    vectors[0] = header;
     let joined;
-    let all = if let Some(slots) = all.get_mut(1..=parts.len()) {
+    let vectors = if let Some(slots) = vectors.get_mut(1..=parts.len()) {
         slots.copy_from_slice(parts);
-        &all[..=parts.len()]
+        &vectors[..=parts.len()]
     } else {
         joined = parts.concat();
-        all[1] = &joined;
-        &all[..2]
+        vectors[1] = &joined;
+        &vectors[..2]
     };
-    match publication.offer_vectored(all) {
-        Err(OfferError::AdminAction) => publication.offer_vectored(all).map(drop),
+    match publication.offer_vectored(vectors) {
+        Err(OfferError::AdminAction) => publication.offer_vectored(vectors).map(drop),
         offered => offered.map(drop),
     }
 }

@@ -13,7 +13,7 @@ use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
 use crate::config::Config;
-use crate::counters::next_search;
+use crate::counters::next_search_time;
 use crate::host::Host;
 use crate::progress_limit::ProgressLimit;
 use crate::service::Step;
@@ -26,9 +26,9 @@ const FRAGMENT_LIMIT: usize = 50;
 /// one thread, heartbeats and all other work wait until the pass ends.
 const SEND_LIMIT: usize = 256 * 1024;
 /// How long a service may return [`Step::More`] without writing anything.
-const SILENCE_TIMEOUT: Nanos = Nanos::from_secs(60);
+const EMPTY_WRITE_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// Time limit for deleting the recording of a failed snapshot.
-const DISCARD_TIMEOUT: Nanos = Nanos::from_secs(2);
+const DELETION_TIMEOUT: Nanos = Nanos::from_secs(2);
 
 /// A session with the archive, while it connects or once it is open.
 enum Archive {
@@ -143,7 +143,9 @@ impl SnapshotLoad {
             LoadStep::Connect => Some(LoadStep::FindEnd(archive.stop_position(self.recording_id))),
             LoadStep::FindEnd(request) => match transpose_answer(archive.take(*request))? {
                 None => None,
-                Some(None) => return Err(format!("recording {} is active", self.recording_id)),
+                Some(None) => {
+                    return Err(format!("recording {} has not stopped yet", self.recording_id));
+                }
                 Some(Some(end)) => {
                     // The recording is stopped, so `Follow` replays it up to `end`.
                     let parameters =
@@ -167,7 +169,7 @@ impl SnapshotLoad {
             }
             LoadStep::Read { subscription, end } => {
                 let read_result =
-                    read(subscription, &mut self.assembler, &mut self.progress, host)?;
+                    read_replay(subscription, &mut self.assembler, &mut self.progress, host)?;
                 if read_result.position.is_some_and(|position| position >= *end) {
                     archive.close();
                     return self.finish();
@@ -189,25 +191,25 @@ impl SnapshotLoad {
     }
 
     /// Called when the whole recording was read. Fails if the container's part of the snapshot has
-    /// no end marker. That marker sets the progress to `State`.
+    /// no end marker. That marker sets the progress to `ServiceState`.
     fn finish(&self) -> Result<Option<Work>, String> {
         match self.progress {
-            LoadProgress::State => Ok(None),
-            LoadProgress::Start | LoadProgress::Records => {
+            LoadProgress::ServiceState => Ok(None),
+            LoadProgress::Start | LoadProgress::Sessions => {
                 Err("the end marker is missing".to_string())
             }
         }
     }
 }
 
-/// Result of [`read`].
+/// Result of [`read_replay`].
 struct ReadResult {
     fragments: usize,
     /// Position up to which the replay was read; `None` until its image exists.
     position: Option<Position>,
 }
 
-fn read(
+fn read_replay(
     subscription: &mut Subscription,
     assembler: &mut ImageAssembler,
     progress: &mut LoadProgress,
@@ -268,7 +270,7 @@ struct Writing {
     /// Whether the service has returned [`Step::Done`].
     is_complete: bool,
     /// Ends the snapshot if the service writes no message for too long.
-    silence_limit: ProgressLimit,
+    empty_write_limit: ProgressLimit,
 }
 
 impl SnapshotRecording {
@@ -329,7 +331,7 @@ impl SnapshotRecording {
                     .then(|| RecordingPosition::of_session(handle, session_id, None));
                 match recording_position.flatten() {
                     None => {
-                        let at = if now.mono >= at { next_search(now) } else { at };
+                        let at = if now.mono >= at { next_search_time(now) } else { at };
                         (RecordingStep::FindCounter { publication, request, search_at: at }, 0)
                     }
                     Some(recorded) => {
@@ -349,21 +351,26 @@ impl SnapshotRecording {
                     archive.close();
                     return Ok(Ok(recorded.recording_id()));
                 }
-                // Stored before errors are returned, because `give_up` needs it after an error.
+                // Stored before errors are returned, because `abort` needs it after an error.
                 self.step = RecordingStep::Write { writing, recorded };
                 let (done, _) = (result?, position?);
-                return self.progress(work, done, now);
+                return self.check_progress(work, done, now);
             }
         };
         self.step = step;
-        self.progress(work, done, now)
+        self.check_progress(work, done, now)
     }
 
     /// The result of a pass that has not completed the snapshot. An error if there was no progress
     /// for too long.
-    fn progress(&mut self, work: Work, done: usize, now: Now) -> Result<Result<i64, Work>, String> {
+    fn check_progress(
+        &mut self,
+        work: Work,
+        done: usize,
+        now: Now,
+    ) -> Result<Result<i64, Work>, String> {
         let Some(deadline) = self.limit.on_pass(done > 0, now) else {
-            return Err("no progress in the archive".to_string());
+            return Err("timed out waiting for the archive to record the snapshot".to_string());
         };
         let due = match &self.step {
             RecordingStep::FindCounter { search_at, .. } => deadline.min(*search_at),
@@ -379,8 +386,14 @@ impl Writing {
     fn new(publication: ExclusivePublication, host: &Host) -> Box<Self> {
         let mut pending = PendingSnapshot::default();
         snapshot_records::write(host, &mut pending);
-        let silence_limit = ProgressLimit::new(SILENCE_TIMEOUT);
-        Box::new(Self { publication, pending, has_begun: false, is_complete: false, silence_limit })
+        let empty_write_limit = ProgressLimit::new(EMPTY_WRITE_TIMEOUT);
+        Box::new(Self {
+            publication,
+            pending,
+            has_begun: false,
+            is_complete: false,
+            empty_write_limit,
+        })
     }
 
     /// Whether all messages written so far were sent: `messages` returns only unsent ones.
@@ -402,8 +415,8 @@ impl Writing {
             self.is_complete = host.take_snapshot(&mut self.pending)? == Step::Done;
             done += 1;
             let has_progressed = self.is_complete || !self.is_sent();
-            if self.silence_limit.on_pass(has_progressed, now).is_none() {
-                let seconds = SILENCE_TIMEOUT.as_millis() / 1_000;
+            if self.empty_write_limit.on_pass(has_progressed, now).is_none() {
+                let seconds = EMPTY_WRITE_TIMEOUT.as_millis() / 1_000;
                 return Err(format!("take_snapshot wrote nothing for {seconds} s and is not done"));
             }
         }
@@ -434,9 +447,9 @@ impl SnapshotRecording {
     /// state, and drops the output: [`snapshot_task`](crate::snapshot_task) explains why.
     ///
     /// The returned `PendingSnapshot` contains the last message that the service wrote, if there is
-    /// one. The service may need this message to know where to continue. The returned `Discard`
-    /// deletes the recording, if there is one.
-    pub(crate) fn give_up(self, now: Now) -> (PendingSnapshot, Option<Discard>) {
+    /// one. The service may need this message to know where to continue. The returned
+    /// `RecordingDeletion` deletes the recording, if there is one.
+    pub(crate) fn abort(self, now: Now) -> (PendingSnapshot, Option<RecordingDeletion>) {
         let pending = match self.step {
             RecordingStep::Write { writing, .. } if writing.has_begun => writing.pending,
             _ => PendingSnapshot::default(),
@@ -444,18 +457,18 @@ impl SnapshotRecording {
         let (Ok(Archive::Open(mut archive)), Some(id)) = (self.archive, self.recording_id) else {
             return (pending, None);
         };
-        let deletion = Deletion::begin(&mut archive, id, DISCARD_TIMEOUT, now);
-        (pending, Some(Discard { archive, deletion }))
+        let deletion = Deletion::begin(&mut archive, id, DELETION_TIMEOUT, now);
+        (pending, Some(RecordingDeletion { archive, deletion }))
     }
 }
 
 /// Deletes the recording of a failed snapshot.
-pub(crate) struct Discard {
+pub(crate) struct RecordingDeletion {
     archive: Box<ArchiveClient>,
     deletion: Deletion,
 }
 
-impl Discard {
+impl RecordingDeletion {
     /// One pass; `None` once the recording is deleted.
     ///
     /// # Errors

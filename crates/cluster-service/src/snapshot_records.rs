@@ -24,9 +24,9 @@ pub(crate) fn write(host: &Host, pending: &mut PendingSnapshot) {
         time_unit: host.event.time_unit,
         app_version: host.app_version(),
     };
-    push(&mut writer, &marker(SnapshotMark::Begin));
+    write_message(&mut writer, &marker(SnapshotMark::Begin));
     for (id, session) in host.sessions.iter() {
-        push(
+        write_message(
             &mut writer,
             &ClientSession {
                 cluster_session_id: id.0,
@@ -36,10 +36,10 @@ pub(crate) fn write(host: &Host, pending: &mut PendingSnapshot) {
             },
         );
     }
-    push(&mut writer, &marker(SnapshotMark::End));
+    write_message(&mut writer, &marker(SnapshotMark::End));
 }
 
-fn push<'a>(writer: &mut SnapshotWriter<'_>, message: &impl Message<'a>) {
+fn write_message<'a>(writer: &mut SnapshotWriter<'_>, message: &impl Message<'a>) {
     let mut bytes = vec![0; message.encoded_length()];
     let result = message.encode(&mut bytes);
     assert!(result.is_ok(), "cannot encode a message of known length: {result:?}");
@@ -53,9 +53,9 @@ pub(crate) enum LoadProgress {
     #[default]
     Start,
     /// The begin marker was read. Sessions follow, then the end marker.
-    Records,
+    Sessions,
     /// The end marker was read. All later messages were written by the service.
-    State,
+    ServiceState,
 }
 
 /// Restores one message of a snapshot into `host`. Returns the progress after that message.
@@ -68,7 +68,7 @@ pub(crate) fn read(
     progress: LoadProgress,
     message: &[u8],
 ) -> Result<LoadProgress, String> {
-    if progress == LoadProgress::State {
+    if progress == LoadProgress::ServiceState {
         host.on_snapshot(message);
         let failure = host.take_failure();
         return failure
@@ -80,14 +80,14 @@ pub(crate) fn read(
             if marker.mark == SnapshotMark::Begin =>
         {
             on_begin_marker(host, &marker)?;
-            Ok(LoadProgress::Records)
+            Ok(LoadProgress::Sessions)
         }
-        (LoadProgress::Records, Some(SnapshotRecord::SnapshotMarker(marker)))
+        (LoadProgress::Sessions, Some(SnapshotRecord::SnapshotMarker(marker)))
             if marker.mark == SnapshotMark::End =>
         {
-            Ok(LoadProgress::State)
+            Ok(LoadProgress::ServiceState)
         }
-        (LoadProgress::Records, Some(SnapshotRecord::ClientSession(client_session))) => {
+        (LoadProgress::Sessions, Some(SnapshotRecord::ClientSession(client_session))) => {
             let session = Session::new(
                 client_session.response_stream_id,
                 client_session.response_channel.to_vec(),
@@ -99,17 +99,20 @@ pub(crate) fn read(
             Ok(progress)
         }
         (LoadProgress::Start, _) => Err("the begin marker is missing".to_string()),
-        (LoadProgress::Records, Some(SnapshotRecord::SnapshotMarker(_))) => {
-            Err("unexpected marker".to_string())
+        (LoadProgress::Sessions, Some(SnapshotRecord::SnapshotMarker(_))) => {
+            Err("expected a session or the end marker, but found another marker".to_string())
         }
-        // Skips records that the container does not use. `State` was handled above.
-        (LoadProgress::Records | LoadProgress::State, _) => Ok(progress),
+        // Skips records that the container does not use. `ServiceState` was handled above.
+        (LoadProgress::Sessions | LoadProgress::ServiceState, _) => Ok(progress),
     }
 }
 
 fn on_begin_marker(host: &mut Host, marker: &SnapshotMarker) -> Result<(), String> {
     if marker.type_id != SNAPSHOT_TYPE_SERVICE {
-        return Err(format!("begin marker of type {}, expected that of a service", marker.type_id));
+        return Err(format!(
+            "snapshot type is {}, expected {SNAPSHOT_TYPE_SERVICE} (service)",
+            marker.type_id
+        ));
     }
     host.check_version(marker.app_version)?;
     let (expected, snapshot_position) = (host.event.position.0, marker.log_position);
@@ -182,7 +185,7 @@ mod tests {
         for message in snapshot() {
             progress = read(&mut host, progress, &message).unwrap();
         }
-        assert_eq!(progress, LoadProgress::State);
+        assert_eq!(progress, LoadProgress::ServiceState);
         assert_eq!(host.sessions.sessions(), [ClusterSessionId(4), ClusterSessionId(9)]);
         assert_eq!(host.sessions.principal(ClusterSessionId(9)), Some(&[9][..]));
         let refused = Err("rejected by the service: state".to_string());
@@ -190,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_without_an_application_version_counts_as_one_of_major_version_0() {
+    fn a_snapshot_without_an_application_version_has_major_version_0() {
         let host = |app_version| {
             let config = Config { app_version, ..Config::default() };
             let mut host = Host::new(Box::new(RejectingService), &config);
@@ -213,6 +216,6 @@ mod tests {
         assert!(read(&mut host(640), LoadProgress::Start, &messages[1]).is_err());
         assert!(read(&mut host(640), LoadProgress::Start, b"state").is_err());
         // A second begin marker.
-        assert!(read(&mut host(640), LoadProgress::Records, &messages[0]).is_err());
+        assert!(read(&mut host(640), LoadProgress::Sessions, &messages[0]).is_err());
     }
 }

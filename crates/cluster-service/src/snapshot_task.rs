@@ -4,7 +4,7 @@
 //! [Finishing -->] Recording --> recorded
 //!                     | failed
 //!                     v
-//!                 Finishing --> Discarding --> failed
+//!                 Finishing --> Deleting --> failed
 //! ```
 //!
 //! A service writes its state in several calls of `take_snapshot`, and may keep a cursor between
@@ -13,7 +13,7 @@
 //! state, and drops the output. This is the stage `Finishing`. If this stage fails or takes too
 //! long, the next snapshot begins with `Finishing`. All other snapshots begin with `Recording`.
 //!
-//! After `Finishing`, the recording of the failed snapshot is deleted (`Discarding`), so that
+//! After `Finishing`, the recording of the failed snapshot is deleted (`Deleting`), so that
 //! failures do not fill the disk.
 
 use client::Handle;
@@ -23,12 +23,12 @@ use crate::config::Config;
 use crate::host::Host;
 use crate::service::Step;
 use crate::snapshot::PendingSnapshot;
-use crate::snapshot_archive::{Discard, SnapshotRecording};
+use crate::snapshot_archive::{RecordingDeletion, SnapshotRecording};
 
 /// Time limit for a service to write the rest of a failed snapshot.
 const FINISHING_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// Cause of the failure after [`SnapshotTask::cancel`].
-const CANCELLED: &str = "it was cancelled because of an election or a shutdown";
+const CANCELLED: &str = "cancelled because of an election or a shutdown";
 
 /// A snapshot in progress.
 pub(crate) struct SnapshotTask {
@@ -43,7 +43,7 @@ enum Stage {
     /// The service writes the rest of a failed snapshot.
     Finishing(Finishing, AfterFinishing),
     Recording(Box<SnapshotRecording>),
-    Discarding(Box<Discard>, String),
+    Deleting(Box<RecordingDeletion>, String),
     Ended,
 }
 
@@ -52,7 +52,7 @@ enum AfterFinishing {
     /// The service has written the rest of an earlier snapshot: record the new one.
     Record,
     /// Delete the recording, if there is one, and report this cause of the failure.
-    Fail(String, Option<Box<Discard>>),
+    Fail(String, Option<Box<RecordingDeletion>>),
 }
 
 /// Result of [`SnapshotTask::poll`].
@@ -97,20 +97,22 @@ impl SnapshotTask {
         now: Now,
     ) -> Progress {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Finishing(mut finishing, then) => match (finishing.step(host, now), then) {
-                (Ok(Step::More), then) => Stage::Finishing(finishing, then),
-                (Ok(Step::Done), AfterFinishing::Record) => Stage::Recording(Box::new(
-                    SnapshotRecording::new(config, handle, self.rate, now),
-                )),
-                (Err(cause), AfterFinishing::Record) => return Progress::Failed(cause),
-                // The first failure is reported, even if this stage has failed as well.
-                (_, AfterFinishing::Fail(cause, None)) => return Progress::Failed(cause),
-                (_, AfterFinishing::Fail(cause, Some(discard))) => {
-                    Stage::Discarding(discard, cause)
+            Stage::Finishing(mut finishing, next_step) => {
+                match (finishing.step(host, now), next_step) {
+                    (Ok(Step::More), next_step) => Stage::Finishing(finishing, next_step),
+                    (Ok(Step::Done), AfterFinishing::Record) => Stage::Recording(Box::new(
+                        SnapshotRecording::new(config, handle, self.rate, now),
+                    )),
+                    (Err(cause), AfterFinishing::Record) => return Progress::Failed(cause),
+                    // The first failure is reported, even if this stage has failed as well.
+                    (_, AfterFinishing::Fail(cause, None)) => return Progress::Failed(cause),
+                    (_, AfterFinishing::Fail(cause, Some(deletion))) => {
+                        Stage::Deleting(deletion, cause)
+                    }
                 }
-            },
+            }
             Stage::Recording(recording) if self.is_cancelled => {
-                give_up(*recording, CANCELLED.to_string(), now)
+                stage_after_failure(*recording, CANCELLED.to_string(), now)
             }
             Stage::Recording(mut recording) => match recording.poll(handle, host, now) {
                 Ok(Ok(recording_id)) => return Progress::Recorded(recording_id),
@@ -119,27 +121,29 @@ impl SnapshotTask {
                     self.stage = Stage::Recording(recording);
                     return Progress::Running(work);
                 }
-                Err(cause) => give_up(*recording, cause, now),
+                Err(cause) => stage_after_failure(*recording, cause, now),
             },
-            Stage::Discarding(mut discard, cause) => match discard.poll(now) {
+            Stage::Deleting(mut deletion, cause) => match deletion.poll(now) {
                 Ok(Some(work)) => {
-                    self.stage = Stage::Discarding(discard, cause);
+                    self.stage = Stage::Deleting(deletion, cause);
                     return Progress::Running(work);
                 }
                 Ok(None) => return Progress::Failed(cause),
-                Err(discard_error) => return Progress::Failed(format!("{cause}; {discard_error}")),
+                Err(deletion_error) => {
+                    return Progress::Failed(format!("{cause}; {deletion_error}"));
+                }
             },
-            Stage::Ended => return Progress::Failed("it has already ended".to_string()),
+            Stage::Ended => return Progress::Failed("the snapshot has already ended".to_string()),
         };
         Progress::Running(Work::done(1))
     }
 }
 
 /// The stage after a recording has failed for this `cause`.
-fn give_up(recording: SnapshotRecording, cause: String, now: Now) -> Stage {
-    let (pending, discard) = recording.give_up(now);
-    let then = AfterFinishing::Fail(cause, discard.map(Box::new));
-    Stage::Finishing(Finishing::new(pending, now), then)
+fn stage_after_failure(recording: SnapshotRecording, cause: String, now: Now) -> Stage {
+    let (pending, deletion) = recording.abort(now);
+    let next_step = AfterFinishing::Fail(cause, deletion.map(Box::new));
+    Stage::Finishing(Finishing::new(pending, now), next_step)
 }
 
 /// Calls the service until it has written the rest of its snapshot, and drops the output.

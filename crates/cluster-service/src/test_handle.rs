@@ -32,7 +32,7 @@ impl TestHandle {
     }
 
     /// The handle for an event at this time.
-    pub(crate) fn at(&mut self, time: i64) -> Cluster<'_> {
+    pub(crate) fn cluster_at(&mut self, time: i64) -> Cluster<'_> {
         let event = self.event.insert(Event {
             time,
             time_unit: TimeUnit::Millis,

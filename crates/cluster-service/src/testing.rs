@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_that_another_one_moves_or_cancels_does_not_fire_at_its_old_deadline() {
+    fn a_timer_moved_or_cancelled_in_on_timer_does_not_fire_at_its_old_deadline() {
         let mut cluster = TestCluster::new(Timers::default());
         cluster.open(1);
         cluster.message(1, b"");

@@ -116,26 +116,26 @@ mod tests {
     #[test]
     fn the_event_of_a_cancelled_timer_is_ignored() {
         let (mut timers, mut handle) = (Timers::default(), TestHandle::default());
-        timers.schedule(&mut handle.at(0), TIMER, 10);
-        assert!(timers.cancel(&mut handle.at(10), TIMER));
-        assert!(!timers.fire(&mut handle.at(10), TIMER));
+        timers.schedule(&mut handle.cluster_at(0), TIMER, 10);
+        assert!(timers.cancel(&mut handle.cluster_at(10), TIMER));
+        assert!(!timers.fire(&mut handle.cluster_at(10), TIMER));
         assert_eq!(timers, Timers::default());
     }
 
     #[test]
     fn a_moved_timer_fires_once_at_its_new_deadline() {
         let (mut timers, mut handle) = (Timers::default(), TestHandle::default());
-        timers.schedule(&mut handle.at(0), TIMER, 10);
-        timers.schedule(&mut handle.at(10), TIMER, 20);
-        let fired = [10, 20, 20].map(|time| timers.fire(&mut handle.at(time), TIMER));
+        timers.schedule(&mut handle.cluster_at(0), TIMER, 10);
+        timers.schedule(&mut handle.cluster_at(10), TIMER, 20);
+        let fired = [10, 20, 20].map(|time| timers.fire(&mut handle.cluster_at(time), TIMER));
         assert_eq!(fired, [false, true, false]);
         assert_eq!(timers, Timers::default());
     }
 
     #[test]
-    fn records_restore_the_timers_and_continue_after_any_record() {
+    fn timers_are_restored_from_a_snapshot_written_one_record_at_a_time() {
         let (mut timers, mut handle) = (Timers::default(), TestHandle::default());
-        (-1..2).for_each(|id| timers.schedule(&mut handle.at(0), TimerId(id), 10 - id));
+        (-1..2).for_each(|id| timers.schedule(&mut handle.cluster_at(0), TimerId(id), 10 - id));
         let (mut restored, mut last) = (Timers::default(), Vec::new());
         while let Some(record) = timers.records_after(&last).next() {
             restored.restore(&record).unwrap();

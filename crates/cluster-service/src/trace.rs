@@ -60,7 +60,7 @@ impl Payload<'_> {
         | Self::Answer(bytes)
         | Self::ServiceMessage(bytes)
         | Self::SnapshotRecord(bytes)) = self;
-        service.describe(self).unwrap_or_else(|| text_or_digits(bytes))
+        service.describe(self).unwrap_or_else(|| text_or_hex(bytes))
     }
 }
 
@@ -126,15 +126,15 @@ fn request_text(bytes: &[u8], service: &dyn ClusteredService) -> String {
 
 fn send_text(session: i64, bytes: &[u8], service: &dyn ClusteredService) -> String {
     if let Some((Marked { header, .. }, payload)) = Marked::<AnswerHeader>::decode(bytes) {
-        let (number, refuses) = (header.number, format!("refuses a request of session {session}"));
+        let (number, refusal) = (header.number, format!("refuses a request of session {session}"));
         return match header.status {
             AnswerStatus::Executed => {
                 let answer = Payload::Answer(payload).text(service);
                 format!("answers request {number} of session {session}: {answer}")
             }
-            AnswerStatus::Expected => format!("{refuses}: request {number} is expected"),
-            AnswerStatus::Forgotten => format!("{refuses}: the client is unknown"),
-            AnswerStatus::Other(_) => format!("{refuses}: the client has a newer process"),
+            AnswerStatus::Expected => format!("{refusal}: request {number} is expected"),
+            AnswerStatus::Forgotten => format!("{refusal}: the client is unknown"),
+            AnswerStatus::Other(_) => format!("{refusal}: the client has a newer process"),
         };
     }
     match EpochOpened::decode(bytes) {
@@ -146,12 +146,13 @@ fn send_text(session: i64, bytes: &[u8], service: &dyn ClusteredService) -> Stri
     }
 }
 
-fn text_or_digits(bytes: &[u8]) -> String {
-    let is_printable = |letter: char| !letter.is_control() || letter == '\n' || letter == '\t';
+fn text_or_hex(bytes: &[u8]) -> String {
+    let is_printable =
+        |character: char| !character.is_control() || character == '\n' || character == '\t';
     let mut text = String::new();
-    if let Some(valid) = str::from_utf8(bytes).ok().filter(|it| it.chars().all(is_printable)) {
-        let shown = valid.char_indices().take_while(|(at, _)| *at < SHOWN_LENGTH_MAX);
-        text = format!("{:?}", shown.map(|(_, letter)| letter).collect::<String>());
+    if let Some(valid_text) = str::from_utf8(bytes).ok().filter(|it| it.chars().all(is_printable)) {
+        let shown = valid_text.char_indices().take_while(|(at, _)| *at < SHOWN_LENGTH_MAX);
+        text = format!("{:?}", shown.map(|(_, character)| character).collect::<String>());
     } else {
         for (index, byte) in bytes.iter().take(SHOWN_LENGTH_MAX).enumerate() {
             let separator = if index > 0 && index % 8 == 0 { " " } else { "" };
@@ -170,10 +171,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_quoted_other_bytes_are_digits_and_both_are_shortened() {
-        assert_eq!(text_or_digits(b"buy 5\n"), r#""buy 5\n""#);
-        assert_eq!(text_or_digits(&[1, 0, 0, 0, 0, 0, 0, 0, 255]), "0100000000000000 ff");
-        assert!(text_or_digits(&[b'a'; 300]).ends_with("a\"... (300 bytes)"));
-        assert!(text_or_digits(&[0; 300]).ends_with("00... (300 bytes)"));
+    fn text_is_quoted_binary_data_is_hex_and_both_are_truncated() {
+        assert_eq!(text_or_hex(b"buy 5\n"), r#""buy 5\n""#);
+        assert_eq!(text_or_hex(&[1, 0, 0, 0, 0, 0, 0, 0, 255]), "0100000000000000 ff");
+        assert!(text_or_hex(&[b'a'; 300]).ends_with("a\"... (300 bytes)"));
+        assert!(text_or_hex(&[0; 300]).ends_with("00... (300 bytes)"));
     }
 }

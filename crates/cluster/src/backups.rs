@@ -45,7 +45,7 @@ pub struct Backups {
 /// The sender of a request, and the publication for the reply.
 struct Requester {
     session: Session,
-    link: Link,
+    reply_publication: ReplyPublication,
     /// Whether the sender is another member, which wants to copy a snapshot because it is too far
     /// behind to catch up from the log.
     is_member: bool,
@@ -53,7 +53,7 @@ struct Requester {
     deadline: Nanos,
 }
 
-enum Link {
+enum ReplyPublication {
     Requested(Pending<Publication>),
     Open(Publication),
 }
@@ -62,7 +62,7 @@ enum Link {
 enum Progress {
     Waiting,
     /// The request is over. Contains a message for the error log if something went wrong.
-    Over(Option<String>),
+    Finished(Option<String>),
 }
 
 impl Backups {
@@ -80,7 +80,7 @@ impl Backups {
 
     /// Like [`Backups::clear`], but keeps the requests of other members that want to copy a
     /// snapshot.
-    pub(crate) fn retain_members(&mut self) {
+    pub(crate) fn retain_member_requests(&mut self) {
         self.requesters.retain(|requester| requester.is_member);
     }
 
@@ -113,23 +113,23 @@ impl Backups {
         }
     }
 
-    /// Sends the replies that are due. Passes messages for the error log to `on_finding`. Returns
+    /// Sends the replies that are due. Passes messages for the error log to `on_warning`. Returns
     /// the number of requests that are over.
     pub fn advance(
         &mut self,
         member: &MemberStatus<'_>,
         authenticator: &mut dyn Authenticator,
         now: Now,
-        mut on_finding: impl FnMut(String),
+        mut on_warning: impl FnMut(String),
     ) -> usize {
         let Self { requesters, buffer, .. } = self;
         let before = requesters.len();
         requesters.retain_mut(|requester| {
             match requester.advance(member, authenticator, buffer, now) {
                 Progress::Waiting => now.mono < requester.deadline,
-                Progress::Over(finding) => {
-                    if let Some(text) = finding {
-                        on_finding(text);
+                Progress::Finished(warning) => {
+                    if let Some(text) = warning {
+                        on_warning(text);
                     }
                     false
                 }
@@ -142,8 +142,9 @@ impl Backups {
 impl Requester {
     fn new(id: ClusterSessionId, request: Request, handle: &Handle, deadline: Nanos) -> Self {
         let pending = handle.add_publication(&request.response_channel, request.response_stream_id);
-        let (link, is_member) = (Link::Requested(pending), request.is_of_member());
-        Self { session: Session::new(id, request), link, is_member, deadline }
+        let (reply_publication, is_member) =
+            (ReplyPublication::Requested(pending), request.is_from_member());
+        Self { session: Session::new(id, request), reply_publication, is_member, deadline }
     }
 
     fn advance(
@@ -153,11 +154,11 @@ impl Requester {
         buffer: &mut Vec<u8>,
         now: Now,
     ) -> Progress {
-        let publication = match self.link.open() {
+        let publication = match self.reply_publication.poll() {
             Ok(Some(publication)) if publication.is_connected() => publication,
             Ok(_) => return Progress::Waiting,
             Err(error) => {
-                return Progress::Over(Some(format!("cannot reply to a backup: {error}")));
+                return Progress::Finished(Some(format!("cannot reply to a backup: {error}")));
             }
         };
         let (id, correlation_id) = (self.session.id(), self.session.correlation_id());
@@ -167,11 +168,13 @@ impl Requester {
             // This member has no log yet that the reply could describe.
             Ok(false) => return Progress::Waiting,
             Err(error) => {
-                return Progress::Over(Some(format!("cannot encode a reply to a backup: {error}")));
+                return Progress::Finished(Some(format!(
+                    "cannot encode a reply to a backup: {error}"
+                )));
             }
         }
-        let finding = match reply {
-            Reply::Refusal { code, .. } => Some(refusal(*code).to_string()),
+        let warning = match reply {
+            Reply::Refusal { code, .. } => Some(refusal_warning(*code).to_string()),
             _ => None,
         };
         match offer(publication, buffer) {
@@ -179,16 +182,16 @@ impl Requester {
             Ok(true) => {
                 // A challenge does not end the session.
                 let is_over = self.session.on_sent();
-                if is_over { Progress::Over(finding) } else { Progress::Waiting }
+                if is_over { Progress::Finished(warning) } else { Progress::Waiting }
             }
-            Err(error) => Progress::Over(Some(format!("cannot reply to a backup: {error}"))),
+            Err(error) => Progress::Finished(Some(format!("cannot reply to a backup: {error}"))),
         }
     }
 }
 
-impl Link {
+impl ReplyPublication {
     /// The publication; `None` while the driver creates it.
-    fn open(&mut self) -> Result<Option<&Publication>, AddError> {
+    fn poll(&mut self) -> Result<Option<&Publication>, AddError> {
         if let Self::Requested(pending) = self
             && let Some(publication) = pending.poll()?
         {
@@ -203,7 +206,7 @@ impl Link {
 
 /// Message for the error log, without any text from the sender. The error log stores equal messages
 /// only once, so repeated requests cannot fill the log.
-fn refusal(code: EventCode) -> &'static str {
+fn refusal_warning(code: EventCode) -> &'static str {
     if code == EventCode::AuthenticationRejected {
         "refused a backup or standby: its credentials were rejected, or it is not authorised"
     } else {

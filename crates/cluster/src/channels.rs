@@ -46,7 +46,7 @@ pub fn consensus_publication(
     binds_source: bool,
 ) -> ChannelUri {
     let uri = channel.clone().with(key::ENDPOINT, &peer.consensus);
-    if binds_source { uri.with(key::CONTROL, any_port(&own.consensus)) } else { uri }
+    if binds_source { uri.with(key::CONTROL, with_any_port(&own.consensus)) } else { uri }
 }
 
 /// Channel on which a member receives messages of clients. The driver does not open a lost image
@@ -103,14 +103,14 @@ pub fn log_publication(
     is_only_member: bool,
     binds_source: bool,
 ) -> ChannelUri {
-    let mut uri = channel.clone().with(key::ALIAS, "log").with(key::TAGS, text(tags));
+    let mut uri = channel.clone().with(key::ALIAS, "log").with(key::TAGS, format_tags(tags));
     if channel.is_udp() {
         uri.set(key::SPIES_SIMULATE_CONNECTION, is_only_member);
     }
     if is_log_multi_destination(channel) {
         uri.set(key::CONTROL_MODE, "manual");
         if binds_source {
-            uri.set(key::CONTROL, any_port(&own.log));
+            uri.set(key::CONTROL, with_any_port(&own.log));
         }
     }
     let (initial, term, offset) = match end {
@@ -153,7 +153,7 @@ pub fn log_for_leading_services(
 #[must_use]
 pub fn log_subscription(channel: &ChannelUri, tags: Tags, session: SessionId) -> ChannelUri {
     let mut uri = ChannelUri::new(channel.media())
-        .with(key::TAGS, text(tags))
+        .with(key::TAGS, format_tags(tags))
         .with(key::CONTROL_MODE, "manual")
         .with(key::SESSION_ID, session.0)
         .with(key::GROUP, true)
@@ -234,12 +234,12 @@ fn with_endpoint(channel: &ChannelUri, endpoint: &str) -> ChannelUri {
 }
 
 /// Replaces the port of an endpoint by 0, which stands for any free port.
-fn any_port(endpoint: &str) -> String {
+fn with_any_port(endpoint: &str) -> String {
     let host = endpoint.rsplit_once(':').map_or(endpoint, |(host, _)| host);
     format!("{host}:0")
 }
 
-fn text(tags: Tags) -> String {
+fn format_tags(tags: Tags) -> String {
     format!("{},{}", tags.channel, tags.stream)
 }
 
@@ -275,8 +275,8 @@ mod tests {
         let channel = uri("aeron:udp");
         let bound = consensus_publication(&channel, &both[1], &both[0], true);
         assert_eq!(bound.to_string(), "aeron:udp?endpoint=a:2|control=[::1]:0");
-        let free = consensus_publication(&channel, &both[1], &both[0], false);
-        assert_eq!(free.to_string(), "aeron:udp?endpoint=a:2");
+        let unbound = consensus_publication(&channel, &both[1], &both[0], false);
+        assert_eq!(unbound.to_string(), "aeron:udp?endpoint=a:2");
     }
 
     #[test]
@@ -358,8 +358,8 @@ mod tests {
     #[test]
     fn the_live_log_is_received_on_the_endpoint_of_the_member_or_of_the_multicast_group() {
         let (own, group) = (&two_members()[0], uri("aeron:udp?endpoint=224.0.1.1:9|ttl=2"));
-        let alone = live_destination(&uri("aeron:udp?term-length=64m"), own);
-        assert_eq!(alone.to_string(), "aeron:udp?endpoint=a:3");
+        let unicast = live_destination(&uri("aeron:udp?term-length=64m"), own);
+        assert_eq!(unicast.to_string(), "aeron:udp?endpoint=a:3");
         assert_eq!(live_destination(&group, own), group);
     }
 
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_overrides_the_parameters_of_the_client_s_channel() {
+    fn a_template_overrides_the_parameters_of_a_response_channel() {
         let template = uri("aeron:udp?interface=10.0.0.0/8|mtu=1408");
         let refine = |channel, ipc| refine_response_channel(channel, Some(&template), ipc);
         let requested = "aeron:udp?endpoint=c:1|mtu=8k";

@@ -47,7 +47,7 @@ use crate::log_archive::environment::{Cleanup, POLL_INTERVAL};
 use crate::recording_log::{RecordingLog, RecordingLogError};
 use gauges::Gauges;
 use member_list::MemberList;
-pub(crate) use member_list::forget_members;
+pub(crate) use member_list::remove_member_list;
 pub use member_list::{MEMBERS_FILE_NAME, STOP_FILE_NAME, read_members};
 use plan::SourceError;
 use running::{Phase, Running};
@@ -100,7 +100,7 @@ impl Config {
     }
 
     /// The channel of the log, without a session id.
-    fn catchup(&self) -> Result<ChannelUri, UriError> {
+    fn catchup_uri(&self) -> Result<ChannelUri, UriError> {
         let channel = ChannelUri::parse(&self.catchup_channel)?;
         Ok(channel.with(key::ENDPOINT, &self.catchup_endpoint))
     }
@@ -125,7 +125,7 @@ impl Config {
             return Err(LaunchError::CatchupEndpoint(self.catchup_endpoint.clone()));
         }
         let property = "aeron.cluster.backup.catchup.channel";
-        self.catchup().map(drop).map_err(|cause| LaunchError::Channel { property, cause })
+        self.catchup_uri().map(drop).map_err(|cause| LaunchError::Channel { property, cause })
     }
 }
 
@@ -182,7 +182,7 @@ pub(crate) enum BackupError {
     NoReply(String),
     #[error("the member at {endpoint} refused the query: {detail}")]
     Refused { endpoint: String, detail: String },
-    #[error("the reply names another member or recording than those from which the log is copied")]
+    #[error("the reply names a different member or log recording than the one being copied")]
     SourceChanged,
     #[error(transparent)]
     Source(#[from] SourceError),
@@ -219,7 +219,7 @@ pub(crate) enum BackupError {
     #[error("the copy of the log makes no progress")]
     Stalled,
     #[error("recording {} of a snapshot was not copied completely", .0.0)]
-    Snapshot(RecordingId),
+    IncompleteSnapshot(RecordingId),
     /// A change of `recording.log` failed, and may or may not be in the file. Later changes could
     /// contradict the file, so the backup ends instead of trying again.
     #[error("recording.log: {0}")]
@@ -238,15 +238,15 @@ pub struct ClusterBackup {
 
 enum Stage {
     /// Connects to the driver.
-    Connecting(Box<(client::Connecting, Opened)>),
+    ConnectingToDriver(Box<(client::Connecting, StartupContext)>),
     /// Connects to the archive of the backup, and opens the stream of replies.
-    Joining(Box<Joining>),
+    ConnectingToArchive(Box<ConnectingToArchive>),
     Running(Box<Running>),
     Ended,
 }
 
 /// What `launch` has opened.
-struct Opened {
+struct StartupContext {
     members: MemberList,
     recording_log: RecordingLog,
     lock: Box<dyn FileLock>,
@@ -254,9 +254,9 @@ struct Opened {
     events: EventLog,
 }
 
-struct Joining {
+struct ConnectingToArchive {
     client: Client,
-    opened: Opened,
+    startup: StartupContext,
     subscribing: Pending<Subscription>,
     replies: Option<Subscription>,
     connecting: archive_client::Connecting,
@@ -286,7 +286,7 @@ pub fn launch(
     ports.files.create_directory(directory).map_err(failed)?;
     let lock = ports.files.lock(&directory.join(LOCK_FILE_NAME)).map_err(failed)?;
     let lock = lock.ok_or_else(|| LaunchError::Locked(directory.to_path_buf()))?;
-    if is_of_member(&*ports.files, directory).map_err(failed)? {
+    if is_member_directory(&*ports.files, directory).map_err(failed)? {
         return Err(LaunchError::Member(directory.to_path_buf()));
     }
     let has_wal = true;
@@ -296,13 +296,14 @@ pub fn launch(
     findings.iter().for_each(|finding| report(finding));
     let connecting = Client::connect(aeron, ports, now);
     let members = MemberList::open(&ports.files, directory).map_err(failed)?;
-    let opened = Opened { members, recording_log, lock, report, events: ports.event_log() };
-    let stage = Stage::Connecting(Box::new((connecting, opened)));
+    let startup =
+        StartupContext { members, recording_log, lock, report, events: ports.event_log() };
+    let stage = Stage::ConnectingToDriver(Box::new((connecting, startup)));
     Ok(ClusterBackup { config, archive_config: archive, services: None, stage })
 }
 
 /// Whether this is the directory of a member. A member creates `node-state.dat` at its first start.
-fn is_of_member(files: &dyn Files, directory: &Path) -> io::Result<bool> {
+fn is_member_directory(files: &dyn Files, directory: &Path) -> io::Result<bool> {
     Ok(files.entry(&directory.join(NODE_STATE_FILE))?.is_some())
 }
 
@@ -324,25 +325,25 @@ impl ClusterBackup {
         self
     }
 
-    fn connect(
+    fn connect_to_driver(
         &mut self,
-        mut connecting: Box<(client::Connecting, Opened)>,
+        mut connecting: Box<(client::Connecting, StartupContext)>,
         now: Now,
     ) -> Result<Work, Halt> {
         let Some(client) = connecting.0.poll(now).map_err(failed)? else {
             let due = connecting.0.next_deadline();
-            self.stage = Stage::Connecting(connecting);
+            self.stage = Stage::ConnectingToDriver(connecting);
             return Ok(Work::NONE.due(due));
         };
-        let (_, opened) = *connecting;
+        let (_, startup) = *connecting;
         let handle = client.handle();
         let stream_id = StreamId(self.config.consensus_stream_id);
         let subscribing = handle.add_subscription(&self.config.consensus_channel, stream_id);
         let (config, credentials) = (self.archive_config.clone(), Box::new(NoCredentials));
         let connecting = ArchiveClient::connect(config, credentials, &handle, now);
-        self.stage = Stage::Joining(Box::new(Joining {
+        self.stage = Stage::ConnectingToArchive(Box::new(ConnectingToArchive {
             client,
-            opened,
+            startup,
             subscribing,
             replies: None,
             connecting: connecting.map_err(failed)?,
@@ -351,24 +352,33 @@ impl ClusterBackup {
         Ok(Work::done(1))
     }
 
-    fn join(&mut self, mut joining: Box<Joining>, now: Now) -> Result<Work, Halt> {
-        let work = joining.client.do_work(now).map_err(failed)?;
-        if joining.replies.is_none() {
-            joining.replies = joining.subscribing.poll().map_err(failed)?;
+    fn connect_to_archive(
+        &mut self,
+        mut stage: Box<ConnectingToArchive>,
+        now: Now,
+    ) -> Result<Work, Halt> {
+        let work = stage.client.do_work(now).map_err(failed)?;
+        if stage.replies.is_none() {
+            stage.replies = stage.subscribing.poll().map_err(failed)?;
         }
-        if joining.archive.is_none() {
-            joining.archive = joining.connecting.poll(now).map_err(failed)?;
+        if stage.archive.is_none() {
+            stage.archive = stage.connecting.poll(now).map_err(failed)?;
         }
-        if joining.replies.is_none() || joining.archive.is_none() {
-            self.stage = Stage::Joining(joining);
+        if stage.replies.is_none() || stage.archive.is_none() {
+            self.stage = Stage::ConnectingToArchive(stage);
             return Ok(work.due(now.mono + POLL_INTERVAL));
         }
-        let Joining { client, opened, replies: Some(replies), archive: Some(archive), .. } =
-            *joining
+        let ConnectingToArchive {
+            client,
+            startup,
+            replies: Some(replies),
+            archive: Some(archive),
+            ..
+        } = *stage
         else {
             return Err(Halt::Terminated);
         };
-        let Opened { members, recording_log, lock, report, events } = opened;
+        let StartupContext { members, recording_log, lock, report, events } = startup;
         let gauges = Gauges::new(&client.handle(), self.config.cluster_id);
         let feed = self.services.clone().map(|options| ServiceFeed::new(options, &client.handle()));
         self.stage = Stage::Running(Box::new(Running {
@@ -384,10 +394,10 @@ impl ClusterBackup {
             events,
             _lock: lock,
             phase: Phase::Wait(now.mono),
-            connected: None,
+            connection: None,
             cleanup: Cleanup::default(),
             next_member: 0,
-            scanned: None,
+            scanned_position: None,
             members,
             feed,
             pruning: pruning::Pruning::default(),
@@ -405,8 +415,8 @@ impl Agent for ClusterBackup {
 
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Connecting(connecting) => self.connect(connecting, now),
-            Stage::Joining(joining) => self.join(joining, now),
+            Stage::ConnectingToDriver(connecting) => self.connect_to_driver(connecting, now),
+            Stage::ConnectingToArchive(stage) => self.connect_to_archive(stage, now),
             Stage::Running(mut running) => {
                 let work = running.do_work(now);
                 // Keeps the backup even after an error, because `on_close` closes it.
@@ -419,8 +429,8 @@ impl Agent for ClusterBackup {
 
     fn on_close(&mut self, _now: Now) {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Connecting(_) | Stage::Ended => {}
-            Stage::Joining(mut joining) => joining.client.close(),
+            Stage::ConnectingToDriver(_) | Stage::Ended => {}
+            Stage::ConnectingToArchive(mut stage) => stage.client.close(),
             Stage::Running(mut running) => running.close(),
         }
     }
@@ -469,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_in_use_and_that_of_a_member_are_refused() {
+    fn a_locked_directory_and_the_directory_of_a_member_are_refused() {
         let (_world, ports) = testing::ports();
         let first = launch(config(), &ports).unwrap();
         assert!(matches!(launch(config(), &ports), Err(LaunchError::Locked(_))));

@@ -55,17 +55,17 @@ runtime::config! {
         service_count: i32 = 1, "aeron.cluster.service.count";
         /// Whether recording.log and node-state.dat have write-ahead logs (`coracle.cluster.wal`),
         /// with which torn writes and corruption are detected and repaired.
-        // `coracle.cluster.guards` is the former name of this property: see `WAL`.
+        // `coracle.cluster.guards` is the former name of this property: see `WAL_PROPERTY`.
         guards: bool = false, "coracle.cluster.guards";
         /// Length in bytes of the error log in the mark file.
         error_buffer_length: i32 = 1 << 20, "aeron.cluster.error.buffer.length";
     }
 }
 
-/// Property name of [`MemberConfig::guards`]. `WAL_FORMER` is its former name. [`Config::set`]
-/// accepts both names, but [`MemberConfig::set`] accepts only the former name.
-const WAL: &str = "coracle.cluster.wal";
-const WAL_FORMER: &str = "coracle.cluster.guards";
+/// Property name of [`MemberConfig::guards`]. `FORMER_WAL_PROPERTY` is its former name.
+/// [`Config::set`] accepts both names, but [`MemberConfig::set`] accepts only the former name.
+const WAL_PROPERTY: &str = "coracle.cluster.wal";
+const FORMER_WAL_PROPERTY: &str = "coracle.cluster.guards";
 
 /// Property name of [`Config::time_unit`].
 pub const CLOCK: &str = "aeron.cluster.clock";
@@ -362,8 +362,8 @@ impl Config {
     /// # Errors
     /// No option has the name, or the text is not a valid value.
     pub fn set(&mut self, property: &str, text: &str) -> Result<(), SettingError> {
-        if property == WAL {
-            self.member.guards = runtime::config::parse(WAL, text)?;
+        if property == WAL_PROPERTY {
+            self.member.guards = runtime::config::parse(WAL_PROPERTY, text)?;
             return Ok(());
         }
         if property == CLOCK {
@@ -371,17 +371,17 @@ impl Config {
             return Ok(());
         }
         let mut result = self.member.set(property, text);
-        let unknown = |result: &Result<(), _>| matches!(result, Err(SettingError::Unknown(_)));
-        if unknown(&result) {
+        let is_unknown = |result: &Result<(), _>| matches!(result, Err(SettingError::Unknown(_)));
+        if is_unknown(&result) {
             result = self.channels.set(property, text);
         }
-        if unknown(&result) {
+        if is_unknown(&result) {
             result = self.limits.set(property, text);
         }
-        if unknown(&result) {
+        if is_unknown(&result) {
             result = self.timeouts.set(property, text);
         }
-        if unknown(&result) {
+        if is_unknown(&result) {
             result = self.snapshots.set(property, text);
         }
         result
@@ -391,8 +391,8 @@ impl Config {
     #[must_use]
     pub fn options() -> Vec<OptionRow> {
         let mut rows = MemberConfig::options();
-        if let Some(former) = rows.iter_mut().find(|row| row.property == WAL_FORMER) {
-            let row = OptionRow { property: WAL, ..former.clone() };
+        if let Some(former) = rows.iter_mut().find(|row| row.property == FORMER_WAL_PROPERTY) {
+            let row = OptionRow { property: WAL_PROPERTY, ..former.clone() };
             former.documentation = "Former name of `coracle.cluster.wal`.";
             rows.push(row);
         }
@@ -429,7 +429,7 @@ impl Config {
             own,
             ingress: channel("aeron.cluster.ingress.channel", &channels.ingress_channel)?,
             egress: egress.map(|it| channel("aeron.cluster.egress.channel", it)).transpose()?,
-            egress_term_length: term_length(
+            egress_term_length: check_term_length(
                 "coracle.cluster.egress.term.length",
                 channels.egress_term_length,
             )?,
@@ -497,17 +497,17 @@ impl Config {
 
 impl TimeoutsConfig {
     fn check(&self) -> Result<Timeouts, ConfigError> {
-        let check_ratio = |longer, value: Nanos, factor: i64, shorter, other: Nanos| {
-            let fits = other.0 > 0 && value.0 / factor >= other.0;
+        let check_ratio = |longer, long_value: Nanos, factor: i64, shorter, short_value: Nanos| {
+            let fits = short_value.0 > 0 && long_value.0 / factor >= short_value.0;
             if fits { Ok(()) } else { Err(ConfigError::Timeouts { longer, factor, shorter }) }
         };
         let heartbeat_timeout = "aeron.cluster.leader.heartbeat.timeout";
         let interval = "aeron.cluster.leader.heartbeat.interval";
         let canvass = "aeron.cluster.startup.canvass.timeout";
-        let (ballot, status) =
+        let (election_timeout, status_interval) =
             ("aeron.cluster.election.timeout", "aeron.cluster.election.status.interval");
-        let beat = self.leader_heartbeat_interval;
-        check_ratio(heartbeat_timeout, self.leader_heartbeat_timeout, 2, interval, beat)?;
+        let interval_value = self.leader_heartbeat_interval;
+        check_ratio(heartbeat_timeout, self.leader_heartbeat_timeout, 2, interval, interval_value)?;
         check_ratio(
             canvass,
             self.startup_canvass_timeout,
@@ -515,7 +515,13 @@ impl TimeoutsConfig {
             heartbeat_timeout,
             self.leader_heartbeat_timeout,
         )?;
-        check_ratio(ballot, self.election_timeout, 2, status, self.election_status_interval)?;
+        check_ratio(
+            election_timeout,
+            self.election_timeout,
+            2,
+            status_interval,
+            self.election_status_interval,
+        )?;
         Ok(Timeouts {
             leader_heartbeat_timeout: self.leader_heartbeat_timeout,
             leader_heartbeat_interval: self.leader_heartbeat_interval,
@@ -543,7 +549,7 @@ impl From<Timeouts> for TimeoutsConfig {
 }
 
 /// Checks the length of a term buffer in bytes, and returns it. 0 means that none is configured.
-fn term_length(property: &'static str, value: i32) -> Result<i32, ConfigError> {
+fn check_term_length(property: &'static str, value: i32) -> Result<i32, ConfigError> {
     if value == 0 {
         return Ok(0);
     }

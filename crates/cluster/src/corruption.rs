@@ -20,8 +20,8 @@ pub(crate) fn find_all(handle: &Handle, archive_id: Option<i64>) -> BTreeMap<i64
     let corruptions = ids.filter_map(|id| {
         let record = counters.record(id)?;
         let key = CorruptionKey::decode(&record.key).ok()?;
-        let is_of_archive = archive_id.is_none_or(|id| id == key.archive_id);
-        is_of_archive.then_some((record.registration_id, key))
+        let is_in_archive = archive_id.is_none_or(|id| id == key.archive_id);
+        is_in_archive.then_some((record.registration_id, key))
     });
     corruptions.collect()
 }
@@ -39,13 +39,13 @@ pub(crate) fn find(
 /// Watches the archive's counters while the member runs, and returns each report once.
 #[derive(Default)]
 pub(crate) struct CorruptionWatch {
-    next_look: Nanos,
-    /// The reports that existed at the last look, by the registration ids of their counters.
+    next_poll: Nanos,
+    /// The reports that existed at the last poll, by the registration ids of their counters.
     reported: BTreeMap<i64, CorruptionKey>,
 }
 
 impl CorruptionWatch {
-    /// Returns the reports that are new since the last look. Returns nothing if the last look was
+    /// Returns the reports that are new since the last poll. Returns nothing if the last poll was
     /// less than [`POLL_INTERVAL`] ago.
     pub(crate) fn take_new(
         &mut self,
@@ -53,10 +53,10 @@ impl CorruptionWatch {
         archive_id: Option<i64>,
         now: Now,
     ) -> Vec<CorruptionKey> {
-        if now.mono < self.next_look {
+        if now.mono < self.next_poll {
             return Vec::new();
         }
-        self.next_look = now.mono + POLL_INTERVAL;
+        self.next_poll = now.mono + POLL_INTERVAL;
         let corruptions = find_all(handle, archive_id);
         let unreported = corruptions.iter().filter(|(id, _)| !self.reported.contains_key(id));
         let new_keys = unreported.map(|(_, key)| *key).collect();

@@ -172,7 +172,7 @@ pub struct Gauges {
     /// or if it has to be stored again. `show` stores only values that have changed. Otherwise it
     /// could overwrite an operator's command in the control toggle before [`Gauges::take_request`]
     /// has read the command.
-    shown: [Option<i64>; Gauge::ALL.len()],
+    last_stored: [Option<i64>; Gauge::ALL.len()],
 }
 
 impl PendingGauges {
@@ -195,8 +195,8 @@ impl PendingGauges {
             self.created.push(counter);
             self.pending.pop();
         }
-        let shown = [None; Gauge::ALL.len()];
-        Ok(Some(Gauges { counters: std::mem::take(&mut self.created), shown }))
+        let last_stored = [None; Gauge::ALL.len()];
+        Ok(Some(Gauges { counters: std::mem::take(&mut self.created), last_stored }))
     }
 }
 
@@ -204,13 +204,13 @@ impl Gauges {
     /// Stores the core's values in the counters. Call it once per pass, after the core's actions
     /// were performed.
     pub fn show(&mut self, core: &Consensus) {
-        let all = Gauge::ALL.into_iter().zip(&mut self.counters).zip(&mut self.shown);
-        for ((gauge, counter), shown) in all {
+        let all = Gauge::ALL.into_iter().zip(&mut self.counters).zip(&mut self.last_stored);
+        for ((gauge, counter), last_stored) in all {
             let value = gauge.value(core);
-            if let Some(value) = value.filter(|_| value != *shown) {
+            if let Some(value) = value.filter(|_| value != *last_stored) {
                 counter.set(value);
             }
-            *shown = value;
+            *last_stored = value;
         }
     }
 
@@ -222,11 +222,11 @@ impl Gauges {
         let index = Gauge::ALL.iter().position(|&gauge| gauge == Gauge::ControlToggle)?;
         let counter = self.counters.get(index)?;
         let value = counter.get();
-        if !is_request(self.shown[index], value) {
+        if !is_request(self.last_stored[index], value) {
             return None;
         }
         // Makes the next `show` store the core's value again, even if it has not changed.
-        self.shown[index] = None;
+        self.last_stored[index] = None;
         control(value)
     }
 
@@ -236,13 +236,13 @@ impl Gauges {
     }
 }
 
-/// Whether `value`, which the control toggle has now, is a command of an operator. `shown` is the
-/// value that the module wrote last. Only a neutral toggle accepts commands, except that a
+/// Whether `value`, which the control toggle has now, is a command of an operator. `last_stored` is
+/// the value that the module wrote last. Only a neutral toggle accepts commands, except that a
 /// suspended cluster can be resumed.
-fn is_request(shown: Option<i64>, value: i64) -> bool {
-    let is_suspended = shown == Some(Toggle::Suspend as i64);
-    let is_neutral = shown == Some(Toggle::Neutral as i64);
-    shown != Some(value) && (is_neutral || (is_suspended && value == Toggle::Resume as i64))
+fn is_request(last_stored: Option<i64>, value: i64) -> bool {
+    let is_suspended = last_stored == Some(Toggle::Suspend as i64);
+    let is_neutral = last_stored == Some(Toggle::Neutral as i64);
+    last_stored != Some(value) && (is_neutral || (is_suspended && value == Toggle::Resume as i64))
 }
 
 /// The command for a value of the control toggle (type 202); `None` if the value is no command.
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_those_of_aeron() {
+    fn the_labels_are_the_same_as_in_aeron() {
         let label = |gauge: Gauge| gauge.label(&labels());
         assert_eq!(label(Gauge::CommitPosition), "Cluster commit-pos: - clusterId=3");
         let errors = "Cluster Errors - clusterId=3 version=1.0.0 commit=abc";
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_core_that_has_just_started_shows_no_term_and_the_state_before_its_first_election() {
+    fn the_counters_of_a_new_core_have_their_initial_values() {
         let config = consensus::Config::new(MemberId(0), vec![MemberId(0)]);
         let core = Consensus::new(config, &Recovery::empty(), 1, Now::default());
         assert_eq!(Gauge::ModuleState.value(&core), Some(0));

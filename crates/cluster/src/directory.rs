@@ -65,7 +65,7 @@ pub enum DirectoryError {
 
 impl DirectoryError {
     /// Converts an error of the mark file at `path`.
-    fn of_mark(path: &Path, error: MarkFileError) -> Self {
+    fn from_mark_error(path: &Path, error: MarkFileError) -> Self {
         match error {
             MarkFileError::Io(source) => Self::Io { path: path.to_path_buf(), source },
             other => other.into(),
@@ -158,7 +158,7 @@ impl Directory {
             if was_in_use {
                 return Err(DirectoryError::VoteLost(path.to_path_buf()));
             }
-            adopt_backup(ports, path, now).map_err(failed)?;
+            renew_incarnation_of_backup_copy(ports, path, now).map_err(failed)?;
         }
         let (mut node_state, repairs) = NodeState::open(&ports.files, path, has_wal)?;
         findings.extend(repairs);
@@ -173,16 +173,16 @@ impl Directory {
             node_state.settle().map_err(failed)?;
         }
         let mark_file = MarkFile::create(files, mark_directory, &header, mark_file_vote.0, now);
-        let mark_file =
-            mark_file.map_err(|error| DirectoryError::of_mark(&owner.mark_path(), error))?;
+        let mark_file = mark_file
+            .map_err(|error| DirectoryError::from_mark_error(&owner.mark_path(), error))?;
         let lock = owner.finish().map_err(failed)?;
         let path = path.to_path_buf();
         let loss_file = LossFile::new(&ports.files, &path);
         let terms = recording_log.terms().into_iter().map(|it| it.term);
-        let newest = terms.fold(node_state.candidate_term(), LeadershipTermId::max);
-        let loss = loss_file.read(newest).map_err(failed)?;
+        let newest_term = terms.fold(node_state.candidate_term(), LeadershipTermId::max);
+        let loss = loss_file.read(newest_term).map_err(failed)?;
         let (membership, finding) =
-            open_membership(ports, &path, config, newest, now).map_err(failed)?;
+            open_membership(ports, &path, config, newest_term, now).map_err(failed)?;
         findings.extend(finding);
         Ok(Self {
             recording_log,
@@ -214,7 +214,7 @@ impl Directory {
 
     /// Records that no corrupt part of the log has to be truncated any more. The file still records
     /// that a part of the log is lost and has to be recovered. Blocks on file access.
-    pub(crate) fn forget_cut(&mut self) -> io::Result<()> {
+    pub(crate) fn clear_pending_truncation(&mut self) -> io::Result<()> {
         let Some(loss) = self.loss.as_mut().filter(|loss| loss.cut.is_some()) else {
             return Ok(());
         };
@@ -315,8 +315,8 @@ fn renew_incarnation_if_log_is_missing(
     let log = path.join(recording_log::FILE_NAME);
     // If `recording.log` is missing but its write-ahead log exists, the incarnation is kept: the
     // start fails later, so that an operator can put the file back.
-    let is_refused = has_wal && WalFile::has_log(&*ports.files, &log)?;
-    if is_refused || ports.files.entry(&log)?.is_some() {
+    let will_start_fail = has_wal && WalFile::has_log(&*ports.files, &log)?;
+    if will_start_fail || ports.files.entry(&log)?.is_some() {
         return Ok(None);
     }
     let mut file = MembershipFile::new(&ports.files, path);
@@ -335,21 +335,21 @@ fn renew_incarnation_if_log_is_missing(
 /// Call it before `node-state.dat` and the mark file are created. In the other order, a start that
 /// fails between the two steps would leave these files without `membership.dat`, and the next start
 /// would wrongly assume that Aeron had written the directory.
-fn adopt_backup(ports: &Ports, path: &Path, now: Now) -> io::Result<()> {
+fn renew_incarnation_of_backup_copy(ports: &Ports, path: &Path, now: Now) -> io::Result<()> {
     MembershipFile::new(&ports.files, path).create(&new_membership_record(ports, now))
 }
 
 /// Reads `membership.dat`, or creates it. If the file was corrupt, also returns a text for the
 /// error log.
 ///
-/// `newest` is the highest term in the directory. A directory that has terms or votes, but not this
-/// file, is from a release of Coracle without `membership.dat`, or from Aeron. Then the membership
-/// consists of the configured members.
+/// `newest_term` is the highest term in the directory. A directory that has terms or votes, but not
+/// this file, is from a release of Coracle without `membership.dat`, or from Aeron. Then the
+/// membership consists of the configured members.
 fn open_membership(
     ports: &Ports,
     path: &Path,
     config: &Config,
-    newest: LeadershipTermId,
+    newest_term: LeadershipTermId,
     now: Now,
 ) -> io::Result<(MembershipRecord, Option<String>)> {
     let mut file = MembershipFile::new(&ports.files, path);
@@ -357,7 +357,7 @@ fn open_membership(
         return Ok((stored, None));
     }
     let is_corrupt = file.exists()?;
-    let stored = if newest > LeadershipTermId::NONE && !is_corrupt {
+    let stored = if newest_term > LeadershipTermId::NONE && !is_corrupt {
         let members = members::parse(&config.member.members).unwrap_or_default();
         let ids: Vec<_> = members.iter().map(|member| member.id).collect();
         let known =
@@ -489,7 +489,7 @@ mod tests {
         assert_eq!(recovery.snapshot, Some((term, Position(640), 9)));
         let set = set.unwrap();
         assert_eq!((set.module, set.services), (RecordingId(6), vec![RecordingId(5)]));
-        assert_eq!(second.recovery(2, Some(log)).1, None, "a service without snapshot");
+        assert_eq!(second.recovery(2, Some(log)).1, None, "the second service has no snapshot");
     }
 
     #[test]

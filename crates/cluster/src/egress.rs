@@ -17,7 +17,7 @@ use codec::Announcement;
 const SEND_ATTEMPTS: usize = 3;
 
 /// The publication of a session.
-enum Link {
+enum SessionPublication {
     /// The driver is creating the publication.
     Requested(Pending<Publication>),
     /// The publication exists, but the client is not connected yet.
@@ -34,7 +34,7 @@ enum Link {
 pub struct Egress {
     handle: Handle,
     announcement: Announcement,
-    links: BTreeMap<ClusterSessionId, Link>,
+    publications: BTreeMap<ClusterSessionId, SessionPublication>,
     buffer: Vec<u8>,
 }
 
@@ -43,7 +43,7 @@ impl Egress {
     /// endpoints and the heartbeat timeout, which some messages to clients contain.
     #[must_use]
     pub const fn new(handle: Handle, announcement: Announcement) -> Self {
-        Self { handle, announcement, links: BTreeMap::new(), buffer: Vec::new() }
+        Self { handle, announcement, publications: BTreeMap::new(), buffer: Vec::new() }
     }
 
     /// Sets the endpoints that later messages name: `id=host:port,...`.
@@ -54,31 +54,31 @@ impl Egress {
     /// Performs [`ClientAction::Connect`]: requests the publication of a session.
     pub fn connect(&mut self, session: ClusterSessionId, channel: &str, stream_id: i32) {
         let pending = self.handle.add_publication(channel, StreamId(stream_id));
-        self.links.insert(session, Link::Requested(pending));
+        self.publications.insert(session, SessionPublication::Requested(pending));
     }
 
     /// Performs [`ClientAction::Disconnect`]: closes the publication of a session.
     pub fn disconnect(&mut self, session: ClusterSessionId) {
-        self.links.remove(&session);
+        self.publications.remove(&session);
     }
 
     /// Reports a client as connected or unreachable, once for each requested publication.
     pub fn advance(&mut self, mut on_input: impl FnMut(ClientInput)) {
-        for (&session, link) in &mut self.links {
-            if let Link::Requested(pending) = link {
+        for (&session, state) in &mut self.publications {
+            if let SessionPublication::Requested(pending) = state {
                 match pending.poll() {
                     Ok(None) => {}
-                    Ok(Some(publication)) => *link = Link::Created(publication),
+                    Ok(Some(publication)) => *state = SessionPublication::Created(publication),
                     Err(_) => {
-                        *link = Link::Unreachable;
+                        *state = SessionPublication::Unreachable;
                         on_input(ClientInput::Unreachable(session));
                     }
                 }
             }
-            if matches!(link, Link::Created(publication) if publication.is_connected()) {
-                let created = std::mem::replace(link, Link::Unreachable);
-                if let Link::Created(publication) = created {
-                    *link = Link::Connected(publication);
+            if matches!(state, SessionPublication::Created(it) if it.is_connected()) {
+                let created = std::mem::replace(state, SessionPublication::Unreachable);
+                if let SessionPublication::Created(publication) = created {
+                    *state = SessionPublication::Connected(publication);
                     on_input(ClientInput::Connected(session));
                 }
             }
@@ -95,12 +95,14 @@ impl Egress {
         session: ClusterSessionId,
         action: &ClientAction,
     ) -> Result<Outcome, EncodeError> {
-        let publication = match self.links.get(&session) {
-            None | Some(Link::Unreachable) => return Ok(Outcome::Done),
+        let publication = match self.publications.get(&session) {
+            None | Some(SessionPublication::Unreachable) => return Ok(Outcome::Done),
             // Even a message that refuses the session waits until the client is connected. The core
             // disconnects the client after a timeout.
-            Some(Link::Requested(_) | Link::Created(_)) => return Ok(Outcome::BackPressured),
-            Some(Link::Connected(publication)) => publication,
+            Some(SessionPublication::Requested(_) | SessionPublication::Created(_)) => {
+                return Ok(Outcome::BackPressured);
+            }
+            Some(SessionPublication::Connected(publication)) => publication,
         };
         if !codec::encode(session, action, &self.announcement, &mut self.buffer)? {
             // The action has no message.

@@ -66,7 +66,7 @@ pub type Taken = IngressOutcome;
 enum State {
     Requested(Pending<Subscription>),
     Open(Subscription),
-    Refused { again_at: Nanos },
+    Refused { retry_at: Nanos },
 }
 
 /// One subscription with its images.
@@ -101,7 +101,7 @@ pub struct Ingress {
     links: BTreeMap<ClusterSessionId, CorrelationId>,
     /// For each session whose client was asked to replace its publication: a correlation id from
     /// that time. Images with lower ids are old, and their end does not end the session.
-    replaced: BTreeMap<ClusterSessionId, CorrelationId>,
+    replacement_ids: BTreeMap<ClusterSessionId, CorrelationId>,
 }
 
 impl Ingress {
@@ -117,7 +117,7 @@ impl Ingress {
             is_ipc_allowed: config.ingress_ipc_allowed && !settings.ingress.is_ipc(),
             streams: Vec::new(),
             links: BTreeMap::new(),
-            replaced: BTreeMap::new(),
+            replacement_ids: BTreeMap::new(),
         }
     }
 
@@ -152,7 +152,7 @@ impl Ingress {
     pub fn close(&mut self) {
         self.streams.clear();
         self.links.clear();
-        self.replaced.clear();
+        self.replacement_ids.clear();
     }
 
     /// Receives new subscriptions and images from the driver. Reports each session whose image is
@@ -176,19 +176,20 @@ impl Ingress {
                     Err(cause) => {
                         let channel = stream.channel.clone();
                         on_error(StreamError::Refused { channel, cause });
-                        stream.state = State::Refused { again_at: now.mono + RETRY_INTERVAL };
+                        stream.state = State::Refused { retry_at: now.mono + RETRY_INTERVAL };
                     }
                 },
-                State::Refused { again_at } if now.mono >= *again_at => {
+                State::Refused { retry_at } if now.mono >= *retry_at => {
                     let pending = self.handle.add_subscription(&stream.channel, self.stream_id);
                     stream.state = State::Requested(pending);
                 }
-                State::Refused { again_at } => due = due.min(*again_at),
+                State::Refused { retry_at } => due = due.min(*retry_at),
                 State::Open(_) => {}
             }
             stream.update_images(|image| {
                 self.links.retain(|&session, link| {
-                    let is_replaced = self.replaced.get(&session).is_some_and(|id| image.0 < id.0);
+                    let is_replaced =
+                        self.replacement_ids.get(&session).is_some_and(|id| image.0 < id.0);
                     if *link == image && !is_replaced {
                         on_input(ClientInput::IngressLost(session));
                     }
@@ -219,7 +220,7 @@ impl Ingress {
                 assembler.on_fragment_controlled(fragment, |message| {
                     let outcome = match SessionMessageHeader::split(message.payload()) {
                         Some((header, payload)) => handler.message(&header, payload),
-                        None => take_other(message, handler, &mut on_error),
+                        None => handle_other_message(message, handler, &mut on_error),
                     };
                     match outcome {
                         IngressOutcome::Done => {}
@@ -248,14 +249,14 @@ impl Ingress {
     /// Removes the link of a session whose client is disconnected.
     pub fn forget(&mut self, session: ClusterSessionId) {
         self.links.remove(&session);
-        self.replaced.remove(&session);
+        self.replacement_ids.remove(&session);
     }
 
     /// Called before a client is asked to replace its publication. From then on, the session
     /// survives the end of any image that exists at the time of this call.
     pub(crate) fn expect_new_image(&mut self, session: ClusterSessionId) {
         // The driver numbers images and requests in one sequence.
-        self.replaced.insert(session, self.handle.next_correlation_id());
+        self.replacement_ids.insert(session, self.handle.next_correlation_id());
     }
 }
 
@@ -265,8 +266,8 @@ pub trait IngressHandler {
     fn message(&mut self, header: &SessionMessageHeader, payload: &[u8]) -> IngressOutcome;
 
     /// Handles a message that [`SessionMessageHeader::split`] does not accept, such as a request to
-    /// connect. `transport` is the session id of the client's publication.
-    fn take(&mut self, message: FromClient<'_>, transport: SessionId) -> IngressOutcome;
+    /// connect. `transport_id` is the session id of the client's publication.
+    fn take(&mut self, message: FromClient<'_>, transport_id: SessionId) -> IngressOutcome;
 
     /// Handles a client's acknowledgement of a notice about a transfer of leadership.
     fn on_transfer_ack(&mut self, _ack: &TransferAck) {}
@@ -282,7 +283,7 @@ pub use self::IngressHandler as Taker;
 /// Decodes a message that [`SessionMessageHeader::split`] does not accept, and passes it to
 /// `handler`.
 #[cold]
-fn take_other(
+fn handle_other_message(
     message: Fragment<'_>,
     handler: &mut impl IngressHandler,
     on_error: &mut impl FnMut(StreamError),
@@ -308,17 +309,17 @@ fn take_other(
 }
 
 /// Links a session to the image on which its first message arrived: the newest image whose
-/// publication has the session id `transport`. Does nothing if the session is linked already.
+/// publication has the session id `transport_id`. Does nothing if the session is linked already.
 fn link(
     links: &mut BTreeMap<ClusterSessionId, CorrelationId>,
     session: ClusterSessionId,
     images: &[ClientImage],
-    transport: SessionId,
+    transport_id: SessionId,
 ) {
     if links.contains_key(&session) {
         return;
     }
-    if let Some(source) = images.iter().rev().find(|source| source.session_id == transport) {
+    if let Some(source) = images.iter().rev().find(|source| source.session_id == transport_id) {
         links.insert(session, source.image);
     }
 }
@@ -350,7 +351,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_stays_with_its_first_image() {
+    fn a_session_stays_linked_to_its_first_image() {
         let session = ClusterSessionId(4);
         let source = |(session_id, image)| ClientImage {
             session_id: SessionId(session_id),
@@ -360,7 +361,7 @@ mod tests {
         let images = [(7, 70), (8, 80), (7, 71)].map(source);
         let mut links = BTreeMap::new();
         link(&mut links, session, &images, SessionId(9));
-        assert!(links.is_empty(), "an unknown image");
+        assert!(links.is_empty(), "linked to an unknown image");
         link(&mut links, session, &images, SessionId(7));
         assert_eq!(links.get(&session), Some(&CorrelationId(71)), "the newest image");
         link(&mut links, session, &images, SessionId(8));

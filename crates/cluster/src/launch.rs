@@ -2,16 +2,16 @@
 //! stages:
 //!
 //! ```text
-//! Connecting    connects to the driver
-//! Joining       adds the streams and counters of the module
-//! Replacing     asks the members for consent to replace a machine (`coracle.cluster.replace`)
-//! Archive       connects to the archive
-//! LookUp        finds the recording of the log in the archive, and truncates it if it is corrupt
-//! SnapshotJoin  installs another member's snapshot, if the leader has purged the needed log
-//! Loading       checks the snapshots, and loads that of the module
-//! Running       runs the module
-//! Restarting    after the running module has fetched a snapshot: waits for the services to end
-//! Ended         has ended, or could not start
+//! Connecting       connects to the driver
+//! AddingResources  adds the streams and counters of the module
+//! Replacing        asks the members for consent to replace a machine (`coracle.cluster.replace`)
+//! ConnectArchive   connects to the archive
+//! LookUp           finds the log's recording in the archive, and truncates it if it is corrupt
+//! SnapshotJoin     installs another member's snapshot, if the leader has purged the needed log
+//! Loading          checks the snapshots, and loads that of the module
+//! Running          runs the module
+//! Restarting       waits for the services to end, after the running module has fetched a snapshot
+//! Ended            has ended, or could not start
 //! ```
 
 mod error;
@@ -28,7 +28,7 @@ use consensus::Consensus;
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 
 pub use error::LaunchError;
-use joining::{Joined, Joining};
+use joining::{AddingResources, Resources};
 use loading::Loading;
 use look_up::LookUp;
 use replacing::Replacing;
@@ -39,7 +39,7 @@ use crate::authentication::Authenticator;
 use crate::config::{Config, Settings};
 use crate::directory::Directory;
 use crate::module::Module;
-use crate::replacement::MachineExchange;
+use crate::replacement::ReplacementExchange;
 use crate::snapshot_join::Progress;
 use crate::transfer::CloseHandle;
 
@@ -59,20 +59,20 @@ struct StartupContext {
     directory: Directory,
     authenticator: Box<dyn Authenticator>,
     settings: Settings,
-    machines: MachineExchange,
+    replacements: ReplacementExchange,
     /// Options of the module's session with its archive.
     archive: archive_client::Config,
     /// Progress in fetching and installing a snapshot of another member.
     progress: Progress,
     /// How many times this start has checked whether the member needs a snapshot of another member.
-    fetches: usize,
+    fetch_attempts: usize,
 }
 
 enum Stage {
     Connecting(Box<(Connecting, StartupContext)>),
-    Joining(Box<Joining>),
+    AddingResources(Box<AddingResources>),
     Replacing(Box<Replacing>),
-    Archive(Box<(Joined, archive_client::Connecting)>),
+    ConnectArchive(Box<(Resources, archive_client::Connecting)>),
     LookUp(Box<LookUp>),
     SnapshotJoin(Box<SnapshotJoin>),
     Loading(Box<Loading>),
@@ -127,7 +127,7 @@ pub fn launch(
     let authenticator_name = authenticator.name().to_string();
     let directory =
         Directory::open(ports, &config, &aeron.directory, stream, &authenticator_name, now)?;
-    let machines = MachineExchange::open(&config, &mut settings, ports, now)?;
+    let replacements = ReplacementExchange::open(&config, &mut settings, ports, now)?;
     let archive = archive_client::Config {
         response_stream_id: response_stream(&config, &archive),
         client_name: if archive.client_name.is_empty() {
@@ -143,9 +143,16 @@ pub fn launch(
     };
     let connections = (aeron.clone(), archive.clone());
     let connecting = Client::connect(aeron, ports, now);
-    let (progress, fetches) = (Progress::new(settings.cluster_id), 0);
-    let startup =
-        StartupContext { directory, authenticator, settings, machines, archive, progress, fetches };
+    let (progress, fetch_attempts) = (Progress::new(settings.cluster_id), 0);
+    let startup = StartupContext {
+        directory,
+        authenticator,
+        settings,
+        replacements,
+        archive,
+        progress,
+        fetch_attempts,
+    };
     let stage = Stage::Connecting(Box::new((connecting, startup)));
     Ok(ConsensusModule {
         name,
@@ -194,9 +201,9 @@ impl ConsensusModule {
     fn step(&mut self, now: Now) -> Result<Work, Halt> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Connecting(it) => Ok(self.connect(it, now)?),
-            Stage::Joining(it) => Ok(self.join(it, now)?),
+            Stage::AddingResources(it) => Ok(self.add_resources(it, now)?),
             Stage::Replacing(it) => Ok(self.replace(it, now)?),
-            Stage::Archive(it) => Ok(self.connect_archive(it, now)?),
+            Stage::ConnectArchive(it) => Ok(self.connect_archive(it, now)?),
             Stage::LookUp(it) => Ok(self.look_up(it, now)?),
             Stage::SnapshotJoin(it) => Ok(self.join_from_snapshot(it, now)?),
             Stage::Loading(it) => Ok(self.load(it, now)?),
@@ -233,12 +240,12 @@ impl Agent for ConsensusModule {
         // the lock of the directory.
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Connecting(_) | Stage::Ended => {}
-            Stage::Joining(mut joining) => joining.client.close(),
-            Stage::Replacing(mut replacing) => replacing.joined.client.close(),
-            Stage::Archive(mut connecting) => connecting.0.client.close(),
-            Stage::LookUp(mut look_up) => look_up.joined.client.close(),
-            Stage::Loading(mut loading) => loading.joined.client.close(),
-            Stage::SnapshotJoin(mut joining) => joining.joined.client.close(),
+            Stage::AddingResources(mut stage) => stage.client.close(),
+            Stage::Replacing(mut replacing) => replacing.resources.client.close(),
+            Stage::ConnectArchive(mut connecting) => connecting.0.client.close(),
+            Stage::LookUp(mut look_up) => look_up.resources.client.close(),
+            Stage::Loading(mut loading) => loading.resources.client.close(),
+            Stage::SnapshotJoin(mut stage) => stage.resources.client.close(),
             Stage::Running(mut module) => module.close(),
             Stage::Restarting(restarting) => drop(restarting.close()),
         }
@@ -256,7 +263,7 @@ mod tests {
     use crate::{mark_file, testing};
 
     #[test]
-    fn only_the_default_stream_of_responses_is_replaced() {
+    fn the_response_stream_id_is_replaced_only_if_it_is_the_default() {
         let mut config = Config::default();
         config.member.cluster_id = 3;
         let stream = |response_stream_id| {
@@ -268,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_module_that_is_closed_during_its_start_ends_its_mark_file() {
+    fn a_module_that_is_closed_during_its_start_releases_its_mark_file() {
         let (_world, ports) = testing::ports();
         let now = Now { mono: Nanos::from_secs(100), epoch: EpochNanos(100_000_000_000) };
         let mut config = testing::config();

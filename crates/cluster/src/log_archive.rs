@@ -44,7 +44,7 @@ use crate::snapshot_archive::SnapshotRecording;
 use catchups::Catchups;
 use environment::{Cleanup, Environment};
 pub use fault::{LogArchiveError, LogFault};
-use join::{Closing, Join};
+use join::{ClosingSubscription, LeaderLog};
 use leave::Leave;
 use publication::LogPublication;
 use reader::Reader;
@@ -92,7 +92,7 @@ enum Source {
     /// A replay of this member's own recording.
     Replay(Replay),
     /// The log of the leader.
-    Join(Join),
+    Leader(LeaderLog),
 }
 
 /// Performs the core's [`ArchiveAction`]s. Owned by the module's agent.
@@ -115,7 +115,7 @@ pub struct LogArchive {
     /// Set if the driver failed to add or remove a destination of the subscription to the leader's
     /// log. This member has then given up the subscription, and the driver is closing its sockets.
     /// This member finishes leaving the log only once they are closed.
-    closing: Option<Closing>,
+    closing: Option<ClosingSubscription>,
     task: Task,
     /// Whether the task has failed. Then it is not polled again until the core leaves the log.
     is_task_failed: bool,
@@ -218,7 +218,7 @@ impl LogArchive {
             ArchiveAction::RecordPublication => self.record_publication(now)?,
             ArchiveAction::StartReplay { from, to } => {
                 let replay = Replay::start(environment, recording_id?, (from, to), now);
-                self.keep_replay(replay);
+                self.store_replay(replay);
             }
             ArchiveAction::StopReplay => self.stop_replay(),
             ArchiveAction::Replicate { from_member, leader_recording_id, stop } => {
@@ -229,16 +229,16 @@ impl LogArchive {
                 self.begin(Task::Truncation(truncation));
             }
             ArchiveAction::OpenLog { session_id, is_catchup, .. } => {
-                let join = Join::open(environment, SessionId(session_id), is_catchup);
-                self.source = Some(Source::Join(join));
+                let leader_log = LeaderLog::open(environment, SessionId(session_id), is_catchup);
+                self.source = Some(Source::Leader(leader_log));
             }
             ArchiveAction::RecordImage => self.record_image(now)?,
             ArchiveAction::AddLiveDestination => match &mut self.source {
-                Some(Source::Join(join)) => join.add_live_destination(environment),
+                Some(Source::Leader(leader_log)) => leader_log.add_live_destination(environment),
                 _ => return Err(LogArchiveError::NoLog),
             },
             ArchiveAction::RemoveCatchupDestination => match &mut self.source {
-                Some(Source::Join(join)) => join.remove_catchup_destination(),
+                Some(Source::Leader(leader_log)) => leader_log.remove_catchup_destination(),
                 _ => return Err(LogArchiveError::NoLog),
             },
             ArchiveAction::StartCatchup { member, from } => {
@@ -267,8 +267,10 @@ impl LogArchive {
     }
 
     fn record_image(&mut self, now: Now) -> Result<(), LogArchiveError> {
-        let Some(Source::Join(join)) = &self.source else { return Err(LogArchiveError::NoLog) };
-        let (channel, session_id) = (join.channel().to_string(), join.session_id());
+        let Some(Source::Leader(leader_log)) = &self.source else {
+            return Err(LogArchiveError::NoLog);
+        };
+        let (channel, session_id) = (leader_log.channel().to_string(), leader_log.session_id());
         self.record(channel, session_id, SourceLocation::Remote, now);
         Ok(())
     }
@@ -337,11 +339,11 @@ impl LogArchive {
         self.begin(Task::Leave(Box::new(leave)));
     }
 
-    fn close_source(&mut self, now: Now) -> Option<Closing> {
+    fn close_source(&mut self, now: Now) -> Option<ClosingSubscription> {
         self.skips_live_log = false;
         self.stop_own_replay();
         match self.source.take()? {
-            Source::Join(join) => join.leave(now),
+            Source::Leader(leader_log) => leader_log.leave(now),
             Source::Replay(replay) => {
                 replay.stop(&mut self.environment, &mut self.cleanup);
                 None
@@ -404,7 +406,9 @@ impl LogArchive {
         }
         match (&self.source, &self.publication) {
             (Some(Source::Replay(replay)), _) => Some(replay.source()),
-            (Some(Source::Join(join)), _) => Some((join.channel().to_string(), stream_id)),
+            (Some(Source::Leader(leader_log)), _) => {
+                Some((leader_log.channel().to_string(), stream_id))
+            }
             (None, Some(publication)) => {
                 let (log, tags) = (&self.environment.settings.log, publication.tags());
                 let session_id = publication.session_id()?;
@@ -421,7 +425,7 @@ impl LogArchive {
     #[must_use]
     pub fn catchup_endpoint(&self) -> Option<&str> {
         match &self.source {
-            Some(Source::Join(join)) => join.endpoint(),
+            Some(Source::Leader(leader_log)) => leader_log.endpoint(),
             Some(Source::Replay(_)) | None => None,
         }
     }
@@ -496,7 +500,7 @@ impl LogArchive {
         let environment = &mut self.environment;
         self.cleanup.poll(&mut environment.archive, now);
         if let Some(fault) = self.catchups.poll(environment) {
-            self.keep_fault(fault);
+            self.queue_fault(fault);
         }
         self.step_publication(now);
         self.step_task(now);
@@ -533,7 +537,7 @@ impl LogArchive {
         match &self.source {
             None => work,
             Some(Source::Replay(replay)) => work.due(replay.due()),
-            Some(Source::Join(join)) => work.due(join.due(now)),
+            Some(Source::Leader(leader_log)) => work.due(leader_log.due(now)),
         }
     }
 }

@@ -11,7 +11,7 @@ use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::log::Log;
 use wire::position::Position;
 
-use run::Run;
+use run::MessageRun;
 
 /// Flag in the last frame of a message.
 const END_FLAG: u8 = 0x40;
@@ -145,7 +145,7 @@ impl LogFollower {
         self.on_image(image.correlation_id(), image.position());
         let mut result = Ok(());
         let limit = consumer.limit();
-        let mut run = Run::default();
+        let mut run = MessageRun::default();
         let count = image.bounded_controlled_poll(limit, fragment_limit, |fragment| {
             if run.extend(&fragment) || run.restart(&fragment, consumer) {
                 return Action::Continue;

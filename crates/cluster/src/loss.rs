@@ -29,7 +29,7 @@ use wire::position::Position;
 /// Name of the file in the cluster directory.
 pub const FILE_NAME: &str = "log-loss.dat";
 /// Length in bytes of the fields, and of their inverted copy.
-const HALF: usize = 32;
+const FIELDS_LENGTH: usize = 32;
 
 /// The file, which may be missing.
 pub struct LossFile {
@@ -50,25 +50,26 @@ impl LossFile {
         &self.path
     }
 
-    /// Reads the loss; `None` if there is no file. `newest` is the newest leadership term that this
-    /// member knows. If the file is corrupt, the log of all terms up to `newest` counts as lost.
+    /// Reads the loss; `None` if there is no file. `newest_term` is the newest leadership term that
+    /// this member knows. If the file is corrupt, the log of all terms up to `newest_term` counts
+    /// as lost.
     ///
     /// # Errors
     /// An I/O error.
-    pub fn read(&self, newest: LeadershipTermId) -> io::Result<Option<Loss>> {
+    pub fn read(&self, newest_term: LeadershipTermId) -> io::Result<Option<Loss>> {
         if self.files.entry(&self.path)?.is_none() {
             return Ok(None);
         }
         let file = self.files.open(&self.path)?;
         // `cut` is `None` here even if the corrupt part of the log is not truncated yet. In that
         // case the archive detects the corruption again.
-        let unknown = Loss { cut: None, term: newest, acknowledged: Position(i64::MAX) };
-        let mut bytes = [0; 2 * HALF];
+        let total_loss = Loss { cut: None, term: newest_term, acknowledged: Position(i64::MAX) };
+        let mut bytes = [0; 2 * FIELDS_LENGTH];
         if file.length()? < bytes.len() as u64 {
-            return Ok(Some(unknown));
+            return Ok(Some(total_loss));
         }
         read_exact_at(&*file, &mut bytes, 0)?;
-        Ok(Some(decode(&bytes).unwrap_or(unknown)))
+        Ok(Some(decode(&bytes).unwrap_or(total_loss)))
     }
 
     /// Writes the loss, and returns the file. The loss is durable only after the caller has synced
@@ -95,19 +96,19 @@ impl LossFile {
     }
 }
 
-fn encode(loss: &Loss) -> [u8; 2 * HALF] {
-    let mut bytes = [0; 2 * HALF];
+fn encode(loss: &Loss) -> [u8; 2 * FIELDS_LENGTH] {
+    let mut bytes = [0; 2 * FIELDS_LENGTH];
     let fields = [loss.cut.map_or(-1, |it| it.0), loss.term.0, loss.acknowledged.0];
     for (target, field) in bytes.chunks_exact_mut(8).zip(fields) {
         target.copy_from_slice(&field.to_le_bytes());
     }
-    let (first, second) = bytes.split_at_mut(HALF);
+    let (first, second) = bytes.split_at_mut(FIELDS_LENGTH);
     second.iter_mut().zip(first).for_each(|(target, byte)| *target = !*byte);
     bytes
 }
 
-fn decode(bytes: &[u8; 2 * HALF]) -> Option<Loss> {
-    let (first, second) = bytes.split_at(HALF);
+fn decode(bytes: &[u8; 2 * FIELDS_LENGTH]) -> Option<Loss> {
+    let (first, second) = bytes.split_at(FIELDS_LENGTH);
     if first.iter().zip(second).any(|(byte, other)| *byte != !*other) {
         return None;
     }
@@ -133,20 +134,20 @@ mod tests {
         let files = world.ports(process).files;
         files.create_directory(Path::new("/cluster")).unwrap();
         let file = LossFile::new(&files, Path::new("/cluster"));
-        let newest = LeadershipTermId(9);
-        assert_eq!(file.read(newest).unwrap(), None);
+        let newest_term = LeadershipTermId(9);
+        assert_eq!(file.read(newest_term).unwrap(), None);
         let term = LeadershipTermId(4);
         for cut in [Some(Position(64)), None] {
             let loss = Loss { cut, term, acknowledged: Position(4_096) };
             file.store(&loss).unwrap();
-            assert_eq!(file.read(newest).unwrap(), Some(loss));
+            assert_eq!(file.read(newest_term).unwrap(), Some(loss));
         }
         let raw_file = files.open(file.path()).unwrap();
         // Changes a byte of `term`, but not its inverted copy.
         write_all_at(&*raw_file, &[1], 9).unwrap();
-        let worst = Loss { cut: None, term: newest, acknowledged: Position(i64::MAX) };
-        assert_eq!(file.read(newest).unwrap(), Some(worst));
+        let total_loss = Loss { cut: None, term: newest_term, acknowledged: Position(i64::MAX) };
+        assert_eq!(file.read(newest_term).unwrap(), Some(total_loss));
         raw_file.set_length(5).unwrap();
-        assert_eq!(file.read(newest).unwrap(), Some(worst));
+        assert_eq!(file.read(newest_term).unwrap(), Some(total_loss));
     }
 }

@@ -108,9 +108,9 @@ impl MarkFile {
         let path = directory.join(MARK_FILE_NAME);
         let error_length = usize::try_from(header.error_buffer_length).unwrap_or(0);
         let candidate_term_id = earlier_candidate_term;
-        let unready = MarkFileHeader { version: 0, candidate_term_id, ..*header };
+        let without_version = MarkFileHeader { version: 0, candidate_term_id, ..*header };
         let mut bytes = vec![0; ERROR_LOG_OFFSET];
-        let written = unready.encode(&mut bytes).map_err(|_| MarkFileError::TooLong)?;
+        let written = without_version.encode(&mut bytes).map_err(|_| MarkFileError::TooLong)?;
         let content = (&bytes[..written], header.version);
         Ok(Self(OwnMark::replace(files, &path, content, KIND.layout, error_length, now)?))
     }

@@ -139,11 +139,11 @@ impl fmt::Display for ClusterMember {
 mod tests {
     use super::*;
 
-    const TWO: &str = "1,b:1,b:2,b:3,b:0,b:5|0,a:1,a:2,a:3,a:0,a:5,a:6";
+    const TWO_MEMBERS: &str = "1,b:1,b:2,b:3,b:0,b:5|0,a:1,a:2,a:3,a:0,a:5,a:6";
 
     #[test]
     fn members_are_ordered_by_id_and_written_as_they_were_read() {
-        let members = parse(TWO).unwrap();
+        let members = parse(TWO_MEMBERS).unwrap();
         assert_eq!(members[0].id, MemberId(0));
         assert_eq!(members[0].archive_response.as_deref(), Some("a:6"));
         assert_eq!(to_text(&members), "0,a:1,a:2,a:3,a:0,a:5,a:6|1,b:1,b:2,b:3,b:0,b:5");
@@ -153,11 +153,13 @@ mod tests {
 
     #[test]
     fn empty_members_and_fields_at_the_end_are_ignored_as_in_aeron() {
-        for text in [format!("{TWO}|"), format!("{TWO}||"), format!("{TWO},,,|")] {
-            assert_eq!(parse(&text), parse(TWO), "{text}");
+        for text in
+            [format!("{TWO_MEMBERS}|"), format!("{TWO_MEMBERS}||"), format!("{TWO_MEMBERS},,,|")]
+        {
+            assert_eq!(parse(&text), parse(TWO_MEMBERS), "{text}");
         }
-        assert!(parse(&format!("|{TWO}")).is_err());
-        assert!(parse("0,a:1,a:2,a:3,a:0,").is_err(), "no endpoint of the archive");
+        assert!(parse(&format!("|{TWO_MEMBERS}")).is_err());
+        assert!(parse("0,a:1,a:2,a:3,a:0,").is_err(), "the archive endpoint is missing");
     }
 
     #[test]

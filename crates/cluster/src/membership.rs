@@ -44,7 +44,7 @@ pub const FILE_NAME: &str = "membership.dat";
 /// Length of a slot in bytes.
 const SLOT_LENGTH: usize = 16 * 1024;
 /// Number of bytes in a slot before the introduction.
-const HEAD_LENGTH: usize = 16;
+const SLOT_HEADER_LENGTH: usize = 16;
 
 /// The content of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,8 +86,8 @@ impl MembershipFile {
         let file = self.files.open(&self.path)?;
         let slots = [read_slot(&*file, 0)?, read_slot(&*file, 1)?];
         let newest = slots.into_iter().flatten().max_by_key(|(sequence, _)| *sequence);
-        self.newest = newest.as_ref().map(|(sequence, stored)| (*sequence, stored.incarnation));
-        Ok(newest.map(|(_, stored)| stored))
+        self.newest = newest.as_ref().map(|(sequence, record)| (*sequence, record.incarnation));
+        Ok(newest.map(|(_, record)| record))
     }
 
     /// Whether the file exists.
@@ -105,10 +105,10 @@ impl MembershipFile {
     ///
     /// # Errors
     /// An I/O error: the member must not start.
-    pub fn create(&mut self, stored: &MembershipRecord) -> io::Result<()> {
+    pub fn create(&mut self, record: &MembershipRecord) -> io::Result<()> {
         let sequence = self.newest.map_or(0, |(sequence, _)| sequence);
-        self.newest = Some((sequence, stored.incarnation));
-        self.write(&stored.known)?.sync(SyncKind::All)?;
+        self.newest = Some((sequence, record.incarnation));
+        self.write(&record.known)?.sync(SyncKind::All)?;
         self.path.parent().map_or(Ok(()), |directory| self.files.sync_directory(directory))
     }
 
@@ -218,22 +218,22 @@ pub fn from_rows(
     (known, own)
 }
 
-fn encode(sequence: u64, stored: &MembershipRecord) -> io::Result<Vec<u8>> {
-    let rows = to_rows(&stored.known, None);
+fn encode(sequence: u64, record: &MembershipRecord) -> io::Result<Vec<u8>> {
+    let rows = to_rows(&record.known, None);
     // Cluster id, candidate term and the list of members are used only in messages.
     let introduction = Introduction {
         cluster_id: 0,
-        incarnation: stored.incarnation.0,
+        incarnation: record.incarnation.0,
         candidate_term_id: -1,
         seats: rows.as_slice().into(),
         members: b"",
     };
     let length = introduction.encoded_length();
-    if HEAD_LENGTH + length > SLOT_LENGTH {
+    if SLOT_HEADER_LENGTH + length > SLOT_LENGTH {
         return Err(io::Error::other(format!("{FILE_NAME}: content too long: {length} bytes")));
     }
-    let mut bytes = vec![0; HEAD_LENGTH + length];
-    introduction.encode(&mut bytes[HEAD_LENGTH..]).map_err(io::Error::other)?;
+    let mut bytes = vec![0; SLOT_HEADER_LENGTH + length];
+    introduction.encode(&mut bytes[SLOT_HEADER_LENGTH..]).map_err(io::Error::other)?;
     let length = u32::try_from(length).map_err(io::Error::other)?;
     bytes[..8].copy_from_slice(&sequence.to_le_bytes());
     bytes[8..12].copy_from_slice(&length.to_le_bytes());
@@ -244,7 +244,7 @@ fn encode(sequence: u64, stored: &MembershipRecord) -> io::Result<Vec<u8>> {
 
 /// CRC-32C of a slot without its checksum field.
 fn checksum(slot: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&slot[..12]), &slot[HEAD_LENGTH..])
+    crc32c::crc32c_append(crc32c::crc32c(&slot[..12]), &slot[SLOT_HEADER_LENGTH..])
 }
 
 fn read_slot(file: &dyn File, number: usize) -> io::Result<Option<(u64, MembershipRecord)>> {
@@ -261,11 +261,11 @@ fn decode(slot: &[u8]) -> Option<(u64, MembershipRecord)> {
     let sequence = u64::from_le_bytes(*slot.first_chunk()?);
     let length = u32::from_le_bytes(*slot.get(8..)?.first_chunk()?);
     let sum = u32::from_le_bytes(*slot.get(12..)?.first_chunk()?);
-    let slot = slot.get(..HEAD_LENGTH.checked_add(usize::try_from(length).ok()?)?)?;
+    let slot = slot.get(..SLOT_HEADER_LENGTH.checked_add(usize::try_from(length).ok()?)?)?;
     if length == 0 || checksum(slot) != sum {
         return None;
     }
-    let introduction = Introduction::decode(&slot[HEAD_LENGTH..]).ok()??;
+    let introduction = Introduction::decode(&slot[SLOT_HEADER_LENGTH..]).ok()??;
     let (known, _) = from_rows(introduction.seats.iter());
     Some((sequence, MembershipRecord { incarnation: Incarnation(introduction.incarnation), known }))
 }
@@ -309,10 +309,10 @@ mod tests {
         file.create(&MembershipRecord { incarnation, known: known(0) }).unwrap();
         file.write(&known(1)).unwrap();
         let mut file = MembershipFile::new(&files, directory);
-        let most = i64::try_from(consensus::PROPOSED_MAX).unwrap();
-        let written = file.write(&known(most)).unwrap();
+        let proposals_max = i64::try_from(consensus::PROPOSED_MAX).unwrap();
+        let written = file.write(&known(proposals_max)).unwrap();
         let read = || MembershipFile::new(&files, directory).read().unwrap();
-        assert_eq!(read(), Some(MembershipRecord { incarnation, known: known(most) }));
+        assert_eq!(read(), Some(MembershipRecord { incarnation, known: known(proposals_max) }));
         // The third write went to the second slot. The first slot has the second write.
         write_all_at(&*written, &[7], SLOT_LENGTH as u64 + 40).unwrap();
         assert_eq!(read(), Some(MembershipRecord { incarnation, known: known(1) }));
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn proposals_of_one_member_in_one_term_stay_apart() {
+    fn two_proposals_of_one_member_in_one_term_are_decoded_separately() {
         let proposal = |members: &[i32], incarnation| {
             let seat = |&id| Seat { member: MemberId(id), incarnation: Incarnation(incarnation) };
             let seats = members.iter().map(seat).collect();
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn keep_log_leaves_the_member_as_the_only_one_of_its_membership() {
+    fn keep_log_stores_a_membership_with_only_this_member() {
         let (_world, files) = files();
         let directory = Path::new("/cluster");
         let member = MemberId(1);
@@ -342,8 +342,8 @@ mod tests {
         let mut file = MembershipFile::new(&files, directory);
         file.create(&MembershipRecord { incarnation, known: known(3) }).unwrap();
         keep_log(&files, directory, member).unwrap();
-        let stored = MembershipFile::new(&files, directory).read().unwrap().unwrap();
-        assert_eq!(stored.known, KnownMemberships::alone(member, incarnation));
-        assert_eq!(stored.incarnation, incarnation);
+        let record = MembershipFile::new(&files, directory).read().unwrap().unwrap();
+        assert_eq!(record.known, KnownMemberships::alone(member, incarnation));
+        assert_eq!(record.incarnation, incarnation);
     }
 }

@@ -45,7 +45,7 @@ use crate::mark_file::MarkFile;
 use crate::peers::Peers;
 use crate::persist::Persister;
 use crate::queries::{Queries, QueryContext};
-use crate::replacement::MachineExchange;
+use crate::replacement::ReplacementExchange;
 use crate::retention::Retention;
 use crate::services::Services;
 use crate::session_counters::SessionCounters;
@@ -54,19 +54,19 @@ use crate::storage::StorageWatch;
 use corruption::ReportTimer;
 use event_log::LoggedState;
 use heartbeats::HeartbeatWatch;
-pub(crate) use snapshot_join::RunningJoin;
+pub(crate) use snapshot_join::SnapshotJoinState;
 use state_hashes::StateHashes;
 use transfer::TransferState;
 use validation::SnapshotValidation;
 
 /// Interval of ticks during an election: much shorter than the timeouts of the core. Also the
 /// interval at which the authenticator is asked about sessions that it has not decided yet.
-const TICK: Nanos = Nanos::from_millis(5);
-/// Longest interval of ticks while the member is in service, that is, outside elections. Ticks are
+const SHORT_TICK_INTERVAL: Nanos = Nanos::from_millis(5);
+/// Longest interval of ticks while the member is active, that is, outside elections. Ticks are
 /// then needed for session timeouts. The core may request an earlier tick.
-const TICK_IN_SERVICE: Nanos = Nanos::from_millis(50);
+const ACTIVE_TICK_INTERVAL: Nanos = Nanos::from_millis(50);
 /// Longest time for which an ending module waits for its last records to be durable.
-const ENDING_TIMEOUT: Nanos = Nanos::from_secs(1);
+const SHUTDOWN_TIMEOUT: Nanos = Nanos::from_secs(1);
 /// Message for the error log. It names no client. The error log stores equal messages only once, so
 /// a client that tries again and again cannot fill it.
 const CLIENT_REFUSED: &str = "refused a client: its credentials were rejected";
@@ -80,7 +80,7 @@ pub(crate) struct Module {
     pub(crate) log: LogArchive,
     pub(crate) services: Services,
     pub(crate) peers: Peers,
-    pub(crate) machines: MachineExchange,
+    pub(crate) replacements: ReplacementExchange,
     pub(crate) egress: Egress,
     pub(crate) sessions: SessionCounters,
     pub(crate) ingress: Ingress,
@@ -88,11 +88,11 @@ pub(crate) struct Module {
     pub(crate) gauges: Gauges,
     pub(crate) statistics: Statistics,
     pub(crate) recovery: RecoveryCounter,
-    pub(crate) snapshot_join: RunningJoin,
+    pub(crate) snapshot_join: SnapshotJoinState,
     pub(crate) persister: Persister,
     pub(crate) retention: Retention,
     pub(crate) authenticator: Box<dyn Authenticator>,
-    pub(crate) mark: MarkFile,
+    pub(crate) mark_file: MarkFile,
     pub(crate) _lock: Box<dyn FileLock>,
     pub(crate) files: Arc<dyn Files>,
     pub(crate) stalls: StallTracker,
@@ -108,7 +108,7 @@ pub(crate) struct State {
     /// receives them right afterwards.
     verdicts: Vec<(ClusterSessionId, Verdict)>,
     /// Messages for the error log, about problems that do not stop the member.
-    findings: Vec<String>,
+    warnings: Vec<String>,
     /// Events of the archive, held back until recording.log durably names the log's recording.
     held_inputs: VecDeque<Input<'static>>,
     /// Start time of the snapshot that is being taken.
@@ -140,12 +140,12 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// `findings` are the errors and repairs that occurred during the start, for the error log.
-    pub(crate) fn new(findings: Vec<String>) -> Self {
+    /// `warnings` are the errors and repairs that occurred during the start, for the error log.
+    pub(crate) fn new(warnings: Vec<String>) -> Self {
         Self {
             undecided: BTreeSet::new(),
             verdicts: Vec::new(),
-            findings,
+            warnings,
             held_inputs: VecDeque::new(),
             snapshot_began: None,
             heartbeats: HeartbeatWatch::default(),
@@ -203,9 +203,9 @@ impl Module {
         let mut work = Work::NONE;
         if is_full_pass {
             let done = self.client.do_work(now).map_err(failed)?;
-            work = done.due(self.mark.beat(now)).due(now.mono + TICK_IN_SERVICE);
-            self.measure(now);
-            self.statistics.show(&self.core, now.mono);
+            work = done.due(self.mark_file.beat(now)).due(now.mono + ACTIVE_TICK_INTERVAL);
+            self.measure_durations(now);
+            self.statistics.publish(&self.core, now.mono);
             self.check_storage(now);
             self.recovery.advance(&self.core).map_err(failed)?;
         }
@@ -213,7 +213,7 @@ impl Module {
             work = work.and(self.receive_events(is_full_pass, now)?);
             self.receive_transfer_events(is_full_pass, now)?;
             if is_full_pass {
-                self.receive_refusals(now);
+                self.receive_unreachable_ports(now);
                 self.compare_state_hashes(now);
                 self.advance_replacements(now)?;
                 self.advance_snapshot_join(now);
@@ -230,11 +230,11 @@ impl Module {
         }
         work = work.and(Work::done(self.perform_actions(now)?)).due(self.next_timer(now));
         work = work.and(Work::done(self.perform_transfer_actions())).due(self.core.transfer_due());
-        work = work.due(self.core.tick_due().unwrap_or(now.mono + TICK));
+        work = work.due(self.core.tick_due().unwrap_or(now.mono + SHORT_TICK_INTERVAL));
         self.gauges.show(&self.core);
         self.statistics.measure(&self.core, now.mono);
         self.log_changes();
-        self.record_findings(now);
+        self.record_warnings(now);
         self.check_end(now)?;
         if work.done == 0 {
             // The thread may sleep after a pass without work. That is not a stall.
@@ -253,8 +253,8 @@ impl Module {
         if queries.is_idle() && !peers.has_read_message() {
             return Work::NONE;
         }
-        let (authenticator, findings) = (&mut **authenticator, &mut state.findings);
-        queries.do_work(QueryContext { core, peers, authenticator, findings }, is_full_pass, now)
+        let (authenticator, warnings) = (&mut **authenticator, &mut state.warnings);
+        queries.do_work(QueryContext { core, peers, authenticator, warnings }, is_full_pass, now)
     }
 
     /// When the next timer of a service is due, on the monotonic clock. `Nanos::MAX` if there is
@@ -265,25 +265,25 @@ impl Module {
         }
         let Some(deadline) = self.core.next_timer() else { return Nanos::MAX };
         let unit = self.settings.consensus.time_unit;
-        let left = deadline.saturating_sub(self.core.log_time(now)).max(0);
+        let remaining = deadline.saturating_sub(self.core.log_time(now)).max(0);
         // Adds one unit, because the log's clock and the monotonic clock may differ slightly: a
         // pass just before the deadline would not fire the timer.
-        let nanos = left.saturating_add(1).saturating_mul(unit.in_nanos());
+        let nanos = remaining.saturating_add(1).saturating_mul(unit.in_nanos());
         Nanos(now.mono.0.saturating_add(nanos))
     }
 
-    fn record_findings(&mut self, now: Now) {
-        for finding in self.state.findings.drain(..) {
-            self.mark.record_error(now, &finding);
-            add(&mut self.gauges, Gauge::Errors, 1);
+    fn record_warnings(&mut self, now: Now) {
+        for warning in self.state.warnings.drain(..) {
+            self.mark_file.record_error(now, &warning);
+            add_to_gauge(&mut self.gauges, Gauge::Errors, 1);
         }
     }
 
     /// After the core has halted: ends the module once the last records are durable, at the latest
-    /// after [`ENDING_TIMEOUT`].
+    /// after [`SHUTDOWN_TIMEOUT`].
     fn check_end(&mut self, now: Now) -> Result<(), Halt> {
         let Some(reason) = self.core.halted() else { return Ok(()) };
-        let ends_at = *self.state.ends_at.get_or_insert(now.mono + ENDING_TIMEOUT);
+        let ends_at = *self.state.ends_at.get_or_insert(now.mono + SHUTDOWN_TIMEOUT);
         if !self.core.is_persisted() && now.mono < ends_at {
             return Ok(());
         }
@@ -301,15 +301,15 @@ impl Module {
             }
             text = self.state.storage_failure.take().unwrap_or(text);
         }
-        self.mark.record_error(now, &text);
-        add(&mut self.gauges, Gauge::Errors, 1);
+        self.mark_file.record_error(now, &text);
+        add_to_gauge(&mut self.gauges, Gauge::Errors, 1);
         Err(Halt::Failed(text))
     }
 
     /// Ends the module. Its counters and its mark file then show an orderly end.
     pub(crate) fn close(&mut self) {
-        set(&mut self.gauges, Gauge::ModuleState, ModuleState::Closed as i64);
-        self.mark.terminate();
+        set_gauge(&mut self.gauges, Gauge::ModuleState, ModuleState::Closed as i64);
+        self.mark_file.terminate();
         self.client.close();
     }
 }
@@ -320,13 +320,13 @@ fn describe_storage_loss(fault: &LogFault) -> Option<String> {
     fault.is_loss().then(|| format!("{reason}: {fault}"))
 }
 
-fn set(gauges: &mut Gauges, gauge: Gauge, value: i64) {
+fn set_gauge(gauges: &mut Gauges, gauge: Gauge, value: i64) {
     if let Some(counter) = gauges.get_mut(gauge) {
         counter.set(value);
     }
 }
 
-fn add(gauges: &mut Gauges, gauge: Gauge, delta: i64) {
+fn add_to_gauge(gauges: &mut Gauges, gauge: Gauge, delta: i64) {
     if let Some(counter) = gauges.get_mut(gauge) {
         counter.add(delta);
     }

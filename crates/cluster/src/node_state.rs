@@ -45,7 +45,7 @@ pub enum NodeStateError {
 const NEW_FILE_NAME: &str = "node-state.dat.new";
 /// The highest plausible increase of the term while other software, such as Aeron, uses this
 /// member's directory. With a ballot each second, so many terms take more than a century.
-const TERMS_MISSED_MAX: i64 = 1 << 32;
+const TERM_INCREASE_MAX: i64 = 1 << 32;
 
 impl NodeState {
     /// Reads the file of a cluster directory, or creates one without a vote. With `has_wal`, later
@@ -67,7 +67,7 @@ impl NodeState {
         // write-ahead log. If only that log exists, the file with the vote was lost.
         WalFile::expect_not_lost(&**files, &path)?;
         if !has_wal {
-            findings = WalFile::restore_and_remove_log_with(files, &path, review)?;
+            findings = WalFile::restore_and_remove_log_with(files, &path, check_foreign_change)?;
         }
         let is_new = files.entry(&path)?.is_none();
         if is_new {
@@ -75,7 +75,7 @@ impl NodeState {
         }
         let mut file = WalFile::open(files, &path)?;
         if has_wal {
-            findings = file.open_log_with(review)?;
+            findings = file.open_log_with(check_foreign_change)?;
         }
         let bytes = file.content()?;
         let record = find(&bytes).map_err(NodeStateError::Damaged)?;
@@ -140,11 +140,11 @@ impl NodeState {
 
 /// Decides whether to use a file that other software has changed. `logged` is the content that this
 /// member wrote last, from the write-ahead log. Aeron's consensus module only raises the term.
-fn review(changed: &[u8], logged: &[u8]) -> ForeignChange {
+fn check_foreign_change(changed: &[u8], logged: &[u8]) -> ForeignChange {
     let Ok(known) = find(logged) else { return ForeignChange::Keep };
     let known_term = known.candidate.candidate_term_id;
     let corruption = match find(changed).map(|it| it.candidate.candidate_term_id) {
-        Ok(term) if (known_term..=known_term.saturating_add(TERMS_MISSED_MAX)).contains(&term) => {
+        Ok(term) if (known_term..=known_term.saturating_add(TERM_INCREASE_MAX)).contains(&term) => {
             return ForeignChange::Keep;
         }
         Ok(term) => format!("{FILE_NAME} is damaged: term {term} cannot follow term {known_term}"),
@@ -167,9 +167,9 @@ fn create(files: &dyn Files, directory: &Path) -> Result<(), NodeStateError> {
     }
     let file = files.create(&new_path)?;
     file.set_length(FILE_LENGTH as u64)?;
-    let none = CandidateTerm { candidate_term_id: -1, timestamp: 0, log_position: 0 };
+    let no_vote = CandidateTerm { candidate_term_id: -1, timestamp: 0, log_position: 0 };
     let mut bytes = [0; 64];
-    let length = encode(&none, &mut bytes).map_err(io::Error::other)?;
+    let length = encode(&no_vote, &mut bytes).map_err(io::Error::other)?;
     write_all_at(&*file, &bytes[..length], 0)?;
     file.sync(SyncKind::All)?;
     files.rename(&new_path, &directory.join(FILE_NAME))?;
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_write_ahead_log_a_vote_survives_corruption_and_old_content_but_not_a_missing_file() {
+    fn a_write_ahead_log_restores_a_corrupt_or_outdated_file_but_not_a_missing_one() {
         let (files, path) = directory();
         let open_with_wal = || NodeState::open(&files, &path, true);
         let (mut state, _) = open_with_wal().unwrap();
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn other_software_can_raise_the_term_and_not_lower_or_destroy_it() {
+    fn other_software_can_raise_the_term_but_cannot_lower_or_corrupt_it() {
         for has_wal in [true, false] {
             let term_after = |bytes: &[u8], offset| {
                 open_after_change(bytes, offset, has_wal).map(|state| state.candidate_term().0)

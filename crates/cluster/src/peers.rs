@@ -95,7 +95,7 @@ pub enum PeerError {
 enum Link {
     Requested(Pending<ExclusivePublication>),
     Open(Box<ExclusivePublication>),
-    Refused { again_at: Nanos },
+    Refused { retry_at: Nanos },
 }
 
 /// Sends and receives the messages between members on the consensus stream. Never blocks.
@@ -196,10 +196,10 @@ impl Peers {
                     Ok(Some(publication)) => *link = Link::Open(Box::new(publication)),
                     Err(cause) => {
                         on_error(PeerError::Unreachable { member, cause });
-                        *link = Link::Refused { again_at: now.mono + RETRY_INTERVAL };
+                        *link = Link::Refused { retry_at: now.mono + RETRY_INTERVAL };
                     }
                 },
-                Link::Refused { again_at } if now.mono >= *again_at => {
+                Link::Refused { retry_at } if now.mono >= *retry_at => {
                     let pending = self.handle.add_exclusive_publication(channel, self.stream_id);
                     *link = Link::Requested(pending);
                 }
@@ -237,24 +237,25 @@ impl Peers {
             assembler.on_fragment(fragment, |message| {
                 let (bytes, session_id) = (message.payload(), message.session_id());
                 let cluster_id = proofs.cluster_id();
-                let mut is_from = |member| {
+                let mut accepts_from = |member| {
                     let report = |text| on_error(PeerError::Options(text));
                     proofs.accept_from(Some(member), bytes, session_id, report)
                         && machines.accepts(session_id)
                 };
                 if let Ok(Some(message)) = MemberTransfer::decode(bytes) {
                     let has_room = transfer_messages.len() < transfer::RECEIVED_MAX;
-                    let is_kept = is_from(transfer::sender(&message)) && has_room;
-                    return transfer_messages.extend(is_kept.then_some(message));
+                    let should_queue = accepts_from(transfer::sender(&message)) && has_room;
+                    return transfer_messages.extend(should_queue.then_some(message));
                 }
                 if let Some(status) = Status::decode(bytes, cluster_id) {
-                    let is_kept = links.contains_key(&status.member) && is_from(status.member);
-                    return statuses.extend(is_kept.then_some((status.member, status)));
+                    let should_queue =
+                        links.contains_key(&status.member) && accepts_from(status.member);
+                    return statuses.extend(should_queue.then_some((status.member, status)));
                 }
                 if let Some(hash) = state_hash::decode(bytes) {
                     let has_room = state_hashes.len() < state_hash::RECEIVED_MAX;
-                    let is_kept = is_from(MemberId(hash.member_id)) && has_room;
-                    return state_hashes.extend(is_kept.then_some(hash));
+                    let should_queue = accepts_from(MemberId(hash.member_id)) && has_room;
+                    return state_hashes.extend(should_queue.then_some(hash));
                 }
                 if machines::is_notice(bytes) {
                     let report = |text| on_error(PeerError::Options(text));
@@ -274,7 +275,7 @@ impl Peers {
                 if !proofs.accept(&message, bytes, session_id, report) {
                     return;
                 }
-                let Some(from) = introduction::introducer(&message) else {
+                let Some(from) = introduction::introduced_sender(&message) else {
                     if machines.accepts(session_id) {
                         on_message(None, message);
                     }
@@ -305,7 +306,7 @@ impl Peers {
 
     /// If `event` reports that a member's host refuses messages because no socket is bound to the
     /// member's port, returns that member. Only Coracle's driver reports this error.
-    pub(crate) fn refused_member(&self, event: &ClientEvent) -> Option<MemberId> {
+    pub(crate) fn unreachable_member(&self, event: &ClientEvent) -> Option<MemberId> {
         let &ClientEvent::PublicationError {
             registration_id,
             // -1: the error comes from the driver, not from a receiver.
@@ -350,7 +351,7 @@ impl Peers {
         }
         let mut length = codec::encode(message, self.app_version, &mut self.buffer)?;
         if let Some(introduction) =
-            introduction.filter(|_| introduction::introducer(message).is_some())
+            introduction.filter(|_| introduction::introduced_sender(message).is_some())
         {
             length += introduction::encode(introduction, &self.options, &mut self.buffer, length)?;
         }

@@ -36,9 +36,9 @@ pub struct Persister {
 enum State {
     Idle,
     /// The write-ahead log of the file is being synced.
-    Logging(Ticket, RecordKind),
+    SyncingWal(Ticket, RecordKind),
     /// The file itself is being synced, or removed.
-    Syncing(Ticket, RecordKind),
+    SyncingFile(Ticket, RecordKind),
     /// The record is durable, but no method has returned that to the caller yet.
     Durable(RecordKind),
 }
@@ -52,16 +52,20 @@ struct RecordKind {
     /// without a request of the core.
     is_internal: bool,
     /// Whether the record writes the id of the log's recording.
-    is_binding: bool,
+    writes_recording_id: bool,
     /// Whether the record changes `log-loss.dat` or `membership.dat`: these files have no
     /// write-ahead log.
     is_without_wal: bool,
 }
 
 impl RecordKind {
-    const SNAPSHOTS: Self =
-        Self { is_vote: false, is_internal: true, is_binding: false, is_without_wal: false };
-    const BINDING: Self = Self { is_binding: true, ..Self::SNAPSHOTS };
+    const SNAPSHOTS: Self = Self {
+        is_vote: false,
+        is_internal: true,
+        writes_recording_id: false,
+        is_without_wal: false,
+    };
+    const RECORDING_ID: Self = Self { writes_recording_id: true, ..Self::SNAPSHOTS };
 }
 
 /// A record could not be made durable. The node must end. If it continued, it could send its vote,
@@ -129,11 +133,15 @@ impl Persister {
             let is_vote = matches!(record, Persist::CandidateTerm { .. });
             let is_without_wal =
                 matches!(record, Persist::Loss(_) | Persist::Regained | Persist::Memberships(_));
-            let kind =
-                RecordKind { is_vote, is_internal: false, is_binding: false, is_without_wal };
+            let kind = RecordKind {
+                is_vote,
+                is_internal: false,
+                writes_recording_id: false,
+                is_without_wal,
+            };
             if is_without_wal {
                 let ticket = self.write_without_wal(record)?;
-                self.state = State::Syncing(ticket, kind);
+                self.state = State::SyncingFile(ticket, kind);
             } else {
                 self.write(now, record, recording_id, timestamp)?;
                 self.begin(kind)?;
@@ -163,7 +171,7 @@ impl Persister {
                 return Ok(Outcome::Done);
             };
             self.recording_log.bind(id)?;
-            self.begin(RecordKind::BINDING)?;
+            self.begin(RecordKind::RECORDING_ID)?;
         }
         self.poll()?;
         // The internal record that is durable may be one from `invalidate`. In that case the terms
@@ -171,12 +179,15 @@ impl Persister {
         if matches!(self.state, State::Durable(RecordKind { is_internal: true, .. })) {
             self.state = State::Idle;
         }
-        let is_binding = match self.state {
+        let writes_recording_id = match self.state {
             State::Idle => false,
-            State::Logging(_, it) | State::Syncing(_, it) | State::Durable(it) => it.is_binding,
+            State::SyncingWal(_, it) | State::SyncingFile(_, it) | State::Durable(it) => {
+                it.writes_recording_id
+            }
         };
         // Once all terms have the id durably, the caller need not wait for other records.
-        let must_wait = is_binding || (recording_id.is_some() && self.recording_log.is_unbound());
+        let must_wait =
+            writes_recording_id || (recording_id.is_some() && self.recording_log.is_unbound());
         Ok(if must_wait { Outcome::BackPressured } else { Outcome::Done })
     }
 
@@ -243,7 +254,7 @@ impl Persister {
         match self.file(record).log()? {
             Some(PendingSync { files, directories }) => {
                 let job = Job::Sync { files, sync: SyncKind::All, directories };
-                self.state = State::Logging(self.background.submit(job), record);
+                self.state = State::SyncingWal(self.background.submit(job), record);
             }
             None => self.sync(record),
         }
@@ -255,7 +266,7 @@ impl Persister {
             if self.is_directory_synced { vec![] } else { vec![self.directory.clone()] };
         let files = vec![self.file(record).file().clone()];
         let job = Job::Sync { files, sync: SyncKind::All, directories };
-        self.state = State::Syncing(self.background.submit(job), record);
+        self.state = State::SyncingFile(self.background.submit(job), record);
     }
 
     fn poll(&mut self) -> Result<(), PersistError> {
@@ -263,16 +274,16 @@ impl Persister {
         self.background.poll(&mut |ticket, outcome| outcomes.push((ticket, outcome)));
         for (ticket, outcome) in outcomes {
             match (self.state, outcome) {
-                (State::Logging(awaited, _) | State::Syncing(awaited, _), _)
+                (State::SyncingWal(awaited, _) | State::SyncingFile(awaited, _), _)
                     if awaited != ticket => {}
-                (State::Logging(..) | State::Syncing(..), JobOutcome::Failed(error)) => {
+                (State::SyncingWal(..) | State::SyncingFile(..), JobOutcome::Failed(error)) => {
                     return Err(error.into());
                 }
-                (State::Logging(_, record), _) => {
+                (State::SyncingWal(_, record), _) => {
                     self.file(record).apply()?;
                     self.sync(record);
                 }
-                (State::Syncing(_, record), _) => {
+                (State::SyncingFile(_, record), _) => {
                     if !record.is_without_wal {
                         self.file(record).on_durable()?;
                         self.is_directory_synced = true;
@@ -370,7 +381,7 @@ mod tests {
         assert_eq!(perform(&mut persister), Outcome::BackPressured);
         world.run_for(Nanos::from_millis(5));
         assert_eq!(perform(&mut persister), Outcome::Done);
-        assert_eq!(perform(&mut persister), Outcome::BackPressured, "the next record");
+        assert_eq!(perform(&mut persister), Outcome::BackPressured, "begins a new record");
     }
 
     #[test]
@@ -390,7 +401,7 @@ mod tests {
         assert_eq!(persister.bind(Some(id)).unwrap(), Outcome::BackPressured);
         let vote = Persist::CandidateTerm { term, log_position: base };
         let other = persister.perform(Now::default(), &vote, id, 0).unwrap();
-        assert_eq!(other, Outcome::BackPressured, "one at a time");
+        assert_eq!(other, Outcome::BackPressured, "only one record is written at a time");
         while persister.bind(Some(id)).unwrap() != Outcome::Done {
             world.run_for(Nanos::from_millis(1));
         }
@@ -429,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_follows_a_change_of_snapshots_without_a_call_of_bind() {
+    fn a_record_is_persisted_after_a_snapshot_edit_even_if_bind_is_not_called() {
         let (mut world, process) = world();
         let mut persister = persister(&world, process);
         assert_eq!(persister.edit_snapshots(|_| Ok(())).unwrap(), Outcome::Done);

@@ -41,7 +41,7 @@ pub(crate) struct QueryContext<'a> {
     pub(crate) peers: &'a mut Peers,
     pub(crate) authenticator: &'a mut dyn Authenticator,
     /// Messages for the error log.
-    pub(crate) findings: &'a mut Vec<String>,
+    pub(crate) warnings: &'a mut Vec<String>,
 }
 
 impl Queries {
@@ -83,13 +83,18 @@ impl Queries {
         let Some(principal) = self.sessions.principal(request.session_id) else { return };
         let ticket = self.read_index.take_ticket();
         if let Err((status, reason)) = self.services.enqueue(request, principal, ticket, now) {
-            let answer = failure(request.session_id, request.query_id, status, reason);
+            let answer = failure_answer(request.session_id, request.query_id, status, reason);
             self.counters.count(self.sessions.answer(&answer));
         }
     }
 
-    pub(crate) fn do_work(&mut self, context: QueryContext<'_>, is_full: bool, now: Now) -> Work {
-        let QueryContext { core, peers, authenticator, findings } = context;
+    pub(crate) fn do_work(
+        &mut self,
+        context: QueryContext<'_>,
+        is_full_pass: bool,
+        now: Now,
+    ) -> Work {
+        let QueryContext { core, peers, authenticator, warnings } = context;
         let Self { read_index, sessions, services, counters } = self;
         let (role, mut messages) = (core.read_context(), 0);
         while let Some(message) = peers.next_read_message() {
@@ -106,9 +111,9 @@ impl Queries {
         sessions.set_leading(core.is_leading());
         let on_answer = |answer: &ServiceAnswer<'_>| counters.count(sessions.answer(answer));
         let mut work = Work::done(messages).due(due);
-        work = work.and(services.do_work(read_index, now, findings, on_answer));
-        if is_full && !sessions.is_empty() {
-            work = work.and(sessions.do_work(authenticator, now, findings));
+        work = work.and(services.do_work(read_index, now, warnings, on_answer));
+        if is_full_pass && !sessions.is_empty() {
+            work = work.and(sessions.do_work(authenticator, now, warnings));
             counters.publish();
         }
         work
@@ -116,7 +121,7 @@ impl Queries {
 }
 
 /// The answer of the module to a query that no service has seen.
-const fn failure(
+const fn failure_answer(
     session_id: i64,
     query_id: i64,
     status: AnswerStatus,

@@ -58,7 +58,7 @@ pub struct RecordingLog {
 
 /// Recording id in a term entry that was written before the recording of the log existed. A leader
 /// stores its term before it creates the publication (rule L1 in docs/election.md).
-const UNBOUND: RecordingId = RecordingId(-1);
+const NO_RECORDING_ID: RecordingId = RecordingId(-1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Term {
@@ -122,7 +122,8 @@ impl RecordingLog {
         if has_wal {
             WalFile::expect_not_lost(&**files, &path)?;
         } else {
-            findings = WalFile::restore_and_remove_log_with(files, &path, entries::review)?;
+            findings =
+                WalFile::restore_and_remove_log_with(files, &path, entries::check_foreign_change)?;
         }
         let is_new = files.entry(&path)?.is_none();
         if is_new {
@@ -132,7 +133,7 @@ impl RecordingLog {
         if has_wal {
             file.file().sync(SyncKind::All)?;
             files.sync_directory(directory)?;
-            findings = file.open_log_with(entries::review)?;
+            findings = file.open_log_with(entries::check_foreign_change)?;
         }
         let Entries { terms, snapshots, end, free_offsets } = Entries::read(&file.content()?)?;
         Ok((Self { file, terms, snapshots, end, free_offsets, is_new }, findings))
@@ -212,13 +213,13 @@ impl RecordingLog {
     /// The recording of the log, if a term names it.
     #[must_use]
     pub fn recording_id(&self) -> Option<RecordingId> {
-        self.terms.iter().map(|term| term.recording_id).find(|&id| id != UNBOUND)
+        self.terms.iter().map(|term| term.recording_id).find(|&id| id != NO_RECORDING_ID)
     }
 
     /// Whether a term lacks the id of the log's recording: see [`RecordingLog::bind`].
     #[must_use]
     pub fn is_unbound(&self) -> bool {
-        self.terms.iter().any(|term| term.recording_id == UNBOUND)
+        self.terms.iter().any(|term| term.recording_id == NO_RECORDING_ID)
     }
 
     /// Writes the id of the log's recording into every term that lacks it. The change is durable
@@ -229,7 +230,7 @@ impl RecordingLog {
     /// # Errors
     /// An I/O error.
     pub fn bind(&mut self, recording_id: RecordingId) -> io::Result<()> {
-        for term in self.terms.iter_mut().filter(|term| term.recording_id == UNBOUND) {
+        for term in self.terms.iter_mut().filter(|term| term.recording_id == NO_RECORDING_ID) {
             let at = term.offset + RECORDING_ID_OFFSET as u64;
             self.file.write(&recording_id.0.to_le_bytes(), at)?;
             term.recording_id = recording_id;

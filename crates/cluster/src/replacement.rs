@@ -23,7 +23,7 @@ use consensus::MemberId;
 use runtime::Nanos;
 
 use crate::members::ClusterMember;
-pub(crate) use exchange::MachineExchange;
+pub(crate) use exchange::ReplacementExchange;
 pub(crate) use machines::{Machine, Machines};
 pub(crate) use notice::{Notice, NoticeKind, is_endpoint};
 use request::{Progress, Request};
@@ -33,7 +33,7 @@ const SEND_INTERVAL: Nanos = Nanos::from_millis(250);
 /// A machine counts as gone once the publication to it has not been connected for this time. The
 /// driver needs a moment to connect a new publication, and reports a connection as lost only after
 /// `aeron.publication.connection.timeout`.
-const SILENCE_MIN: Nanos = Nanos::from_secs(1);
+const DISCONNECTED_TIMEOUT: Nanos = Nanos::from_secs(1);
 
 /// What the consensus module has to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,7 +149,7 @@ impl Replacements {
             return;
         }
         for machine in &notice.machines {
-            self.learn(machine, now);
+            self.on_announced_machine(machine, now);
         }
         match (notice.kind, &mut self.request) {
             (NoticeKind::Request(id), None) => self.answer(&notice.sender, id, now),
@@ -177,7 +177,8 @@ impl Replacements {
     /// Whether `member` would take the place of a machine that may still run. An old machine with
     /// the same consensus endpoint cannot be running, because the new one has bound that port.
     fn displaces_running_machine(&self, member: &ClusterMember, now: Nanos) -> bool {
-        let is_alive = self.alive_at.get(&member.id).is_none_or(|&at| now < at + SILENCE_MIN);
+        let is_alive =
+            self.alive_at.get(&member.id).is_none_or(|&at| now < at + DISCONNECTED_TIMEOUT);
         is_alive && self.member(member.id).is_some_and(|it| it.consensus != member.consensus)
     }
 
@@ -193,13 +194,13 @@ impl Replacements {
     /// Accepts an announced machine, unless the old machine of that member still runs. If the old
     /// machine was really replaced, the members that know of the replacement make it end. This
     /// member then accepts a later announcement.
-    fn learn(&mut self, machine: &Machine, now: Nanos) {
+    fn on_announced_machine(&mut self, machine: &Machine, now: Nanos) {
         let id = machine.member.id;
         if !self.machines.is_outdated_by(machine) {
             return;
         }
         if id == self.own.id {
-            return self.learn_of_own_id(machine);
+            return self.on_machine_with_own_id(machine);
         }
         if self.displaces_running_machine(&machine.member, now) {
             return;
@@ -217,7 +218,7 @@ impl Replacements {
         self.actions.push(Action::Apply);
     }
 
-    fn learn_of_own_id(&mut self, machine: &Machine) {
+    fn on_machine_with_own_id(&mut self, machine: &Machine) {
         if self.is_requesting() {
             return;
         }

@@ -39,34 +39,34 @@ use counters::{
     SnapshotCounter, SnapshotCounters, TOGGLE_INACTIVE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED,
 };
 use removal::{Event, Limits, Removal};
-use schedule::{Decision, Facts, Schedule};
+use schedule::{Decision, LeaderState, Schedule};
 use session::Session;
 use status::{Status, Statuses};
 
 /// Shortest time between two steps. Answers of the archive cause a step at once.
 const STEP_INTERVAL: Nanos = Nanos::from_millis(10);
 const STATUS_INTERVAL: Nanos = Nanos::from_millis(200);
-const FALLBACK: &str = "no follower could take the snapshot alone, so all members take it \
+const FALLBACK_WARNING: &str = "no follower could take the snapshot alone, so all members take it \
                         (docs/snapshots.md)";
 
 /// The parts of the consensus module that a step uses.
-pub(crate) struct Parts<'a> {
+pub(crate) struct RetentionContext<'a> {
     pub(crate) core: &'a mut Consensus,
     pub(crate) log: &'a LogArchive,
     pub(crate) peers: &'a mut Peers,
     pub(crate) persister: &'a mut Persister,
     pub(crate) settings: &'a Settings,
     /// `None` until a service has reported a state hash.
-    pub(crate) states: Option<&'a StateComparison>,
+    pub(crate) state_comparison: Option<&'a StateComparison>,
     /// Messages for the error log.
-    pub(crate) findings: &'a mut Vec<String>,
+    pub(crate) warnings: &'a mut Vec<String>,
 }
 
-impl Parts<'_> {
+impl RetentionContext<'_> {
     /// Whether the state hashes show that this member and the other one have different states. One
     /// of them is wrong, and copies of its snapshots would spread its state to correct members.
     fn differs_from(&self, other: MemberId) -> bool {
-        self.states.is_some_and(|states| states.differs_from(other.0))
+        self.state_comparison.is_some_and(|comparison| comparison.differs_from(other.0))
     }
 }
 
@@ -121,13 +121,13 @@ impl Retention {
     /// recording.log cannot be written.
     pub(crate) fn do_work(
         &mut self,
-        parts: &mut Parts<'_>,
+        context: &mut RetentionContext<'_>,
         now: Now,
     ) -> Result<Work, PersistError> {
         let work = self.session.poll(now).unwrap_or_else(|error| {
-            parts.findings.push(format!("copies and removals of snapshots are delayed: {error}"));
+            context.warnings.push(format!("copies and removals of snapshots are delayed: {error}"));
             (self.copier, self.removal) =
-                (Copier::default(), Removal::new(parts.settings.cluster_id));
+                (Copier::default(), Removal::new(context.settings.cluster_id));
             Work::done(1)
         });
         if work.done == 0 && now.mono < self.next_step {
@@ -135,16 +135,16 @@ impl Retention {
         }
         self.next_step = now.mono + STEP_INTERVAL;
         self.counters.poll();
-        while let Some(status) = parts.peers.next_snapshot_status() {
+        while let Some(status) = context.peers.next_snapshot_status() {
             self.statuses.insert(status, now.mono);
         }
-        if !is_in_service(parts.core) {
-            self.counters.set(SnapshotCounter::LogStart, parts.log.start_position().0);
-            self.removal.forget_log();
+        if !is_active(context.core) {
+            self.counters.set(SnapshotCounter::LogStart, context.log.start_position().0);
+            self.removal.clear_cached_log();
         }
-        let is_requested = self.update_toggle(parts.core);
-        if self.is_configured() || is_requested || self.is_involved(now.mono) {
-            self.step(parts, is_requested, now)?;
+        let is_requested = self.update_toggle(context.core);
+        if self.is_configured() || is_requested || self.has_other_work(now.mono) {
+            self.step(context, is_requested, now)?;
         }
         Ok(work)
     }
@@ -156,7 +156,7 @@ impl Retention {
 
     /// Whether there is work even without any of the options: another member wants the status of
     /// this one, or a session with the archive is open.
-    fn is_involved(&mut self, now: Nanos) -> bool {
+    fn has_other_work(&mut self, now: Nanos) -> bool {
         self.statuses.is_wanted(now) || self.session.archive().is_some()
     }
 
@@ -179,72 +179,78 @@ impl Retention {
 
     fn step(
         &mut self,
-        parts: &mut Parts<'_>,
+        context: &mut RetentionContext<'_>,
         is_requested: bool,
         now: Now,
     ) -> Result<(), PersistError> {
-        if parts.persister.is_idle() {
-            self.read_snapshots(parts);
+        if context.persister.is_idle() {
+            self.read_snapshots(context);
         }
-        let own = self.own_status(parts, self.is_configured() || is_requested);
+        let own = self.own_status(context, self.is_configured() || is_requested);
         let is_wanted = own.wants_status || self.statuses.is_wanted(now.mono);
         if is_wanted && now.mono >= self.next_status {
             self.next_status = now.mono + STATUS_INTERVAL;
-            match own.encode(parts.settings.cluster_id) {
-                Ok(bytes) => parts.peers.send_snapshot_status(&bytes),
+            match own.encode(context.settings.cluster_id) {
+                Ok(bytes) => context.peers.send_snapshot_status(&bytes),
                 Err(error) => {
-                    parts.findings.push(format!("cannot encode a snapshot status: {error}"))
+                    context.warnings.push(format!("cannot encode a snapshot status: {error}"))
                 }
             }
         }
-        if parts.core.is_leading() {
-            self.lead(parts, &own, is_requested, now);
+        if context.core.is_leading() {
+            self.schedule_snapshot(context, &own, is_requested, now);
         }
-        self.remove(parts, &own, now)?;
-        self.copy(parts, &own, now)
+        self.remove(context, &own, now)?;
+        self.copy(context, &own, now)
     }
 
-    fn read_snapshots(&mut self, parts: &Parts<'_>) {
-        let entries = parts.persister.recording_log().snapshots();
-        let (service_count, keep) = (parts.settings.consensus.service_count, self.keep());
+    fn read_snapshots(&mut self, context: &RetentionContext<'_>) {
+        let entries = context.persister.recording_log().snapshots();
+        let (service_count, keep) = (context.settings.consensus.service_count, self.keep());
         let snapshots = limit::newest_snapshots(&entries, service_count, keep.max(1));
         if snapshots != self.snapshots {
             (self.snapshots, self.next_status) = (snapshots, Nanos(0));
         }
         self.counters
-            .set(SnapshotCounter::TakenAlone, parts.core.snapshots_taken_alone().cast_signed());
+            .set(SnapshotCounter::TakenAlone, context.core.snapshots_taken_alone().cast_signed());
     }
 
     const fn keep(&self) -> usize {
         self.config.keep as usize
     }
 
-    fn own_status(&self, parts: &Parts<'_>, wants_status: bool) -> Status {
-        let core = &*parts.core;
+    fn own_status(&self, context: &RetentionContext<'_>, wants_status: bool) -> Status {
+        let core = &*context.core;
         let term_base = |set: &SnapshotSet| core.terms().base_of(set.term).unwrap_or(Position(0));
-        let is_durable = core.is_persisted() && parts.persister.is_idle();
-        let differs_from_leader = core.leader().is_some_and(|leader| parts.differs_from(leader));
+        let is_durable = core.is_persisted() && context.persister.is_idle();
+        let differs_from_leader = core.leader().is_some_and(|leader| context.differs_from(leader));
         Status {
-            member: parts.settings.own.id,
-            term: is_in_service(core).then(|| core.leadership_term_id()),
+            member: context.settings.own.id,
+            term: is_active(core).then(|| core.leadership_term_id()),
             applied: core.log_position(),
             recorded: core.append_position(),
             newest: self.snapshots.first().map(|set| (set.clone(), term_base(set))),
             wants_status,
-            can_take: core.can_snapshot_alone() && !differs_from_leader,
-            is_taking: core.module_state() == ModuleState::Snapshot || !is_durable,
+            can_take_snapshot: core.can_snapshot_alone() && !differs_from_leader,
+            is_taking_snapshot: core.module_state() == ModuleState::Snapshot || !is_durable,
             is_copying: self.copier.is_copying(),
         }
     }
 
     /// As the leader: requests a snapshot if one is due, and tracks it until it has ended.
-    fn lead(&mut self, parts: &mut Parts<'_>, own: &Status, is_requested: bool, now: Now) {
-        let (core, consensus) = (&mut *parts.core, &parts.settings.consensus);
-        let followers = self.statuses.in_service(core.leadership_term_id(), now.mono);
+    fn schedule_snapshot(
+        &mut self,
+        context: &mut RetentionContext<'_>,
+        own: &Status,
+        is_requested: bool,
+        now: Now,
+    ) {
+        let (core, consensus) = (&mut *context.core, &context.settings.consensus);
+        let followers = self.statuses.active_in_term(core.leadership_term_id(), now.mono);
         let in_nanos = |time: i64| Nanos(time.saturating_mul(consensus.time_unit.in_nanos()));
         let snapshots = followers.iter().copied().chain([own]).filter_map(|it| it.newest.as_ref());
         let result_by_all = core.snapshot_result().cloned();
-        let facts = Facts {
+        let leader_state = LeaderState {
             now: now.mono,
             log_time: in_nanos(core.log_time(now)),
             snapshot_time: snapshots.map(|(set, _)| in_nanos(set.timestamp)).max(),
@@ -252,63 +258,64 @@ impl Retention {
             followers: &followers,
             member_count: consensus.members.len(),
             quorum: consensus.quorum(),
-            is_neutral: core.toggle() == Toggle::Neutral
+            accepts_requests: core.toggle() == Toggle::Neutral
                 && core.module_state() == ModuleState::Active,
             is_requested,
             request_position: core.follower_snapshot_position(),
             result_by_all: result_by_all.as_ref(),
         };
-        match self.schedule.step(&self.config, &facts) {
-            Some(Decision::Ask(follower)) => {
+        match self.schedule.step(&self.config, &leader_state) {
+            Some(Decision::AskFollower(follower)) => {
                 let is_asked = core.request_follower_snapshot(follower);
                 if !is_asked {
-                    self.schedule.on_follower_failed(follower, &facts);
+                    self.schedule.on_follower_failed(follower, &leader_state);
                 }
             }
-            Some(Decision::GiveUp(follower)) => parts.findings.push(format!(
+            Some(Decision::FollowerTimedOut(follower)) => context.warnings.push(format!(
                 "member {} makes no progress with its snapshot: check whether its service hangs",
                 follower.0
             )),
-            Some(decision @ (Decision::AskAll | Decision::FallBack)) => {
-                if decision == Decision::FallBack && facts.member_count > 1 {
-                    parts.findings.push(FALLBACK.to_string());
+            Some(decision @ (Decision::AskAll | Decision::FallBackToAll)) => {
+                if decision == Decision::FallBackToAll && leader_state.member_count > 1 {
+                    context.warnings.push(FALLBACK_WARNING.to_string());
                 }
                 core.handle(now, Input::Control(Control::Snapshot));
             }
-            Some(Decision::Report(taken)) if is_requested => {
+            Some(Decision::Finished(taken)) if is_requested => {
                 self.counters.set(SnapshotCounter::FollowerResult, taken.map_or(-1, |it| it.0));
                 self.counters.set(SnapshotCounter::FollowerToggle, TOGGLE_NEUTRAL);
             }
-            Some(Decision::Report(_)) | None => {}
+            Some(Decision::Finished(_)) | None => {}
         }
     }
 
     fn remove(
         &mut self,
-        parts: &mut Parts<'_>,
+        context: &mut RetentionContext<'_>,
         own: &Status,
         now: Now,
     ) -> Result<(), PersistError> {
         let (Some(term), Some(log_recording), 1..) =
-            (own.term, parts.log.recording_id(), self.keep())
+            (own.term, context.log.recording_id(), self.keep())
         else {
             return Ok(());
         };
-        let others = self.statuses.in_service(term, now.mono);
+        let others = self.statuses.active_in_term(term, now.mono);
         let newest = others.iter().copied().chain([own]).map(Status::snapshot_position);
-        let consensus = &parts.settings.consensus;
+        let consensus = &context.settings.consensus;
         // Only tests switch this rule off.
         let quorum = if consensus.rules.purge_within_quorum { consensus.quorum() } else { 1 };
         let limit = limit::oldest_kept(&self.snapshots, self.keep())
             .min(limit::covered_by_quorum(newest, quorum))
-            .min(parts.core.commit_position());
+            .min(context.core.commit_position());
         let log_start = Position(self.counters.get(SnapshotCounter::LogStart));
         let needed = self.statuses.lowest_needed(log_start, now.mono).unwrap_or(limit);
-        let is_quiet = !own.is_taking && !own.is_copying;
-        let limits = Limits { log_recording, snapshots: limit, log: limit.min(needed), is_quiet };
+        let may_purge_unlisted = !own.is_taking_snapshot && !own.is_copying;
+        let limits =
+            Limits { log_recording, snapshots: limit, log: limit.min(needed), may_purge_unlisted };
         self.session.open(now);
         let Some(archive) = self.session.archive() else { return Ok(()) };
-        match self.removal.step(archive, parts.persister, &limits, now.mono)? {
+        match self.removal.step(archive, context.persister, &limits, now.mono)? {
             None => {}
             Some(Event::Removed(count)) => {
                 self.counters.add(SnapshotCounter::Removed, count as i64)
@@ -317,32 +324,42 @@ impl Retention {
                 self.counters.set(SnapshotCounter::LogStart, start.0);
                 self.counters.add(SnapshotCounter::Purges, 1);
             }
-            Some(Event::Failed(text)) => parts.findings.push(text),
+            Some(Event::Failed(text)) => context.warnings.push(text),
         }
         Ok(())
     }
 
-    fn copy(&mut self, parts: &mut Parts<'_>, own: &Status, now: Now) -> Result<(), PersistError> {
+    fn copy(
+        &mut self,
+        context: &mut RetentionContext<'_>,
+        own: &Status,
+        now: Now,
+    ) -> Result<(), PersistError> {
         let mut others =
-            own.term.map_or_else(Vec::new, |term| self.statuses.in_service(term, now.mono));
-        let service_count = parts.settings.consensus.service_count;
+            own.term.map_or_else(Vec::new, |term| self.statuses.active_in_term(term, now.mono));
+        let service_count = context.settings.consensus.service_count;
         others.retain(|it| {
             it.newest.as_ref().is_some_and(|(set, _)| set.services.len() == service_count)
         });
-        others.retain(|it| !parts.differs_from(it.member));
-        let committed = parts.core.commit_position();
+        others.retain(|it| !context.differs_from(it.member));
+        let committed = context.core.commit_position();
         if let Some(source) =
-            self.copier.choose(own, &others, (committed, parts.core.leader()), now.mono)
+            self.copier.choose(own, &others, (committed, context.core.leader()), now.mono)
         {
-            self.copier.begin(source, parts.settings, parts.log.archive_stream(), self.config.rate);
+            self.copier.begin(
+                source,
+                context.settings,
+                context.log.archive_stream(),
+                self.config.rate,
+            );
         }
         if self.copier.is_copying() {
             self.session.open(now);
         }
         let Some(archive) = self.session.archive() else { return Ok(()) };
-        parts.findings.extend(self.copier.poll(archive, &self.handle, now));
+        context.warnings.extend(self.copier.poll(archive, &self.handle, now));
         let Some(mut copy) =
-            self.copier.complete().filter(|_| own.term.is_some() && !own.is_taking)
+            self.copier.complete().filter(|_| own.term.is_some() && !own.is_taking_snapshot)
         else {
             return Ok(());
         };
@@ -360,14 +377,14 @@ impl Retention {
             return Ok(());
         }
         // Only tests switch this rule off.
-        if !parts.settings.consensus.rules.copy_has_own_recording_ids {
+        if !context.settings.consensus.rules.copy_has_own_recording_ids {
             copy.entries = copy::entries_of(copy.original);
         }
-        let outcome = parts
+        let outcome = context
             .persister
             .edit_snapshots(|log| log.append_snapshot(copy.term_base, &copy.entries))?;
         if outcome == Outcome::Done {
-            self.copier.on_entered();
+            self.copier.on_added_to_recording_log();
             self.counters.add(SnapshotCounter::Copied, 1);
         }
         Ok(())
@@ -375,6 +392,6 @@ impl Retention {
 }
 
 /// Whether this member leads or follows, and has the whole committed log since its start position.
-fn is_in_service(core: &Consensus) -> bool {
+fn is_active(core: &Consensus) -> bool {
     core.election_state() == ElectionState::Closed && core.loss().is_none()
 }

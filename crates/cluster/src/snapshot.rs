@@ -336,15 +336,15 @@ mod tests {
     }
 
     fn assert_round_trip(item: SnapshotItem<'_>) {
-        let mut was_taken = false;
+        let mut was_restored = false;
         let message = encode_item(item).unwrap();
         let restore = |restored: SnapshotItem<'_>| {
             assert_eq!(restored, item);
-            was_taken = true;
+            was_restored = true;
             true
         };
         loading().take(&message, restore).unwrap();
-        assert!(was_taken);
+        assert!(was_restored);
     }
 
     #[test]

@@ -50,7 +50,7 @@ impl SnapshotRecording {
         let channel = environment.settings.snapshot.clone();
         let stream_id = StreamId(environment.channels.snapshot_stream_id);
         let pending = environment.handle.add_exclusive_publication(&channel.to_string(), stream_id);
-        let deadline = Deadline::new(now, NOT_RECORDED);
+        let deadline = Deadline::new(now, RECORDING_STALLED);
         let state = RecordingState::Opening(pending);
         Self { messages: messages.into_iter(), next: None, stream_id, channel, state, deadline }
     }
@@ -73,7 +73,7 @@ impl SnapshotRecording {
 
     /// Whether a failure with this id belongs to the start of this recording. If the recording
     /// fails later, `poll` notices that its counter is gone.
-    pub(crate) fn is_of(&self, id: CorrelationId) -> bool {
+    pub(crate) fn has_correlation_id(&self, id: CorrelationId) -> bool {
         matches!(&self.state, RecordingState::Starting(_, start) if start.id() == id)
     }
 
@@ -82,7 +82,7 @@ impl SnapshotRecording {
         match &self.state {
             RecordingState::Opening(_) | RecordingState::Ended => None,
             RecordingState::Starting(_, start) => start.recording_id(),
-            RecordingState::Writing(_, began, _) => Some(began.recording_id),
+            RecordingState::Writing(_, started, _) => Some(started.recording_id),
         }
     }
 
@@ -112,23 +112,23 @@ impl SnapshotRecording {
                 }
             },
             RecordingState::Starting(_, start) => {
-                let Some(began) = start.poll(archive, handle, now)? else { return Ok(None) };
+                let Some(started) = start.poll(archive, handle, now)? else { return Ok(None) };
                 let RecordingState::Starting(publication, _) =
                     std::mem::replace(&mut self.state, RecordingState::Ended)
                 else {
                     return Ok(None);
                 };
-                RecordingState::Writing(publication, Box::new(began), Position(0))
+                RecordingState::Writing(publication, Box::new(started), Position(0))
             }
-            RecordingState::Writing(publication, began, last_recorded) => {
+            RecordingState::Writing(publication, started, last_recorded) => {
                 let is_sent = write(publication, &mut self.messages, &mut self.next)?;
-                let recorded = began.counter.get(handle).ok_or(LogFault::Cut)?;
+                let recorded = started.counter.get(handle).ok_or(LogFault::Cut)?;
                 if is_sent && recorded >= publication.position() {
-                    return Ok(Some(began.recording_id));
+                    return Ok(Some(started.recording_id));
                 }
                 if recorded > *last_recorded {
                     *last_recorded = recorded;
-                    self.deadline = Deadline::new(now, NOT_RECORDED);
+                    self.deadline = Deadline::new(now, RECORDING_STALLED);
                 }
                 return Ok(None);
             }
@@ -228,7 +228,7 @@ pub struct SnapshotLoad {
     /// Amount of work in the last pass.
     done: usize,
     /// Whether to check only that the recording exists and has stopped.
-    is_lookup: bool,
+    skips_reading: bool,
     deadline: Deadline,
 }
 
@@ -278,15 +278,15 @@ impl SnapshotLoad {
             replay: None,
             state: LoadState::FindEnd(archive.stop_position(recording_id.0)),
             done: 0,
-            is_lookup: false,
-            deadline: Deadline::new(now, NO_PROGRESS),
+            skips_reading: false,
+            deadline: Deadline::new(now, REPLAY_STALLED),
         }
     }
 
     /// Checks only that the archive has the recording and that it has stopped, without a replay.
     #[must_use]
     pub fn without_reading(self) -> Self {
-        Self { is_lookup: true, ..self }
+        Self { skips_reading: true, ..self }
     }
 
     /// Amount of work in the last pass. The caller may sleep only if it is 0.
@@ -342,7 +342,7 @@ impl SnapshotLoad {
             }
             self.done = count;
             if count > 0 {
-                self.deadline = Deadline::new(now, NO_PROGRESS);
+                self.deadline = Deadline::new(now, REPLAY_STALLED);
             }
         } else {
             self.done = self.open(archive).map_err(|error| match error {
@@ -361,7 +361,7 @@ impl SnapshotLoad {
             LoadState::FindEnd(request) => match take_response(archive, *request)? {
                 None => None,
                 Some(None) => return Err(OpenError::Active),
-                Some(Some(_)) if self.is_lookup => Some(LoadState::Done),
+                Some(Some(_)) if self.skips_reading => Some(LoadState::Done),
                 Some(Some(end)) => {
                     // The recording has stopped, so `Follow` replays it up to its end.
                     let parameters =
@@ -421,9 +421,9 @@ impl SnapshotLoad {
 }
 
 /// Error text if recording a snapshot times out.
-const NOT_RECORDED: &str = "no progress in recording a snapshot";
+const RECORDING_STALLED: &str = "no progress in recording a snapshot";
 /// Error text if the replay of a snapshot times out.
-const NO_PROGRESS: &str = "no progress in the replay of a snapshot";
+const REPLAY_STALLED: &str = "no progress in the replay of a snapshot";
 
 enum OpenError {
     Fault(LogFault),

@@ -7,7 +7,9 @@
 //!           leader: where do the leadership terms up to that snapshot begin?
 //!           copy the snapshot, and create a log recording that ends at its position
 //! install:  replace recording.log, then delete the recordings that it named before
-//! ``` A fetch uses only Aeron's messages, and changes nothing that the member uses. It runs before
+//! ```
+//!
+//! A fetch uses only Aeron's messages, and changes nothing that the member uses. It runs before
 //! the services start (`launch/snapshot_join.rs`), or while the member runs and takes part in
 //! elections (`module/snapshot_join.rs`). The installation always runs before the services start.
 //!
@@ -64,7 +66,11 @@ pub(crate) struct JoinContext<'a> {
 
 impl JoinContext<'_> {
     fn member(&self, id: MemberId) -> Result<&ClusterMember, JoinError> {
-        self.settings.members.iter().find(|member| member.id == id).ok_or(JoinError::Stranger(id))
+        self.settings
+            .members
+            .iter()
+            .find(|member| member.id == id)
+            .ok_or(JoinError::UnknownMember(id))
     }
 
     /// Stream on which the archives of the other members receive requests.
@@ -77,7 +83,7 @@ impl JoinContext<'_> {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JoinError {
     #[error("member {} is not in the list of members", .0.0)]
-    Stranger(MemberId),
+    UnknownMember(MemberId),
     #[error("the archive of member {} has no complete recording {recording_id}", member.0)]
     NoRecording { member: MemberId, recording_id: i64 },
     #[error(
@@ -86,14 +92,14 @@ pub(crate) enum JoinError {
         log_start.0
     )]
     NoSnapshot { log_start: Position, reasons: String },
-    #[error("the leader has not named its leadership terms in time")]
+    #[error("the leader has not sent its leadership terms in time")]
     NoTerms,
     #[error(
         "the leader's log does not contain position {} in term {}, where the snapshot was taken",
         position.0,
         term.0
     )]
-    OtherLog { term: LeadershipTermId, position: Position },
+    SnapshotNotInLog { term: LeadershipTermId, position: Position },
     #[error("the copy of the snapshot makes no progress")]
     Stalled,
     #[error("the copy of recording {0} does not have the length of the original")]
@@ -118,7 +124,7 @@ pub(crate) enum JoinError {
 
 impl JoinError {
     /// The line for the error log.
-    pub(crate) fn finding(&self) -> String {
+    pub(crate) fn to_warning(&self) -> String {
         format!("cannot join from a snapshot: {self}")
     }
 }

@@ -16,7 +16,7 @@ pub const COMMIT_LATENCY_PEAK_TYPE: CounterTypeId = CounterTypeId(932);
 /// Type of the counter of sessions that were refused because of `aeron.cluster.max.sessions`.
 pub const SESSIONS_OVER_LIMIT_TYPE: CounterTypeId = CounterTypeId(933);
 
-/// Types and labels, in the order of the values in [`Statistics::show`].
+/// Types and labels, in the order of the values in [`Statistics::publish`].
 const COUNTERS: [(CounterTypeId, &str); 4] = [
     (COMMIT_LATENCY_SUM_TYPE, "Cluster commit latency sum in ns"),
     (COMMIT_LATENCY_COUNT_TYPE, "Cluster commit latency sample count"),
@@ -28,19 +28,19 @@ const PEAK_PERIOD: Nanos = Nanos::from_secs(1);
 
 /// The counters, and the measurement that feeds them.
 pub(crate) struct Statistics {
-    counters: [Slot; COUNTERS.len()],
+    counters: [OptionalCounter; COUNTERS.len()],
     latency: CommitLatency,
 }
 
 /// An optional counter: the member also runs if the driver refuses to create it.
-pub(crate) enum Slot {
+pub(crate) enum OptionalCounter {
     Requested(Pending<Counter>),
     Created(Counter),
     /// The driver has no room for the counter. The member runs without it.
     Refused,
 }
 
-impl Slot {
+impl OptionalCounter {
     pub(crate) fn request(
         handle: &Handle,
         (type_id, name): (CounterTypeId, &str),
@@ -67,7 +67,7 @@ impl Slot {
 impl Statistics {
     /// Requests the counters from the driver.
     pub(crate) fn new(handle: &Handle, cluster_id: i32) -> Self {
-        let request = |counter| Slot::request(handle, counter, cluster_id);
+        let request = |counter| OptionalCounter::request(handle, counter, cluster_id);
         Self { counters: COUNTERS.map(request), latency: CommitLatency::default() }
     }
 
@@ -82,11 +82,11 @@ impl Statistics {
     }
 
     /// Stores the values in the counters.
-    pub(crate) fn show(&mut self, core: &Consensus, now: Nanos) {
+    pub(crate) fn publish(&mut self, core: &Consensus, now: Nanos) {
         let over_limit = i64::try_from(core.sessions_over_limit()).unwrap_or(i64::MAX);
         let values = [self.latency.sum.0, self.latency.count, self.latency.peak(now).0, over_limit];
-        for (slot, value) in self.counters.iter_mut().zip(values) {
-            slot.set(value);
+        for (counter, value) in self.counters.iter_mut().zip(values) {
+            counter.set(value);
         }
     }
 }

@@ -22,12 +22,12 @@ pub struct StorageLimit {
 
 /// The stages in which free space runs out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Scarcity {
+pub(crate) enum SpaceLevel {
     /// More than twice the threshold is free.
     #[default]
-    None,
+    Enough,
     /// Up to twice the threshold is free.
-    Near,
+    NearThreshold,
     /// At most the threshold is free: the member opens no new sessions.
     Low,
     /// At most a quarter of the threshold is free: the member stops.
@@ -37,22 +37,22 @@ pub(crate) enum Scarcity {
 /// Watches the free space, and reports each stage once.
 #[derive(Debug, Default)]
 pub(crate) struct StorageWatch {
-    current: Scarcity,
+    current: SpaceLevel,
     /// The worst stage that was reported so far. Reset when there is enough space.
-    reported: Scarcity,
+    reported: SpaceLevel,
 }
 
 impl StorageWatch {
     /// Called with the free space in bytes. Returns the stage, and a warning if the stage is worse
     /// than `reported`.
-    pub(crate) fn on_free(
+    pub(crate) fn on_free_space(
         &mut self,
         limit: &StorageLimit,
         free: u64,
-    ) -> (Scarcity, Option<String>) {
-        self.current = scarcity(limit.threshold, free);
-        if self.current == Scarcity::None {
-            self.reported = Scarcity::None;
+    ) -> (SpaceLevel, Option<String>) {
+        self.current = space_level(limit.threshold, free);
+        if self.current == SpaceLevel::Enough {
+            self.reported = SpaceLevel::Enough;
         }
         let is_worse = self.current > self.reported;
         self.reported = self.reported.max(self.current);
@@ -60,33 +60,33 @@ impl StorageWatch {
     }
 }
 
-fn scarcity(threshold: u64, free: u64) -> Scarcity {
+fn space_level(threshold: u64, free: u64) -> SpaceLevel {
     match free {
-        _ if threshold == 0 => Scarcity::None,
-        _ if free <= threshold / 4 => Scarcity::Exhausted,
-        _ if free <= threshold => Scarcity::Low,
-        _ if free / 2 <= threshold => Scarcity::Near,
-        _ => Scarcity::None,
+        _ if threshold == 0 => SpaceLevel::Enough,
+        _ if free <= threshold / 4 => SpaceLevel::Exhausted,
+        _ if free <= threshold => SpaceLevel::Low,
+        _ if free / 2 <= threshold => SpaceLevel::NearThreshold,
+        _ => SpaceLevel::Enough,
     }
 }
 
 /// The answer to clients that request a session while free space is at the threshold or below.
-pub(crate) fn refusal(limit: &StorageLimit, free: u64) -> String {
+pub(crate) fn session_refusal(limit: &StorageLimit, free: u64) -> String {
     let (free, threshold) = (format_bytes(free), format_bytes(limit.threshold));
     format!(
         "no new sessions: the leader has {free} of disk space left, the threshold is {threshold}"
     )
 }
 
-fn describe(limit: &StorageLimit, free: u64, scarcity: Scarcity) -> String {
+fn describe(limit: &StorageLimit, free: u64, level: SpaceLevel) -> String {
     let (path, threshold) = (limit.path.display(), format_bytes(limit.threshold));
     let stop = format_bytes(limit.threshold / 4);
-    let consequence = match scarcity {
-        Scarcity::None | Scarcity::Near => {
+    let consequence = match level {
+        SpaceLevel::Enough | SpaceLevel::NearThreshold => {
             format!("at the threshold no new sessions are opened, at {stop} this member stops")
         }
-        Scarcity::Low => format!("no new sessions are opened; at {stop} this member stops"),
-        Scarcity::Exhausted => {
+        SpaceLevel::Low => format!("no new sessions are opened; at {stop} this member stops"),
+        SpaceLevel::Exhausted => {
             "this member stops before the disk is full; free some space and restart it".to_string()
         }
     };
@@ -118,26 +118,26 @@ mod tests {
     }
 
     #[test]
-    fn each_stage_is_reported_once_until_there_is_enough_again() {
+    fn each_stage_is_reported_once_until_there_is_enough_space_again() {
         let mut watch = StorageWatch::default();
         let mut stage = |free: u64| {
-            let (scarcity, warning) = watch.on_free(&limit(), free * MIB);
-            (scarcity, warning.is_some())
+            let (level, warning) = watch.on_free_space(&limit(), free * MIB);
+            (level, warning.is_some())
         };
-        assert_eq!(stage(300), (Scarcity::None, false));
-        assert_eq!(stage(256), (Scarcity::Near, true));
-        assert_eq!(stage(128), (Scarcity::Low, true));
-        assert_eq!(stage(200), (Scarcity::Near, false));
-        assert_eq!(stage(100), (Scarcity::Low, false));
-        assert_eq!(stage(32), (Scarcity::Exhausted, true));
-        assert_eq!(stage(300), (Scarcity::None, false));
-        assert_eq!(stage(200), (Scarcity::Near, true));
+        assert_eq!(stage(300), (SpaceLevel::Enough, false));
+        assert_eq!(stage(256), (SpaceLevel::NearThreshold, true));
+        assert_eq!(stage(128), (SpaceLevel::Low, true));
+        assert_eq!(stage(200), (SpaceLevel::NearThreshold, false));
+        assert_eq!(stage(100), (SpaceLevel::Low, false));
+        assert_eq!(stage(32), (SpaceLevel::Exhausted, true));
+        assert_eq!(stage(300), (SpaceLevel::Enough, false));
+        assert_eq!(stage(200), (SpaceLevel::NearThreshold, true));
     }
 
     #[test]
     fn every_report_names_path_threshold_and_free_space() {
         for free in [200, 100, 30] {
-            let (_, text) = StorageWatch::default().on_free(&limit(), free * MIB);
+            let (_, text) = StorageWatch::default().on_free_space(&limit(), free * MIB);
             let text = text.unwrap();
             let free = format!("{free} MiB free in /data/archive, the threshold is 128 MiB");
             assert!(text.contains(&free) && text.contains(PROPERTY), "{text}");
@@ -147,6 +147,6 @@ mod tests {
     #[test]
     fn a_threshold_of_0_switches_the_checks_off() {
         let limit = StorageLimit { threshold: 0, ..limit() };
-        assert_eq!(StorageWatch::default().on_free(&limit, 0), (Scarcity::None, None));
+        assert_eq!(StorageWatch::default().on_free_space(&limit, 0), (SpaceLevel::Enough, None));
     }
 }

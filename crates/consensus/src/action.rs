@@ -372,7 +372,7 @@ impl ActionQueues {
     /// Whether a message that waits to be sent needs an [`Introduction`](crate::Introduction). The
     /// introduction tells the receiver the random id of this member's cluster directory (its
     /// incarnation), and which memberships it knows.
-    pub(crate) fn has_introducing_message(&self) -> bool {
+    pub(crate) fn needs_introduction(&self) -> bool {
         let is_introducing = |action: &PeerAction| match action {
             PeerAction::Send { message, .. } => message.is_introducing(),
             PeerAction::Persist(_) => false,

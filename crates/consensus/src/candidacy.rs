@@ -70,7 +70,7 @@ impl Context {
             // The member may have a new directory, which lacks what the earlier one acknowledged.
             member.acknowledged = None;
             member.ready_position = None;
-            member.followed_at = None;
+            member.acknowledged_at = None;
             member.newcomer_at = None;
         }
         if member.introduction.as_ref() != Some(introduction) {
@@ -78,10 +78,10 @@ impl Context {
         }
     }
 
-    /// The memberships in which a candidate needs a majority, as far as this member knows: the
-    /// newest settled one, and those proposed after it, unless they [have ended](Self::has_ended).
-    /// A new cluster has no settled membership: the candidate then needs a majority in every
-    /// proposed one.
+    /// The memberships that constrain an election, as far as this member knows. A candidate needs a
+    /// majority in each: the newest settled one, and those proposed after it, unless they [have
+    /// ended](Self::has_ended). A new cluster has no settled membership: the candidate then needs a
+    /// majority in every proposed one.
     pub(crate) fn constraints(&self) -> Vec<&Membership> {
         let introductions = self.members.iter().filter_map(|member| member.introduction.as_ref());
         let reported = introductions.map(|introduction| &introduction.known);
@@ -107,7 +107,8 @@ impl Context {
         let Some(proposer) = proposed.by else { return false };
         let incarnation = proposed.incarnation_of(proposer);
         if proposer != self.id() {
-            let introduction = self.members.get(proposer).and_then(|it| it.introduction.as_ref());
+            let introduction =
+                self.members.get(proposer).and_then(|member| member.introduction.as_ref());
             // An introduction from before the proposal does not list the proposal either, so the
             // terms are compared too.
             return introduction.is_some_and(|latest| {
@@ -121,7 +122,8 @@ impl Context {
             current.is_some_and(|current| current.since == proposed.since)
         };
         let has_entries = || {
-            let record = self.log.terms.records().iter().find(|it| it.term == proposed.since);
+            let record =
+                self.log.terms.records().iter().find(|record| record.term == proposed.since);
             let end = self.log.terms.end_of(proposed.since).unwrap_or(self.log.recorded);
             record.is_some_and(|record| record.base < end)
         };
@@ -140,10 +142,10 @@ impl Context {
     pub(crate) fn record_proposal(&mut self, membership: &Membership) -> bool {
         let constraints = self.constraints().into_iter().cloned();
         // Only a settled membership has no proposer.
-        let (settled, proposed) = constraints.partition::<Vec<_>, _>(|it| it.by.is_none());
+        let (settled, proposed) = constraints.partition::<Vec<_>, _>(|known| known.by.is_none());
         let mut known =
             KnownMemberships { settled: settled.into_iter().next(), proposed: Vec::new() };
-        let has_room = proposed.iter().chain([membership]).all(|it| known.propose(it));
+        let has_room = proposed.iter().chain([membership]).all(|next| known.propose(next));
         if has_room {
             self.persist_known(known);
         }
@@ -154,7 +156,7 @@ impl Context {
     /// become leader: it has learned of a membership only from a vote, so its vote requests did not
     /// contain that membership. The other voters may not have stored it either, and a later
     /// candidate could not learn of it from them.
-    pub(crate) fn has_shared_constraints(&self) -> bool {
+    pub(crate) fn has_shared_all_memberships(&self) -> bool {
         self.constraints().iter().all(|constraint| self.electorate.known.covers(constraint))
     }
 
@@ -168,14 +170,14 @@ impl Context {
             // The leader runs Aeron, which sends no introductions.
             Some(Membership::unreported(&self.config.members))
         } else {
-            introduction.and_then(|it| it.membership.clone())
+            introduction.and_then(|latest| latest.membership.clone())
         };
         let Some(membership) = membership else { return };
         let mut known = self.electorate.known.clone();
         known.settle(self.leadership.term, &membership);
         // A restart brings back the stored memberships. If all of these have the same members and
         // directories as the settled one, no write is needed.
-        if self.electorate.known.has_only(&membership) {
+        if self.electorate.known.has_only_same_seats(&membership) {
             self.electorate.known = known;
         } else {
             self.persist_known(known);
@@ -199,8 +201,9 @@ impl Context {
             }
             let reported =
                 member.introduction.as_ref().map(|introduction| introduction.incarnation);
-            let known = || constraints.iter().rev().find_map(|it| it.incarnation_of(member.id));
-            reported.or_else(known).unwrap_or(Incarnation::UNKNOWN)
+            let stored =
+                || constraints.iter().rev().find_map(|known| known.incarnation_of(member.id));
+            reported.or_else(stored).unwrap_or(Incarnation::UNKNOWN)
         };
         let members = self.members.iter().map(|member| (member.id, incarnation(member)));
         Membership::new(term, Some(self.id()), members)
@@ -213,9 +216,9 @@ impl Context {
         membership: &Membership,
         would_vote: impl Fn(&Member) -> bool,
     ) -> bool {
-        let (votes, constraints) = (self.seats(membership, would_vote), self.constraints());
-        // Without constraints, either the cluster is new, or its log exists only on members that
-        // have not reported yet. So every member must have reported its directory, unless an
+        let (votes, constraints) = (self.voting_seats(membership, would_vote), self.constraints());
+        // If no membership is known, either the cluster is new, or its log exists only on members
+        // that have not reported yet. So every member must have reported its directory, unless an
         // operator has declared the cluster as new.
         (!constraints.is_empty() || self.config.is_new_cluster || membership.is_complete())
             && membership.has_majority(&votes)
@@ -223,53 +226,61 @@ impl Context {
                 || !self.config.rules.majority_of_known_memberships)
     }
 
-    /// The seats in `membership` of this member, and of the members for which `holds` is true.
+    /// The seats in `membership` of this member, and of the members for which `is_voter` is true.
     /// Omits a member whose directory is not the one in the membership.
-    fn seats(&self, membership: &Membership, holds: impl Fn(&Member) -> bool) -> Vec<Seat> {
-        let held_seat = |&seat: &Seat| {
+    fn voting_seats(
+        &self,
+        membership: &Membership,
+        is_voter: impl Fn(&Member) -> bool,
+    ) -> Vec<Seat> {
+        let voting_seat = |&seat: &Seat| {
             let member = self.members.get(seat.member)?;
             if member.id == self.id() {
                 return Some(seat);
             }
             let reported =
-                member.introduction.as_ref().map_or(seat.incarnation, |it| it.incarnation);
-            let is_seated = reported.may_be(seat.incarnation);
-            (holds(member) && is_seated).then_some(Seat { incarnation: reported, ..seat })
+                member.introduction.as_ref().map_or(seat.incarnation, |latest| latest.incarnation);
+            let has_same_directory = reported.may_be(seat.incarnation);
+            (is_voter(member) && has_same_directory)
+                .then_some(Seat { incarnation: reported, ..seat })
         };
-        membership.seats.iter().filter_map(held_seat).collect()
+        membership.seats.iter().filter_map(voting_seat).collect()
     }
 
     /// Whether the membership of a leader or candidate includes this member with its present
     /// directory. Also true if the leader runs Aeron, which sends no introductions.
-    pub(crate) fn is_seated_by(&self, leader: MemberId) -> bool {
+    pub(crate) fn is_in_membership_of(&self, leader: MemberId) -> bool {
         let introduction = self.members.get(leader).and_then(|leader| leader.introduction.as_ref());
         // If the introduction of a member that runs Coracle has no membership, the member is
         // neither candidate nor leader any more.
         introduction.is_none_or(|introduction| match &introduction.membership {
             Some(membership) => membership
                 .incarnation_of(self.id())
-                .is_some_and(|seated| seated.may_be(self.electorate.incarnation)),
+                .is_some_and(|expected| expected.may_be(self.electorate.incarnation)),
             None => *introduction == Introduction::SILENT,
         })
     }
 
     /// As the leader: whether a member has another directory than the one in the membership.
     pub(crate) fn is_newcomer(&self, member: MemberId) -> bool {
-        let seated = self.electorate.membership.as_ref().and_then(|it| it.incarnation_of(member));
+        let expected =
+            self.electorate.membership.as_ref().and_then(|own| own.incarnation_of(member));
         let introduction = self.members.get(member).and_then(|member| member.introduction.as_ref());
-        introduction.is_some_and(|it| seated.is_some_and(|seated| !seated.may_be(it.incarnation)))
+        introduction.is_some_and(|latest| {
+            expected.is_some_and(|expected| !expected.may_be(latest.incarnation))
+        })
     }
 
     /// As the leader: whether a member with a new directory waits to take part, and an election
     /// with that member would succeed at once.
-    pub(crate) fn has_newcomer(&self) -> bool {
+    pub(crate) fn can_admit_newcomer(&self) -> bool {
         let (now, timeout) = (self.mono(), self.wait(Wait::Heartbeat));
         let is_recent = |at: Option<Nanos>| at.is_some_and(|at| at + timeout > now);
         let is_new =
-            |member: &Member| is_recent(member.newcomer_at) && !is_recent(member.followed_at);
+            |member: &Member| is_recent(member.newcomer_at) && !is_recent(member.acknowledged_at);
         self.members.iter().any(is_new)
             && self.is_electable(&self.membership_in(self.leadership.term), |member| {
-                is_recent(member.followed_at) || is_new(member)
+                is_recent(member.acknowledged_at) || is_new(member)
             })
     }
 
@@ -279,7 +290,7 @@ impl Context {
             return None;
         }
         let membership = self.membership_in(self.votes.candidate());
-        let reported = self.seats(&membership, |member| member.reported_log.is_some());
+        let reported = self.voting_seats(&membership, |member| member.reported_log.is_some());
         let constraints = self.constraints();
         if let Some(constraint) =
             constraints.iter().find(|constraint| !constraint.allows(&reported))
@@ -288,13 +299,14 @@ impl Context {
             let missing = constraint.seats.iter().filter(|seat| !reported.contains(seat));
             return Some(Obstacle::Majority {
                 members,
-                missing: missing.map(|it| it.member).collect(),
+                missing: missing.map(|seat| seat.member).collect(),
             });
         }
         // Without a known membership, every member must report, unless the operator has declared
         // the cluster new.
         let needs_all = constraints.is_empty() && !self.config.is_new_cluster;
-        let unheard = membership.seats.iter().filter(|it| it.incarnation == Incarnation::UNKNOWN);
+        let unheard =
+            membership.seats.iter().filter(|seat| seat.incarnation == Incarnation::UNKNOWN);
         let unheard: Vec<MemberId> = unheard.map(|seat| seat.member).collect();
         (needs_all && !unheard.is_empty()).then_some(Obstacle::NewCluster { unheard })
     }

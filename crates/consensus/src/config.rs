@@ -165,7 +165,8 @@ pub struct Rules {
     pub f6_refuse_incoherent_terms: bool,
     /// V1: after a vote, a member follows no leader of a term below that of the vote.
     pub v1_promise: bool,
-    /// V2: a member that refuses a leader forces an election.
+    /// V2: a member that refuses a leader (V1) forces an election, so that it does not stay without
+    /// a leader.
     pub v2_way_out: bool,
     /// V3: a member with a newer log term answers an older leader, which then steps down.
     pub v3_answer_older_leader: bool,

@@ -25,7 +25,7 @@ use crate::waits::{FailedCopies, Wait, Waits};
 
 /// How far a received term may be above the highest known one. Higher terms are refused, so that
 /// one faulty message cannot use up the terms.
-const TERM_LEAP_MAX: i64 = 1 << 20;
+const TERM_INCREASE_MAX: i64 = 1 << 20;
 
 /// Why this member must stop, with the values that show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -239,7 +239,7 @@ impl Context {
     /// Whether this member may become candidate: no other member is the appointed leader, and this
     /// one has not lost a part of its log (H1).
     pub(crate) fn may_be_candidate(&self) -> bool {
-        let is_other_appointed = self.config.appointed_leader.is_some_and(|it| it != self.id());
+        let is_other_appointed = self.config.appointed_leader.is_some_and(|id| id != self.id());
         !is_other_appointed && !self.is_non_voting()
     }
 
@@ -314,7 +314,7 @@ impl Context {
     /// terms.
     pub(crate) fn is_plausible(&mut self, term: LeadershipTermId) -> bool {
         let known = self.votes.candidate().max(self.leadership.term).max(self.log.terms.last());
-        let plausible = term.0 >= -1 && term.0 <= known.0.saturating_add(TERM_LEAP_MAX);
+        let plausible = term.0 >= -1 && term.0 <= known.0.saturating_add(TERM_INCREASE_MAX);
         self.counters.refused += u64::from(!plausible);
         plausible
     }
@@ -398,19 +398,19 @@ impl Context {
         loop {
             match self.state.services.poll_barrier() {
                 Ok(None) => return,
-                Ok(Some((Barrier::Join, _, relevant))) => {
-                    self.control.follower_snapshot.on_joined(&relevant);
+                Ok(Some((Barrier::Join, _, relevant_ids))) => {
+                    self.control.follower_snapshot.on_joined(&relevant_ids);
                 }
-                Ok(Some((Barrier::Start, _, relevant))) => {
-                    if relevant.contains(&-1) {
+                Ok(Some((Barrier::Start, _, relevant_ids))) => {
+                    if relevant_ids.contains(&-1) {
                         self.halt(Halt::ServiceFailed);
                     } else if self.control.state == ModuleState::Init {
                         self.control.state = ModuleState::Active;
                     }
                 }
-                Ok(Some((Barrier::Snapshot, _, relevant))) => {
+                Ok(Some((Barrier::Snapshot, _, relevant_ids))) => {
                     self.state.timers.on_snapshot();
-                    self.on_services_snapshot(&relevant);
+                    self.on_services_snapshot(&relevant_ids);
                 }
                 Ok(Some((Barrier::Termination, ..))) => {
                     if let Some(termination) = &mut self.control.termination {

@@ -41,7 +41,7 @@ pub enum Toggle {
 
 /// A snapshot being taken at a position.
 #[derive(Clone, Debug)]
-pub(crate) struct SnapshotWork {
+pub(crate) struct PendingSnapshot {
     pub(crate) position: Position,
     pub(crate) term: LeadershipTermId,
     pub(crate) timestamp: i64,
@@ -72,7 +72,7 @@ impl Termination {
     /// Whether this termination can no longer be committed, because the next term begins before its
     /// position. A termination with a deadline is already committed: the deadline is set when the
     /// services are asked to terminate, and they are asked only after the commit.
-    fn is_void(&self, terms: &TermTable) -> bool {
+    fn is_obsolete(&self, terms: &TermTable) -> bool {
         self.deadline.is_none() && terms.end_of(self.term).is_some_and(|end| end < self.position)
     }
 }
@@ -84,7 +84,7 @@ pub(crate) struct Control {
     pub(crate) toggle: Toggle,
     /// The accepted request of an operator, until it is carried out.
     pub(crate) request: Option<Request>,
-    pub(crate) snapshot: Option<SnapshotWork>,
+    pub(crate) snapshot: Option<PendingSnapshot>,
     pub(crate) termination: Option<Termination>,
     pub(crate) reports: SnapshotReports,
     pub(crate) follower_snapshot: FollowerSnapshot,
@@ -168,15 +168,15 @@ impl Control {
     /// Stores a termination that the leader of `term` requests. Replaces a termination of an older
     /// term, unless the services are already terminating.
     pub(crate) fn on_termination(&mut self, position: Position, term: LeadershipTermId) {
-        let is_replaceable = |it: Termination| it.deadline.is_none() && it.term < term;
+        let is_replaceable = |old: Termination| old.deadline.is_none() && old.term < term;
         if self.termination.is_none_or(is_replaceable) {
             self.termination = Some(Termination::new(position, term));
         }
     }
 
-    /// Forgets a termination that is void: see [`Termination::is_void`].
-    pub(crate) fn drop_void_termination(&mut self, terms: &TermTable) {
-        self.termination = self.termination.filter(|termination| !termination.is_void(terms));
+    /// Forgets a termination that is obsolete: see [`Termination::is_obsolete`].
+    pub(crate) fn drop_obsolete_termination(&mut self, terms: &TermTable) {
+        self.termination = self.termination.filter(|termination| !termination.is_obsolete(terms));
     }
 
     /// Whether this member may continue to read the log. True from the start of its services

@@ -38,7 +38,7 @@ pub(crate) struct FingerprintWriter<'a> {
     /// fingerprint then also shows positions below the base of the leader's term, the exact records
     /// of the term table, and which waits are over. The fingerprints of messages and memberships do
     /// not depend on this field.
-    pub(crate) with_waits: bool,
+    pub(crate) with_fine_steps: bool,
 }
 
 impl FingerprintWriter<'_> {
@@ -114,17 +114,22 @@ impl FingerprintWriter<'_> {
 impl Consensus {
     /// Passes the words of this core's fingerprint to `word`.
     ///
-    /// Without `with_waits`, all waits of a canvass count as over, except the one between forced
-    /// elections (rule V2 in docs/election.md). Configure timeouts of at least 10 s: shorter ones
-    /// grow with each failed election, and the fingerprint does not contain their growth.
+    /// Without `with_fine_steps`, all waits of a canvass count as over, except the one between
+    /// forced elections (rule V2 in docs/election.md). Configure timeouts of at least 10 s: shorter
+    /// ones grow with each failed election, and the fingerprint does not contain their growth.
     ///
     /// Call this only for a core that has no sessions, services, timers or operator requests. Its
     /// queues must be drained, its wall clock must stand still, and no two inputs may have the same
     /// time.
     #[doc(hidden)]
-    pub fn fingerprint(&self, with_waits: bool, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
+    pub fn fingerprint(
+        &self,
+        with_fine_steps: bool,
+        rename: Rename<'_>,
+        word: &mut dyn FnMut(i64),
+    ) {
         let Self { ctx, election, is_log_back_pressured: _, transfers: _ } = self;
-        let mut writer = FingerprintWriter { rename, word, with_waits };
+        let mut writer = FingerprintWriter { rename, word, with_fine_steps };
         ctx.fingerprint(election, &mut writer);
         election.fingerprint(ctx, &mut writer);
     }
@@ -162,7 +167,7 @@ impl PeerMessage {
     /// decision in the model depends, such as timestamps.
     #[doc(hidden)]
     pub fn fingerprint(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
-        self.write_fingerprint(&mut FingerprintWriter { rename, word, with_waits: true });
+        self.write_fingerprint(&mut FingerprintWriter { rename, word, with_fine_steps: true });
     }
 }
 
@@ -194,7 +199,7 @@ impl Context {
             role,
             commit_position,
             closed_leader,
-            refused_term: _,
+            unreachable_term: _,
             // `succession` affects only the time at which waits end. In the model, each wait may
             // end at any time.
             succession: _,
@@ -210,7 +215,7 @@ impl Context {
         // Commit positions below the base of the leader's term have no effect (rule F4 in
         // docs/election.md). They are kept only if a test switches off rules, and for fine steps of
         // the model check.
-        let with_all_positions = writer.with_waits || config.rules != Rules::default();
+        let with_all_positions = writer.with_fine_steps || config.rules != Rules::default();
         let leads = matches!(election, Election::Leader(_));
         let follows = matches!(election, Election::Follower(_));
         log.terms.fingerprint(writer);
@@ -231,12 +236,12 @@ impl Context {
         let matters = |at: &&Position| follows && (with_all_positions || **at >= election.base());
         writer.maybe_position(Some(commit_position).filter(matters).copied());
         writer.maybe_member(*closed_leader);
-        if writer.with_waits {
+        if writer.with_fine_steps {
             let timeout = self.wait(Wait::LeaderInCanvass);
             writer.flag(*is_extended_canvass);
             writer.flag(*last_update + timeout <= now.mono);
         }
-        if writer.with_waits || !(leads || follows) {
+        if writer.with_fine_steps || !(leads || follows) {
             writer.flag(is_due(*last_forced_election, self.wait(Wait::ForcedElection), now.mono));
         }
         writer.verified(verified.filter(|verified| verified.log_term >= log.terms.last()));
@@ -249,7 +254,7 @@ impl KnownMemberships {
     /// Passes the words of these memberships' fingerprint to `word`.
     #[doc(hidden)]
     pub fn fingerprint(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
-        let mut writer = FingerprintWriter { rename, word, with_waits: true };
+        let mut writer = FingerprintWriter { rename, word, with_fine_steps: true };
         writer.flag(self.settled.is_some());
         self.constraints().for_each(|known| known.write_fingerprint(&mut writer));
     }
@@ -264,7 +269,11 @@ impl Introduction {
         self.known.fingerprint(rename, word);
         word(-12);
         if let Some(membership) = &self.membership {
-            membership.write_fingerprint(&mut FingerprintWriter { rename, word, with_waits: true });
+            membership.write_fingerprint(&mut FingerprintWriter {
+                rename,
+                word,
+                with_fine_steps: true,
+            });
         }
     }
 }
@@ -294,7 +303,9 @@ impl Context {
         if !has_leader {
             self.membership_in(LeadershipTermId::NONE).write_fingerprint(writer);
             let mut constraints: Vec<_> = self.constraints();
-            constraints.sort_unstable_by_key(|it| (it.since, it.by.map(|by| (writer.rename)(by))));
+            constraints.sort_unstable_by_key(|known| {
+                (known.since, known.by.map(|by| (writer.rename)(by)))
+            });
             constraints.dedup();
             constraints.into_iter().for_each(|known| known.write_fingerprint(writer));
         }
@@ -307,7 +318,7 @@ impl Context {
 
 impl TermTable {
     fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
-        if writer.with_waits {
+        if writer.with_fine_steps {
             for record in self.records() {
                 writer.term(record.term);
                 writer.position(record.base);
@@ -334,7 +345,7 @@ impl Members {
     /// reports.
     fn fingerprint(&self, ctx: &Context, election: &Election, writer: &mut FingerprintWriter<'_>) {
         let timeout = ctx.wait(Wait::Heartbeat);
-        let with_all_positions = writer.with_waits || ctx.config.rules != Rules::default();
+        let with_all_positions = writer.with_fine_steps || ctx.config.rules != Rules::default();
         let mut members: [Option<&Member>; 16] = [None; 16];
         for member in self.iter() {
             let new_id = (writer.rename)(member.id).0;
@@ -352,7 +363,7 @@ impl Members {
                 acknowledged,
                 ready_position,
                 last_report_at,
-                followed_at: _,
+                acknowledged_at: _,
                 newcomer_at: _,
                 introduction: _,
                 catchup,
@@ -368,7 +379,7 @@ impl Members {
                 writer.maybe_position(catchup.as_ref().map(|request| request.log_position));
             }
             match election {
-                Election::Leader(leader) if leader.is_in_service() => {
+                Election::Leader(leader) if leader.is_election_complete() => {
                     // A position up to the commit position has no effect, because it cannot advance
                     // the commit position.
                     writer.position(acknowledged.unwrap_or(Position(0)).max(ctx.log.committed()));

@@ -118,7 +118,7 @@ impl Context {
 
     fn can_snapshot_alone(&self, election: &Election) -> bool {
         let own = &self.control.follower_snapshot;
-        matches!(election, Election::Follower(it) if it.state() == ElectionState::Closed)
+        matches!(election, Election::Follower(phase) if phase.state() == ElectionState::Closed)
             && self.control.state == ModuleState::Active
             && self.control.termination.is_none()
             && self.loss.is_none()
@@ -208,7 +208,8 @@ impl Consensus {
         mut perform: impl FnMut(SnapshotCommand) -> Outcome,
     ) -> usize {
         let commands = &mut self.ctx.control.follower_snapshot.commands;
-        let done = commands.iter().take_while(|&&it| perform(it) != Outcome::BackPressured).count();
+        let done =
+            commands.iter().take_while(|&&next| perform(next) != Outcome::BackPressured).count();
         commands.drain(..done);
         done
     }

@@ -77,14 +77,14 @@ mod tests {
     }
 
     #[test]
-    fn only_pauses_above_a_third_of_the_timeout_change_it() {
+    fn the_timeout_grows_only_after_a_pause_of_more_than_a_third_of_its_length() {
         assert_eq!(timeout_after(&[], TIMEOUT), 400);
         assert_eq!(timeout_after(&[(1, 50), (2, 130)], TIMEOUT), 400);
         assert_eq!(timeout_after(&[(1, 50), (2, 200)], TIMEOUT), 600);
     }
 
     #[test]
-    fn a_timeout_grows_to_twice_its_length_unless_it_is_long() {
+    fn a_timeout_at_most_doubles_and_does_not_grow_beyond_five_seconds() {
         assert_eq!(timeout_after(&[(1, 390)], TIMEOUT), 800);
         assert_eq!(timeout_after(&[(1, 900)], TIMEOUT), 400, "long pauses do not count");
         assert_eq!(timeout_after(&[(1, 2_900)], Nanos::from_secs(3)), 5_000);

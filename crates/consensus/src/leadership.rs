@@ -45,7 +45,7 @@ pub(crate) struct Leadership {
     /// ended. But if this member follows the same term again, the process was still running. So
     /// after further refusals in that term, this member waits longer before it begins another
     /// election.
-    pub(crate) refused_term: Option<LeadershipTermId>,
+    pub(crate) unreachable_term: Option<LeadershipTermId>,
     /// The member that was named as successor in the most recent transfer of leadership.
     pub(crate) succession: Option<Succession>,
     /// When this member last accepted a leader's message, or completed an election as the leader.
@@ -62,7 +62,7 @@ impl Leadership {
             role: Role::Follower,
             commit_position: Position(0),
             closed_leader: None,
-            refused_term: None,
+            unreachable_term: None,
             succession: None,
             last_update: now,
             verified: None,

@@ -231,7 +231,7 @@ impl Consensus {
     /// This member's introduction, if a message in the queue needs it; else `None`.
     #[must_use]
     pub fn due_introduction(&self) -> Option<Introduction> {
-        self.ctx.out.has_introducing_message().then(|| self.ctx.introduction())
+        self.ctx.out.needs_introduction().then(|| self.ctx.introduction())
     }
 
     /// Why no leader can be elected, as far as this member knows. `None` if an election may still
@@ -286,9 +286,9 @@ impl Consensus {
                 break;
             }
         }
-        let is_in_service = self.election.state() == ElectionState::Closed;
+        let is_election_complete = self.election.state() == ElectionState::Closed;
         self.ctx.advance_follower_snapshot(input, &self.election);
-        self.ctx.advance_snapshot_reports(input, is_in_service);
+        self.ctx.advance_snapshot_reports(input, is_election_complete);
         if *input == Input::Tick {
             self.advance_transfer();
             self.ctx.state.sessions.expire_leaving(self.ctx.now.mono);
@@ -330,7 +330,7 @@ impl Consensus {
 
     /// Whether this member is the leader, and its election is complete.
     fn leads(&self) -> bool {
-        matches!(&self.election, Election::Leader(leader) if leader.is_in_service())
+        matches!(&self.election, Election::Leader(leader) if leader.is_election_complete())
     }
 
     fn on_ingress(&mut self, ingress: &Ingress<'_>) {
@@ -440,7 +440,8 @@ impl Consensus {
             }
             ServiceInput::CloseSession { session } => {
                 let election = &self.election;
-                let leads = matches!(election, Election::Leader(leader) if leader.is_in_service());
+                let leads =
+                    matches!(election, Election::Leader(leader) if leader.is_election_complete());
                 ctx.state.sessions.close_by_service(session, leads);
             }
             ServiceInput::ScheduleTimer { correlation_id, deadline, asked_at } => {
@@ -471,7 +472,7 @@ impl Consensus {
         let is_control_pending = ctx.control.termination.is_some() || ctx.control.request.is_some();
         if self.is_log_back_pressured
             || is_control_pending
-            || self.transfers.holds_ingress()
+            || self.transfers.blocks_ingress()
             || ctx.control.state != ModuleState::Active
         {
             return Admit::Wait;
@@ -528,7 +529,7 @@ impl Consensus {
         if !self.ctx.out.is_persisted() {
             return 0;
         }
-        if self.transfers.holds_events() {
+        if self.transfers.blocks_events() {
             // No entry waits for the log now, so back pressure must not hold back the ingress.
             self.is_log_back_pressured = false;
             return 0;

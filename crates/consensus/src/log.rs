@@ -9,7 +9,7 @@ use wire::position::Position;
 use crate::action::{ArchiveAction, Persist, ServiceAction};
 use crate::config::TimeUnit;
 use crate::context::{Context, Halt};
-use crate::control::{ModuleState, SnapshotWork, Termination, Toggle};
+use crate::control::{ModuleState, PendingSnapshot, Termination, Toggle};
 use crate::election::Election;
 use crate::id::{ClusterSessionId, LeadershipTermId, RecordingId};
 use crate::input::{Input, LogEvent};
@@ -98,8 +98,8 @@ impl Consensus {
     /// appends, so this member reads the log only from the end of the committed part on.
     pub fn read_rest(&mut self, position: Position, now: Now) {
         if self.may_read(position) {
-            self.ctx.state.services.on_rest(position);
-            self.ctx.state.sessions.on_rest(position, now.mono);
+            self.ctx.state.services.on_remaining_fragments(position);
+            self.ctx.state.sessions.on_remaining_fragments(position, now.mono);
         }
         self.handle(now, Input::Consumed(position));
     }
@@ -143,7 +143,7 @@ impl Context {
     #[inline]
     pub(crate) fn on_log_event(&mut self, position: Position, event: &LogEvent<'_>) {
         let LogEvent::SessionMessage { session, timestamp, .. } = *event else {
-            return self.on_rare_event(position, event);
+            return self.on_other_event(position, event);
         };
         self.log.on_time(timestamp);
         // A negative id marks a message that a service sent, not a client.
@@ -156,7 +156,7 @@ impl Context {
         self.consumed(position);
     }
 
-    fn on_rare_event(&mut self, position: Position, event: &LogEvent<'_>) {
+    fn on_other_event(&mut self, position: Position, event: &LogEvent<'_>) {
         match *event {
             LogEvent::SessionMessage { .. } => {}
             LogEvent::Timer { correlation_id, timestamp, .. } => {
@@ -233,7 +233,7 @@ impl Context {
     /// Begins a snapshot at `position`, where the `ClusterAction` event ends. The services write
     /// their parts first, then the module. Without services, only the module writes.
     pub(crate) fn begin_snapshot(&mut self, position: Position, term: LeadershipTermId) {
-        self.control.snapshot = Some(SnapshotWork {
+        self.control.snapshot = Some(PendingSnapshot {
             position,
             term,
             timestamp: self.log.time,
@@ -249,25 +249,25 @@ impl Context {
     pub(crate) fn on_services_snapshot(&mut self, recording_ids: &[i64]) {
         if recording_ids.contains(&-1) {
             self.end_snapshot();
-        } else if let Some(work) = &mut self.control.snapshot {
-            work.services = Some(recording_ids.iter().map(|&id| RecordingId(id)).collect());
+        } else if let Some(snapshot) = &mut self.control.snapshot {
+            snapshot.services = Some(recording_ids.iter().map(|&id| RecordingId(id)).collect());
         }
     }
 
     /// Ends the snapshot, because the module's part is recorded or has failed. The entries in
     /// recording.log are written only if the parts of the module and of all services are recorded.
     pub(crate) fn on_snapshot_taken(&mut self, recording_id: Option<RecordingId>) {
-        let Some(work) = &mut self.control.snapshot else { return };
-        if !work.is_module_writing {
+        let Some(snapshot) = &mut self.control.snapshot else { return };
+        if !snapshot.is_module_writing {
             return;
         }
-        if let (Some(module), Some(services)) = (recording_id, work.services.take()) {
-            let term_base = self.log.terms.base_of(work.term).unwrap_or(Position(0));
+        if let (Some(module), Some(services)) = (recording_id, snapshot.services.take()) {
+            let term_base = self.log.terms.base_of(snapshot.term).unwrap_or(Position(0));
             self.out.persist(Persist::Snapshot {
-                term: work.term,
+                term: snapshot.term,
                 term_base,
-                position: work.position,
-                timestamp: work.timestamp,
+                position: snapshot.position,
+                timestamp: snapshot.timestamp,
                 module,
                 services,
             });
@@ -302,16 +302,16 @@ impl Context {
 
     /// Takes the next step of a snapshot, and of a termination, if one is due.
     pub(crate) fn advance_control(&mut self) {
-        if let Some(work) = &mut self.control.snapshot
-            && work.services.is_some()
-            && !work.is_module_writing
-            && self.log.committed() >= work.position
+        if let Some(snapshot) = &mut self.control.snapshot
+            && snapshot.services.is_some()
+            && !snapshot.is_module_writing
+            && self.log.committed() >= snapshot.position
         {
-            work.is_module_writing = true;
-            let (position, term) = (work.position, work.term);
+            snapshot.is_module_writing = true;
+            let (position, term) = (snapshot.position, snapshot.term);
             self.out.archive(ArchiveAction::TakeSnapshot { position, term });
         }
-        self.control.drop_void_termination(&self.log.terms);
+        self.control.drop_obsolete_termination(&self.log.terms);
         let Some(termination) = self.control.termination else { return };
         let now = self.mono();
         // Only the leader that requested the termination waits for the other members.

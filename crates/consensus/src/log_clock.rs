@@ -36,7 +36,7 @@ pub(crate) struct LogClock {
     slowdown_start: Option<(i64, Nanos)>,
     /// How far the wall clock was ahead of the monotonic one at the last comparison, in
     /// nanoseconds.
-    distance: Option<i64>,
+    wall_offset: Option<i64>,
     is_behind_reported: bool,
     notice: Option<ClockNotice>,
 }
@@ -59,8 +59,9 @@ impl LogClock {
     /// in the log. Called at each tick. Only a leader (`leads`) reports that its wall clock is
     /// behind the log.
     pub(crate) fn compare(&mut self, now: Now, unit: TimeUnit, last: i64, leads: bool) {
-        let distance = now.epoch.0.saturating_sub(now.mono.0);
-        let step = distance.saturating_sub(self.distance.replace(distance).unwrap_or(distance));
+        let wall_offset = now.epoch.0.saturating_sub(now.mono.0);
+        let step = wall_offset
+            .saturating_sub(self.wall_offset.replace(wall_offset).unwrap_or(wall_offset));
         if step.saturating_abs() >= REPORTED_MIN {
             self.notice = Some(ClockNotice::Step(Nanos(step)));
         }

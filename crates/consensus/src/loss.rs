@@ -120,11 +120,15 @@ pub(crate) fn on_truncated(ctx: &mut Context, position: Position) {
 }
 
 /// Forgets the loss once this member has recovered (H2). `term` is that of the followed leader.
-/// `is_in_service` means that this member has caught up with the leader's log.
-pub(crate) fn end_if_recovered(ctx: &mut Context, term: LeadershipTermId, is_in_service: bool) {
+/// `is_election_complete` means that this member has caught up with the leader's log.
+pub(crate) fn end_if_recovered(
+    ctx: &mut Context,
+    term: LeadershipTermId,
+    is_election_complete: bool,
+) {
     let Some(loss) = ctx.loss else { return };
     let has_all = term > loss.term || ctx.log.recorded >= loss.acknowledged;
-    if is_in_service && has_all || !ctx.config.rules.h2_whole_before_regained {
+    if is_election_complete && has_all || !ctx.config.rules.h2_whole_before_regained {
         ctx.loss = None;
         ctx.counters.regains += 1;
         ctx.out.persist(Persist::Regained);

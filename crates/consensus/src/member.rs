@@ -29,7 +29,7 @@ pub(crate) struct Member {
     /// time when the local member becomes leader.
     pub(crate) last_report_at: Option<Nanos>,
     /// As the leader: when the member last acknowledged the log.
-    pub(crate) followed_at: Option<Nanos>,
+    pub(crate) acknowledged_at: Option<Nanos>,
     /// As the leader: when the member last sent a canvass position as a newcomer. A newcomer is a
     /// member whose cluster directory was replaced, so that its incarnation differs from the one in
     /// the membership. It counts for no quorum before the next election.
@@ -68,7 +68,7 @@ impl Members {
             acknowledged: None,
             ready_position: None,
             last_report_at: None,
-            followed_at: None,
+            acknowledged_at: None,
             newcomer_at: None,
             introduction: None,
             catchup: None,
@@ -118,7 +118,7 @@ impl Members {
             member.acknowledged = None;
             member.ready_position = None;
             member.last_report_at = Some(now);
-            member.followed_at = None;
+            member.acknowledged_at = None;
             member.newcomer_at = None;
             member.catchup = None;
             member.terminated = false;
@@ -190,7 +190,7 @@ impl Members {
     /// Whether `member` would vote for this one as a candidate with the log `own`, by its last
     /// report. A member with another member list does not.
     pub(crate) fn would_vote(&self, member: &Member, own: (LeadershipTermId, Position)) -> bool {
-        self.has_no_newer_log(member, own) && !self.has_other_list(member.id)
+        self.has_no_newer_log(member, own) && !self.has_other_member_list(member.id)
     }
 
     /// Whether the log of `member` is not newer than `own`, by its last report.
@@ -200,12 +200,12 @@ impl Members {
 
     /// Whether a member is configured with another member list than this member. False for a member
     /// that sends no introduction.
-    pub(crate) fn has_other_list(&self, id: MemberId) -> bool {
+    pub(crate) fn has_other_member_list(&self, id: MemberId) -> bool {
         let introduction = self.get(id).and_then(|member| member.introduction.as_ref());
         let listed = introduction.map(|introduction| &introduction.members);
         listed.is_some_and(|listed| {
             // `Introduction::SILENT` stands for a member that sends none. Its list is empty.
-            let is_same = listed.len() == self.len() && listed.iter().all(|&it| self.contains(it));
+            let is_same = listed.len() == self.len() && listed.iter().all(|&id| self.contains(id));
             !listed.is_empty() && !is_same
         })
     }
@@ -222,7 +222,7 @@ impl Members {
         except: Option<MemberId>,
         quorum: usize,
     ) -> bool {
-        self.all_but(except, quorum, |member| self.has_no_newer_log(member, own))
+        self.holds_for_all_except(except, quorum, |member| self.has_no_newer_log(member, own))
     }
 
     /// Whether a quorum would vote for a candidate with the log `own`.
@@ -251,7 +251,7 @@ impl Members {
         except: Option<MemberId>,
         quorum: usize,
     ) -> bool {
-        self.all_but(except, quorum, |member| member.vote == Some((term, true)))
+        self.holds_for_all_except(except, quorum, |member| member.vote == Some((term, true)))
     }
 
     /// Whether a quorum voted for this member in `term`, and no member against it.
@@ -272,7 +272,7 @@ impl Members {
     }
 
     /// Whether `holds` is true for every member except `except`, and these are a quorum.
-    fn all_but(
+    fn holds_for_all_except(
         &self,
         except: Option<MemberId>,
         quorum: usize,

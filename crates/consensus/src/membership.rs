@@ -210,7 +210,7 @@ impl Membership {
     }
 
     /// Whether both have the same members and directories.
-    fn is_same(&self, other: &Self) -> bool {
+    fn has_same_seats(&self, other: &Self) -> bool {
         self.seats == other.seats
     }
 
@@ -219,7 +219,7 @@ impl Membership {
     ///
     /// Messages and files distinguish proposals by term and proposer, so merged proposals of one
     /// term need different ids. Therefore the id is derived from the proposer of this membership.
-    fn absent_proposer(&self) -> Option<MemberId> {
+    fn placeholder_proposer(&self) -> Option<MemberId> {
         let by = self.by?;
         // If this proposal was merged before, `by` is such an id already, and stays the same.
         let ids = [by, MemberId(by.0 ^ i32::MAX)];
@@ -252,7 +252,8 @@ impl KnownMemberships {
     /// Whether these memberships include one with the members and directories of `constraint`, from
     /// the same term or a later one.
     pub(crate) fn covers(&self, constraint: &Membership) -> bool {
-        self.constraints().any(|it| it.is_same(constraint) && it.since >= constraint.since)
+        self.constraints()
+            .any(|known| known.has_same_seats(constraint) && known.since >= constraint.since)
     }
 
     /// Whether the file that stores these memberships can stay as it is when `membership` is
@@ -262,10 +263,10 @@ impl KnownMemberships {
     ///
     /// With an eighth of [`PROPOSED_MAX`] proposals or more, the result is always false, so that
     /// the file does not keep many of them.
-    pub(crate) fn has_only(&self, membership: &Membership) -> bool {
+    pub(crate) fn has_only_same_seats(&self, membership: &Membership) -> bool {
         self.settled.is_some()
             && self.proposed.len() < PROPOSED_MAX / 8
-            && self.constraints().all(|it| it.is_same(membership))
+            && self.constraints().all(|known| known.has_same_seats(membership))
     }
 
     /// Adds a proposed membership. Returns false if there are [`PROPOSED_MAX`] others already, of
@@ -294,9 +295,9 @@ impl KnownMemberships {
     fn merge_proposals(&mut self) {
         let mut merged: Vec<Membership> = Vec::new();
         for proposal in core::mem::take(&mut self.proposed).into_iter().rev() {
-            let newer = merged.iter_mut().find(|newer| newer.is_same(&proposal));
+            let newer = merged.iter_mut().find(|newer| newer.has_same_seats(&proposal));
             if let Some(newer) = newer
-                && let Some(by) = newer.absent_proposer()
+                && let Some(by) = newer.placeholder_proposer()
             {
                 newer.by = Some(by);
             } else {
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn one_replaced_member_of_three_needs_both_others() {
+    fn a_replaced_directory_does_not_count_towards_a_majority_of_three() {
         let three = membership(0, &[(0, 5), (1, 6), (2, 7)]);
         assert!(three.allows(&seats(&[(0, 5), (1, 6)])));
         assert!(three.allows(&seats(&[(0, 5), (1, 6), (2, 8)])));
@@ -352,21 +353,21 @@ mod tests {
     }
 
     #[test]
-    fn the_first_member_decides_when_others_join() {
+    fn members_that_join_a_single_member_need_its_vote() {
         let alone = membership(0, &[(0, 5)]);
         assert!(alone.allows(&seats(&[(0, 5), (1, 8)])));
         assert!(!alone.allows(&seats(&[(1, 8), (2, 9)])));
     }
 
     #[test]
-    fn the_other_of_two_members_decides_once_the_replaced_one_votes() {
+    fn two_members_with_one_replaced_directory_need_both_votes() {
         let two = membership(0, &[(0, 5), (1, 6)]);
         assert!(two.allows(&seats(&[(0, 5), (1, 8)])));
         assert!(!two.allows(&seats(&[(0, 5)])), "member 1 may have committed more");
     }
 
     #[test]
-    fn half_of_four_members_does_not_decide() {
+    fn two_of_four_members_are_enough_only_if_both_others_vote_with_new_directories() {
         let four = membership(0, &[(0, 5), (1, 6), (2, 7), (3, 8)]);
         assert!(!four.allows(&seats(&[(0, 5), (1, 6)])));
         assert!(!four.allows(&seats(&[(0, 5), (1, 6), (2, 9)])), "member 3 has not voted");
@@ -392,11 +393,11 @@ mod tests {
     }
 
     fn since(known: &KnownMemberships) -> Vec<i64> {
-        known.constraints().map(|it| it.since.0).collect()
+        known.constraints().map(|known| known.since.0).collect()
     }
 
     #[test]
-    fn a_proposal_binds_until_a_later_term_is_settled() {
+    fn a_proposal_stays_in_force_until_a_later_term_is_settled() {
         let (old, new) = (membership(0, &[(0, 5)]), membership(4, &[(0, 5), (1, 6)]));
         let mut known = KnownMemberships { settled: Some(old.clone()), proposed: vec![] };
         let again = membership(3, &[(0, 5)]);

@@ -58,12 +58,12 @@ fn drain_counted(
     perform: &mut AppendFn<'_>,
     count: &mut usize,
 ) -> Result<(), BackPressure> {
-    if leader.is_event_due(ctx) {
+    if leader.is_term_event_due(ctx) {
         append_term(leader, ctx, perform)?;
         *count += 1;
         leader.complete(ctx);
     }
-    if !leader.is_in_service() {
+    if !leader.is_election_complete() {
         return Ok(());
     }
     if let Some(request) = ctx.control.request {
@@ -164,7 +164,7 @@ fn append_sessions(
     for _ in 0..PER_CYCLE_MAX {
         let timestamp = ctx.log_time();
         let leadership_term_id = ctx.leadership.term;
-        let Some((session, details)) = ctx.state.sessions.to_append() else { return Ok(()) };
+        let Some((session, details)) = ctx.state.sessions.next_to_append() else { return Ok(()) };
         let details = details.clone();
         let action = match details.stage {
             Stage::Closing(reason) => LogAction::SessionClose {
@@ -220,7 +220,7 @@ fn append_service_messages(
     let leadership_term_id = ctx.leadership.term;
     for pending in &mut ctx.state.services.pending {
         for _ in 0..PER_CYCLE_MAX {
-            let Some(next) = pending.to_append() else { break };
+            let Some(next) = pending.next_to_append() else { break };
             let action = LogAction::ServiceMessage {
                 leadership_term_id,
                 session: next.id,

@@ -75,7 +75,7 @@ impl Consensus {
         let role = match (&self.election, &ctx.electorate.membership, ctx.leadership.leader) {
             _ if ctx.halt.is_some() || ctx.votes.promised() > term => ReadRole::Neither,
             (Election::Leader(leader), Some(membership), _)
-                if leader.is_in_service() && ctx.log.committed() > leader.base =>
+                if leader.is_election_complete() && ctx.log.committed() > leader.base =>
             {
                 ReadRole::Leader {
                     membership,

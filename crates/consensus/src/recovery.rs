@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_complete_set_is_taken_and_incomplete_ones_are_not() {
+    fn the_newest_complete_snapshot_is_chosen_and_incomplete_ones_are_ignored() {
         // Only the set at 64 has the parts of the module (-1) and of both services.
         let entries = [
             entry(1, 0, 64, 1),

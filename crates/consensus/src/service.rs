@@ -154,8 +154,8 @@ impl Services {
             }
             if !expected.is_abandoned {
                 self.is_joined |= expected.barrier == Barrier::Join;
-                let relevant = heads.iter().map(|ack| ack.relevant_id).collect();
-                return Ok(Some((expected.barrier, expected.position, relevant)));
+                let relevant_ids = heads.iter().map(|ack| ack.relevant_id).collect();
+                return Ok(Some((expected.barrier, expected.position, relevant_ids)));
             }
         }
         Ok(None)
@@ -177,7 +177,7 @@ impl Services {
     /// Called when only the last fragments of a message, which ends at `position`, were read in the
     /// log. This member had appended the message as the leader: see
     /// [`crate::Consensus::read_rest`].
-    pub(crate) fn on_rest(&mut self, position: Position) {
+    pub(crate) fn on_remaining_fragments(&mut self, position: Position) {
         for pending in &mut self.pending {
             if let Some((_, id)) = pending.first_uncommitted.take_if(|(end, _)| *end == position) {
                 pending.on_log_message(id);
@@ -238,12 +238,12 @@ impl PendingMessages {
     }
 
     /// The first message that is not yet in the log.
-    pub(crate) fn to_append(&self) -> Option<&Pending> {
+    pub(crate) fn next_to_append(&self) -> Option<&Pending> {
         let index = self.queue.partition_point(|pending| pending.appended.is_some());
         self.queue.get(index)
     }
 
-    /// Called when this member has appended the message that [`Self::to_append`] returned. The
+    /// Called when this member has appended the message that [`Self::next_to_append`] returned. The
     /// message ends at `position`.
     pub(crate) fn appended(&mut self, position: Position) {
         let index = self.queue.partition_point(|pending| pending.appended.is_some());
@@ -364,9 +364,9 @@ mod tests {
         let pending = services.pending_of(ServiceId(1)).unwrap();
         pending.offer(b"a").unwrap();
         pending.offer(b"b").unwrap();
-        assert_eq!(pending.to_append(), None);
+        assert_eq!(pending.next_to_append(), None);
         pending.offer(b"c").unwrap();
-        assert_eq!(pending.to_append().unwrap().id, ClusterSessionId(base + 3));
+        assert_eq!(pending.next_to_append().unwrap().id, ClusterSessionId(base + 3));
     }
 
     #[test]
@@ -379,12 +379,12 @@ mod tests {
         pending.appended(Position(96));
         pending.on_commit(Position(64));
         pending.roll_back();
-        assert_eq!(&*pending.to_append().unwrap().payload, b"b");
+        assert_eq!(&*pending.next_to_append().unwrap().payload, b"b");
         assert_eq!(pending.log_id, i64::MIN + 1);
     }
 
     #[test]
-    fn a_message_whose_rest_is_committed_by_the_next_leader_is_not_appended_again() {
+    fn a_message_whose_last_fragments_the_next_leader_commits_is_not_appended_again() {
         let mut services = two_services();
         for (service, end) in [(0, 4_000), (1, 8_000)] {
             let pending = services.pending_of(ServiceId(service)).unwrap();
@@ -393,8 +393,8 @@ mod tests {
             pending.on_commit(Position(2_000));
             pending.roll_back();
         }
-        services.on_rest(Position(4_000));
-        assert_eq!(services.pending[0].to_append(), None);
-        assert_eq!(&*services.pending[1].to_append().unwrap().payload, b"long");
+        services.on_remaining_fragments(Position(4_000));
+        assert_eq!(services.pending[0].next_to_append(), None);
+        assert_eq!(&*services.pending[1].next_to_append().unwrap().payload, b"long");
     }
 }

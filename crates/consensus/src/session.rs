@@ -76,7 +76,7 @@ impl ClusterInfo<'_> {
 
 /// The `detail` field of the OK event for a new session is this text, followed by the maximum
 /// message length. Leaders of Aeron leave the detail empty, and clients of Aeron do not read it.
-const LONGEST_MESSAGE: &str = "longest-message=";
+const MESSAGE_LIMIT_PREFIX: &str = "longest-message=";
 /// Maximum number of actions that wait for one client. If there are more, the client is
 /// disconnected.
 const CLIENT_QUEUE_MAX: usize = 32;
@@ -191,7 +191,7 @@ impl Sessions {
     }
 
     /// Sends one event to a client that does not get a session, and disconnects it.
-    fn answer_once(&mut self, request: &Connect<'_>, answer: ClientAction, now: Nanos) {
+    fn answer_and_disconnect(&mut self, request: &Connect<'_>, answer: ClientAction, now: Nanos) {
         if self.leaving.len() >= LEAVING_MAX {
             return;
         }
@@ -208,7 +208,7 @@ impl Sessions {
     pub(crate) fn redirect(&mut self, request: &Connect<'_>, info: ClusterInfo<'_>, now: Nanos) {
         let detail = info.ingress_endpoints;
         let answer = info.event(request.correlation_id, EventCode::Redirect, detail);
-        self.answer_once(request, answer, now);
+        self.answer_and_disconnect(request, answer, now);
     }
 
     /// As the leader: accepts a new client and returns its session id, or refuses the client and
@@ -237,7 +237,7 @@ impl Sessions {
         };
         if let Some(text) = refusal {
             let answer = info.event(request.correlation_id, EventCode::Error, &text);
-            self.answer_once(request, answer, now);
+            self.answer_and_disconnect(request, answer, now);
             return None;
         }
         let session = Session {
@@ -399,7 +399,7 @@ impl Sessions {
     }
 
     /// The first session whose open or close event is to be appended.
-    pub(crate) fn to_append(&self) -> Option<(ClusterSessionId, &Session)> {
+    pub(crate) fn next_to_append(&self) -> Option<(ClusterSessionId, &Session)> {
         let is_waiting =
             |session: &Session| matches!(session.stage, Stage::Authenticated | Stage::Closing(_));
         self.sessions
@@ -408,7 +408,7 @@ impl Sessions {
             .map(|(&id, session)| (id, session))
     }
 
-    /// The leader appended the event for the session that [`Self::to_append`] returned.
+    /// The leader appended the event for the session that [`Self::next_to_append`] returned.
     pub(crate) fn appended(
         &mut self,
         id: ClusterSessionId,
@@ -425,7 +425,9 @@ impl Sessions {
                 session.is_ok_sent = true;
                 let correlation_id = session.correlation_id;
                 self.uncommitted_ids.push_back((position, id.0 + 1));
-                let limit = self.longest_message.map(|it| alloc::format!("{LONGEST_MESSAGE}{it}"));
+                let limit = self
+                    .longest_message
+                    .map(|bytes| alloc::format!("{MESSAGE_LIMIT_PREFIX}{bytes}"));
                 self.push(
                     id,
                     info.event(correlation_id, EventCode::Ok, &limit.unwrap_or_default()),
@@ -459,7 +461,7 @@ impl Sessions {
     /// [`crate::Consensus::read_rest`]. The member had appended the message as the leader, and lost
     /// its leadership when only the beginning was committed. A leader does not read what it
     /// appends, so the member resumed reading in the middle of the message.
-    pub(crate) fn on_rest(&mut self, position: Position, now: Nanos) {
+    pub(crate) fn on_remaining_fragments(&mut self, position: Position, now: Nanos) {
         if let Some((id, session)) =
             self.first_uncommitted.take_if(|(_, session)| session.opened == position)
         {

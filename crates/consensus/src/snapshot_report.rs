@@ -116,17 +116,17 @@ struct Tally {
 impl SnapshotReports {
     /// Updates the state of this member's snapshot.
     ///
-    /// `work` is the snapshot under way, if there is one: its position, and the recordings of the
-    /// services' parts once all are complete. `count` is the number of snapshots that this member
-    /// has recorded since its start. `is_durable` means that all records that this member has asked
-    /// to persist, such as the snapshot's entries in the recording log, are on disk.
+    /// `pending` is the snapshot under way, if there is one: its position, and the recordings of
+    /// the services' parts once all are complete. `count` is the number of snapshots that this
+    /// member has recorded since its start. `is_durable` means that all records that this member
+    /// has asked to persist, such as the snapshot's entries in the recording log, are on disk.
     fn update_own(
         &mut self,
-        work: Option<(Position, &[RecordingId])>,
+        pending: Option<(Position, &[RecordingId])>,
         count: u64,
         is_durable: bool,
     ) {
-        if let Some((position, services)) = work {
+        if let Some((position, services)) = pending {
             if self.own.as_ref().is_none_or(|own| own.position != position) {
                 self.own = Some(OwnSnapshot {
                     position,
@@ -213,7 +213,8 @@ impl SnapshotReports {
         let (mut recorded, mut waiting, mut missing) = (0, 0, Vec::new());
         for (id, is_active) in members {
             let reported = tally.reports.iter().find(|(from, _)| *from == id);
-            let state = if id == own_id { Some(own.state) } else { reported.map(|it| it.1) };
+            let state =
+                if id == own_id { Some(own.state) } else { reported.map(|report| report.1) };
             let is_late = tally.began + FIRST_REPORT_TIMEOUT <= now;
             match state {
                 Some(SnapshotState::Recorded) => recorded += 1,
@@ -241,16 +242,21 @@ impl SnapshotReports {
 
 impl Context {
     /// As a follower: reports this member's snapshot to the leader. As the leader: decides whether
-    /// the snapshot counts as taken. Does neither during an election, when `is_in_service` is
-    /// false.
-    pub(crate) fn advance_snapshot_reports(&mut self, input: &Input<'_>, is_in_service: bool) {
+    /// the snapshot counts as taken. Does neither during an election, when `is_election_complete`
+    /// is false.
+    pub(crate) fn advance_snapshot_reports(
+        &mut self,
+        input: &Input<'_>,
+        is_election_complete: bool,
+    ) {
         let (now, interval) = (self.mono(), self.wait(Wait::HeartbeatInterval));
-        let work = self.control.snapshot.as_ref();
-        let work = work.map(|work| (work.position, work.services.as_deref().unwrap_or_default()));
+        let pending = self.control.snapshot.as_ref();
+        let pending = pending
+            .map(|pending| (pending.position, pending.services.as_deref().unwrap_or_default()));
         let (count, is_durable) = (self.counters.snapshots, self.out.is_persisted());
         let reports = &mut self.control.reports;
-        reports.update_own(work, count, is_durable);
-        if !is_in_service {
+        reports.update_own(pending, count, is_durable);
+        if !is_election_complete {
             reports.tally = None;
             return;
         }
@@ -267,7 +273,8 @@ impl Context {
             let timeout = self.wait(Wait::Heartbeat).max(FIRST_REPORT_TIMEOUT);
             let is_active =
                 |reported_at: Option<Nanos>| reported_at.is_some_and(|at| at + timeout > now);
-            let members = self.members.iter().map(|it| (it.id, is_active(it.last_report_at)));
+            let members =
+                self.members.iter().map(|member| (member.id, is_active(member.last_report_at)));
             self.control.reports.decide(id, members, quorum, now);
             return;
         }
@@ -320,7 +327,7 @@ mod tests {
     }
 
     /// The reports on a leader that has begun a snapshot. The cluster has three members.
-    fn begun() -> SnapshotReports {
+    fn leader_reports() -> SnapshotReports {
         let mut reports = SnapshotReports::default();
         reports.update_own(Some((AT, &[RecordingId(7)])), 4, true);
         decide(&mut reports, [true; 3], 0);
@@ -340,7 +347,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_taken_once_a_quorum_has_recorded_it_and_the_result_names_the_others() {
-        let mut reports = begun();
+        let mut reports = leader_reports();
         reports.on_report(MemberId(1), AT, SnapshotState::UnderWay);
         reports.on_report(MemberId(2), AT, SnapshotState::Failed);
         reports.update_own(None, 5, true);
@@ -353,7 +360,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_that_only_the_leader_has_fails() {
-        let mut reports = begun();
+        let mut reports = leader_reports();
         reports.update_own(None, 5, true);
         reports.on_report(MemberId(1), AT, SnapshotState::Failed);
         decide(&mut reports, [true, true, false], 10);
@@ -362,7 +369,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_counts_even_if_the_leader_lacks_it() {
-        let mut reports = begun();
+        let mut reports = leader_reports();
         reports.update_own(None, 4, true);
         assert_eq!(reports.discarded, [RecordingId(7)], "the module's part failed");
         reports.on_report(MemberId(1), AT, SnapshotState::Recorded);
@@ -373,7 +380,7 @@ mod tests {
 
     #[test]
     fn members_that_never_reported_count_as_recorded_and_the_others_are_waited_for() {
-        let mut reports = begun();
+        let mut reports = leader_reports();
         reports.update_own(None, 5, true);
         // A report about an earlier snapshot: it shows that member 1 sends such reports.
         reports.on_report(MemberId(1), Position(64), SnapshotState::Recorded);
@@ -387,7 +394,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_reported_as_recorded_only_once_its_record_is_durable() {
-        let mut reports = begun();
+        let mut reports = leader_reports();
         reports.update_own(None, 5, false);
         let to = (MemberId(1), LeadershipTermId(3));
         let due = |reports: &mut SnapshotReports, millis| {
@@ -397,7 +404,7 @@ mod tests {
         reports.update_own(None, 5, true);
         assert_eq!(due(&mut reports, 2), Some((AT, SnapshotState::Recorded)));
         assert_eq!(due(&mut reports, 3), None);
-        let repeats = (1..60).filter(|it| due(&mut reports, it * 200 + 2).is_some()).count();
+        let repeats = (1..60).filter(|n| due(&mut reports, n * 200 + 2).is_some()).count();
         assert_eq!(repeats, REPEATS as usize - 1);
         let next =
             reports.take_due_report((MemberId(2), LeadershipTermId(4)), after(200), after(99_999));

@@ -108,12 +108,12 @@ impl Transfers {
 
     /// Whether the leader has stopped reading the ingress.
     #[inline]
-    pub(crate) fn holds_ingress(&self) -> bool {
+    pub(crate) fn blocks_ingress(&self) -> bool {
         matches!(self.step(), Some(Step::Drain(_)))
     }
 
     /// Whether the leader has stopped appending session events, timer events and service messages.
-    pub(crate) fn holds_events(&self) -> bool {
+    pub(crate) fn blocks_events(&self) -> bool {
         matches!(self.step(), Some(Step::Pause(_) | Step::Drain(_)))
     }
 
@@ -142,7 +142,8 @@ impl Transfers {
         ctx: &Context,
         attempt: &Attempt,
     ) -> Result<Option<MemberId>, TransferError> {
-        let is_candidate = |id: &MemberId| attempt.requested.is_none_or(|it| it == *id);
+        let is_candidate =
+            |id: &MemberId| attempt.requested.is_none_or(|requested| requested == *id);
         let candidates = || ctx.members.others().filter(is_candidate);
         let is_late = attempt.deadline <= ctx.mono();
         if ctx.control.state == ModuleState::Snapshot || ctx.control.request.is_some() {
@@ -152,13 +153,13 @@ impl Transfers {
             return Err(TransferError::NoAnswer);
         }
         let is_closing = self.closing.is_some();
-        if is_closing && !self.survey.may_others_serve(ctx) {
+        if is_closing && !self.survey.may_others_form_quorum(ctx) {
             return Err(TransferError::NoQuorum);
         }
         // Unless this leader closes, it votes for its successor and follows the successor, and so
         // counts towards the quorum itself.
         let needed = ctx.config.quorum() - usize::from(!is_closing);
-        let has_quorum = self.survey.serving_count(ctx) >= needed;
+        let has_quorum = self.survey.caught_up_count(ctx) >= needed;
         match candidates().find(|&id| has_quorum && self.survey.is_ready(ctx, id)) {
             None if is_late => Err(TransferError::Behind),
             successor => Ok(successor),
@@ -205,8 +206,9 @@ impl Transfers {
     fn query_members(&mut self, ctx: &Context) {
         // After a hand-over, reports from the old term must not count.
         let after_hand_over = self.last_hand_over.and_then(|(term, _)| term.next());
-        let term = after_hand_over.map_or(ctx.leadership.term, |it| it.max(ctx.leadership.term));
-        let query = if self.holds_ingress() {
+        let term =
+            after_hand_over.map_or(ctx.leadership.term, |next| next.max(ctx.leadership.term));
+        let query = if self.blocks_ingress() {
             self.survey.query_log_end(ctx, term)
         } else {
             self.survey.query_recent_commit(ctx, term)
@@ -276,7 +278,7 @@ impl Consensus {
         if !self.transfers.is_active() {
             return Nanos::MAX;
         }
-        self.ctx.mono() + if self.transfers.holds_events() { SHORT_INTERVAL } else { INTERVAL }
+        self.ctx.mono() + if self.transfers.blocks_events() { SHORT_INTERVAL } else { INTERVAL }
     }
 
     /// Whether the agent has to call [`Self::set_service_position`] in this duty cycle.
@@ -437,12 +439,12 @@ impl Consensus {
     /// The result of the election after the hand-over; `None` until this member has completed that
     /// election.
     fn election_result(&self, attempt: &Attempt) -> Option<Result<MemberId, TransferError>> {
-        let is_in_service = self.election.state() == ElectionState::Closed;
-        let Some(leader) = self.ctx.leadership.leader.filter(|_| is_in_service) else {
+        let is_election_complete = self.election.state() == ElectionState::Closed;
+        let Some(leader) = self.ctx.leadership.leader.filter(|_| is_election_complete) else {
             let is_late = attempt.step_began + ELECTION_TIMEOUT <= self.ctx.mono();
             return is_late.then_some(Err(TransferError::NoNewLeader));
         };
-        let is_wanted = leader != self.ctx.id() && attempt.requested.is_none_or(|it| it == leader);
+        let is_wanted = leader != self.ctx.id() && attempt.requested.is_none_or(|id| id == leader);
         Some(if is_wanted { Ok(leader) } else { Err(TransferError::OtherLeader) })
     }
 }

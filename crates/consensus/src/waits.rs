@@ -15,13 +15,13 @@ const FAILURES_MAX: u32 = 5;
 const BACKOFF_MAX: Nanos = Nanos::from_secs(10);
 
 /// After this many failed copies of a leader's log, the pause doubles with each further failure.
-const QUICK_COPIES: u32 = 3;
+const FAILURES_BEFORE_BACKOFF: u32 = 3;
 /// The pause between copies does not grow beyond this. A longer configured interval stays as it is.
 const COPY_PAUSE_MAX: Nanos = Nanos::from_secs(1);
 
 /// A follower's position is compared with where the log ended at least this long ago.
 const PACE_LAG: Nanos = Nanos::from_millis(50);
-/// A follower that is further behind than this does not keep pace. The limit is this high because a
+/// A follower that is further behind than this does not keep up. The limit is this high because a
 /// sync on a slow disk can take that long.
 const PACE_LAG_MAX: Nanos = Nanos::from_millis(500);
 
@@ -54,16 +54,16 @@ pub(crate) enum Wait {
     HeartbeatInterval,
     /// If the leader has sent no heartbeat for this long, a canvass position from it means that it
     /// no longer leads.
-    LeaderInDoubt,
+    CanvassingLeader,
     /// If the leader's host refuses messages to the leader (ICMP port unreachable), the leader
     /// counts as dead once it has been silent for this long. The wait is needed because its last
     /// messages may arrive a little later than the refusal.
-    RefusedLeader,
-    /// Replaces [`Wait::RefusedLeader`] if refused messages have already made this member begin an
-    /// election in the leader's term, and the leader turned out to be still running. A firewall can
-    /// refuse messages to a running leader. So this wait is longer than the heartbeat interval and
-    /// than recent pauses between heartbeats.
-    RefusedRunningLeader,
+    UnreachableLeader,
+    /// Replaces [`Wait::UnreachableLeader`] if refused messages have already made this member begin
+    /// an election in the leader's term, and the leader turned out to be still running. A firewall
+    /// can refuse messages to a running leader. So this wait is longer than the heartbeat interval
+    /// and than recent pauses between heartbeats.
+    UnreachableRunningLeader,
     /// Time between requests for a catch-up, until the replay arrives. Leaders with an earlier
     /// version of Coracle start the replay again at each request, so it must have time to arrive.
     CatchupRequest,
@@ -112,11 +112,11 @@ impl Waits {
             Wait::Heartbeat => self.with_backoff(self.pauses.heartbeat_timeout()),
             Wait::HeartbeatInterval => timeouts.leader_heartbeat_interval,
             Wait::CatchupRequest => Nanos(self.length(Wait::Heartbeat).0 / 2),
-            Wait::LeaderInDoubt => times(timeouts.leader_heartbeat_interval, 2),
-            Wait::RefusedLeader => {
-                Nanos::from_millis(20).min(self.length(Wait::RefusedRunningLeader))
+            Wait::CanvassingLeader => times(timeouts.leader_heartbeat_interval, 2),
+            Wait::UnreachableLeader => {
+                Nanos::from_millis(20).min(self.length(Wait::UnreachableRunningLeader))
             }
-            Wait::RefusedRunningLeader => {
+            Wait::UnreachableRunningLeader => {
                 let regular = times(timeouts.leader_heartbeat_interval, 3).0 / 2;
                 let busy = times(self.pauses.longest(), 5).0 / 4;
                 Nanos(regular.max(busy)).min(self.length(Wait::Heartbeat))
@@ -181,7 +181,7 @@ pub(crate) struct FailedCopies {
 impl FailedCopies {
     /// Adds a failure to the earlier ones. Failures in another term do not count.
     pub(crate) fn add(earlier: Option<Self>, term: LeadershipTermId, now: Nanos) -> Self {
-        let count = earlier.filter(|it| it.term == term).map_or(0, |it| it.count);
+        let count = earlier.filter(|old| old.term == term).map_or(0, |old| old.count);
         Self { term, count: count.saturating_add(1), last: now }
     }
 
@@ -189,7 +189,7 @@ impl FailedCopies {
     /// [`Wait::CopyRetry`].
     pub(crate) fn is_retry_due(&self, term: LeadershipTermId, pause: Nanos, now: Nanos) -> bool {
         let failures = if term == self.term { self.count } else { 0 };
-        let doublings = failures.saturating_sub(QUICK_COPIES).min(10);
+        let doublings = failures.saturating_sub(FAILURES_BEFORE_BACKOFF).min(10);
         let longer = pause.0.saturating_mul(1 << doublings);
         self.last + Nanos(longer.min(pause.max(COPY_PAUSE_MAX).0)) <= now
     }
@@ -207,7 +207,7 @@ impl Pace {
     /// Whether a follower at `position` has reached what was the `end` of the log between
     /// [`PACE_LAG`] and [`PACE_LAG_MAX`] ago. Call this often: it is true at most once in
     /// [`PACE_LAG`].
-    pub(crate) fn is_kept(&mut self, position: Position, end: Position, now: Nanos) -> bool {
+    pub(crate) fn has_kept_up(&mut self, position: Position, end: Position, now: Nanos) -> bool {
         let (marked_end, marked_at) = *self.mark.get_or_insert((end, now));
         let is_recent = now <= marked_at + PACE_LAG_MAX;
         if now < marked_at + PACE_LAG || (position < marked_end && is_recent) {
@@ -236,17 +236,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_follower_keeps_pace_if_it_has_what_the_log_had_50_to_500_ms_ago() {
+    fn a_follower_keeps_up_if_it_reaches_where_the_log_ended_50_to_500_ms_ago() {
         let mut pace = Pace::default();
-        let mut is_kept = |position, end, ms| {
-            pace.is_kept(Position(position), Position(end), Nanos::from_millis(ms))
+        let mut has_kept_up = |position, end, ms| {
+            pace.has_kept_up(Position(position), Position(end), Nanos::from_millis(ms))
         };
-        assert!(!is_kept(0, 100, 0));
-        assert!(!is_kept(100, 150, 49), "too early");
-        assert!(is_kept(100, 200, 50));
-        assert!(!is_kept(199, 250, 100), "behind");
-        assert!(is_kept(200, 300, 550), "a slow disk");
-        assert!(!is_kept(300, 900, 1_051), "the earlier end is too old");
+        assert!(!has_kept_up(0, 100, 0));
+        assert!(!has_kept_up(100, 150, 49), "too early");
+        assert!(has_kept_up(100, 200, 50));
+        assert!(!has_kept_up(199, 250, 100), "behind");
+        assert!(has_kept_up(200, 300, 550), "a slow disk");
+        assert!(!has_kept_up(300, 900, 1_051), "the earlier end is too old");
     }
 
     #[test]

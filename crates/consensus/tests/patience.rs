@@ -86,7 +86,7 @@ fn a_leader_that_canvasses_is_left_before_the_heartbeat_timeout() {
     assert_eq!(bench.core.election_state(), ElectionState::Init);
 }
 
-/// A follower in service. Member 1 leads it in term 1, and has just sent a message.
+/// A follower after its election. Member 1 leads it in term 1, and has just sent a message.
 fn follower() -> Bench {
     let table = [(0, 0), (1, 64)];
     let mut bench = Bench::of_three(&table, 64, -1);

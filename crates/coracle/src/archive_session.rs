@@ -13,11 +13,11 @@ use runtime::{Nanos, Work};
 use wire::position::{Position, SessionId, StreamId};
 use wire::uri::{ChannelUri, UriError, key};
 
-use crate::client_thread::Duty;
+use crate::client_thread::ExtraWork;
 use crate::{Client, ClientStartError, Wait};
 
 /// How long to sleep between two passes in which the awaited event has not happened.
-const INTERVAL: Nanos = Nanos::from_micros(50);
+const POLL_INTERVAL: Nanos = Nanos::from_micros(50);
 
 /// Why an archive could not be reached, or has not carried out a request.
 #[derive(Debug, thiserror::Error)]
@@ -123,15 +123,15 @@ impl ArchiveSession {
         credentials: Box<dyn Credentials>,
         aeron: client::Config,
     ) -> Result<Self, ArchiveSessionError> {
-        let (client, opened) = Client::connect_with(aeron, |_| {
-            let opened = Arc::new(OnceLock::<Arc<Mutex<ArchiveClient>>>::new());
-            let session = Arc::clone(&opened);
+        let (client, session_slot) = Client::connect_with(aeron, |_| {
+            let session_slot = Arc::new(OnceLock::<Arc<Mutex<ArchiveClient>>>::new());
+            let session = Arc::clone(&session_slot);
             // The client's thread does this in each pass, to keep the session alive once it is
             // open. An error needs no handling here, because all requests fail after it.
-            let duty: Duty = Box::new(move |now| {
+            let extra_work: ExtraWork = Box::new(move |now| {
                 session.get().map_or(Work::NONE, |it| lock(it).poll(now).unwrap_or(Work::NONE))
             });
-            (duty, opened)
+            (extra_work, session_slot)
         })?;
         let (now, message_timeout) = (os::clock::now(), config.message_timeout);
         let mut connecting = ArchiveClient::connect(config, credentials, &client, now)?;
@@ -139,10 +139,10 @@ impl ArchiveSession {
         let archive = loop {
             match connecting.poll(os::clock::now())? {
                 Some(archive) => break Arc::new(Mutex::new(archive)),
-                None => os::thread::sleep(INTERVAL),
+                None => os::thread::sleep(POLL_INTERVAL),
             }
         };
-        let _ = opened.set(Arc::clone(&archive));
+        let _ = session_slot.set(Arc::clone(&archive));
         Ok(Self { archive, message_timeout, client })
     }
 
@@ -169,7 +169,7 @@ impl ArchiveSession {
             if let Some(answer) = self.step().take(request) {
                 return Ok(answer?);
             }
-            os::thread::sleep(INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -190,9 +190,9 @@ impl ArchiveSession {
         channel: &str,
         stream_id: StreamId,
     ) -> Result<ExclusivePublication, ArchiveSessionError> {
-        let uri = parse(channel)?;
+        let uri = parse_channel(channel)?;
         let publication = self.client.add_exclusive_publication(channel, stream_id).wait()?;
-        let recorded = with_session(uri, publication.session_id());
+        let recorded = with_session_id(uri, publication.session_id());
         self.start_recording(&recorded, stream_id, SourceLocation::Local, false)?;
         Ok(publication)
     }
@@ -208,9 +208,9 @@ impl ArchiveSession {
         channel: &str,
         stream_id: StreamId,
     ) -> Result<Publication, ArchiveSessionError> {
-        let uri = parse(channel)?;
+        let uri = parse_channel(channel)?;
         let publication = self.client.add_publication(channel, stream_id).wait()?;
-        let recorded = with_session(uri, publication.session_id());
+        let recorded = with_session_id(uri, publication.session_id());
         self.start_recording(&recorded, stream_id, SourceLocation::Local, false)?;
         Ok(publication)
     }
@@ -227,7 +227,7 @@ impl ArchiveSession {
         stream_id: StreamId,
         session_id: SessionId,
     ) -> Result<bool, ArchiveSessionError> {
-        self.stop_recording(&with_session(parse(channel)?, session_id), stream_id)
+        self.stop_recording(&with_session_id(parse_channel(channel)?, session_id), stream_id)
     }
 
     /// Starts to record a channel and stream. Returns the id of the archive's subscription: see
@@ -329,7 +329,7 @@ impl ArchiveSession {
         stream_id: StreamId,
         parameters: &ReplayParameters,
     ) -> Result<Subscription, ArchiveSessionError> {
-        let uri = parse(channel)?;
+        let uri = parse_channel(channel)?;
         if ResponseReplay::is_needed_for(&uri) {
             let subscription = self.client.add_subscription(channel, stream_id).wait()?;
             return self.replay_to_response_channel(recording_id, subscription, parameters);
@@ -342,7 +342,7 @@ impl ArchiveSession {
             return Ok(subscription);
         }
         let replay = self.start_replay(recording_id, channel, stream_id, parameters)?;
-        let channel = with_session(uri, replay.session_id());
+        let channel = with_session_id(uri, replay.session_id());
         let subscription = self.client.add_subscription(&channel, stream_id).wait();
         if subscription.is_err() {
             let _ = self.stop_replay(replay);
@@ -360,7 +360,7 @@ impl ArchiveSession {
             ResponseReplay::new(&mut lock(&self.archive), recording_id, &subscription, parameters);
         // This loop ends: after the message timeout, a poll returns an error.
         while request.poll(&mut self.step())?.is_none() {
-            os::thread::sleep(INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
         }
         // `request` must not be dropped before the subscription has an image: the drivers need its
         // publication to connect the replay.
@@ -387,7 +387,7 @@ impl ArchiveSession {
             if os::clock::now().mono >= deadline {
                 return Err(RequestError::Timeout { request, waited, was_sent: true });
             }
-            os::thread::sleep(INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -467,7 +467,7 @@ impl ArchiveSession {
                 let _ = self.request(|it| it.stop_replication(id));
                 return Err(ArchiveSessionError::ReplicationTimeout { id, waited });
             }
-            os::thread::sleep(INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -481,7 +481,7 @@ impl ArchiveSession {
             if signal.is_some() || os::clock::now().mono >= deadline {
                 return signal;
             }
-            os::thread::sleep(INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -533,11 +533,11 @@ fn replication_result(
     None
 }
 
-fn with_session(channel: ChannelUri, session_id: SessionId) -> String {
+fn with_session_id(channel: ChannelUri, session_id: SessionId) -> String {
     channel.with(key::SESSION_ID, session_id.0).to_string()
 }
 
-fn parse(channel: &str) -> Result<ChannelUri, ArchiveSessionError> {
+fn parse_channel(channel: &str) -> Result<ChannelUri, ArchiveSessionError> {
     ChannelUri::parse(channel)
         .map_err(|cause| ArchiveSessionError::Channel { channel: channel.to_string(), cause })
 }

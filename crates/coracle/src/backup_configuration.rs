@@ -68,10 +68,11 @@ impl BackupConfiguration {
         if given.last(ENDPOINTS).is_none() {
             return Err(missing("--members", ENDPOINTS));
         }
-        let mut merged = MergedOptions::new(given, None, keys_of(flags), |key| match key {
-            "hosts" | "member_id" => "--host".to_string(),
-            _ => format!("--{}", key.replace('_', "-")),
-        })?;
+        let mut merged =
+            MergedOptions::new(given, None, node_options_of(flags), |key| match key {
+                "hosts" | "member_id" => "--host".to_string(),
+                _ => format!("--{}", key.replace('_', "-")),
+            })?;
         if flags.host.is_none() && flags.base_port.is_some() {
             return Err(OptionsError::Invalid("--base-port needs --host".to_string()));
         } else if flags.host.is_none() {
@@ -79,8 +80,8 @@ impl BackupConfiguration {
         } else if flags.directory.is_none() {
             return Err(OptionsError::Invalid("--host needs --directory".to_string()));
         }
-        let mut checked = cluster_backup::Config::default();
-        merged.apply(|name, text| checked.set(name, text))?;
+        let mut scratch = cluster_backup::Config::default();
+        merged.apply(|name, text| scratch.set(name, text))?;
         // Drops the options that only members have. Some, such as the appointed leader, could be
         // invalid for a member list that contains only the backup.
         merged.options.properties.retain(|(name, _)| merged.given.has(name));
@@ -128,7 +129,7 @@ fn missing(flag: &str, property: &str) -> OptionsError {
 }
 
 /// A backup has the same directories and endpoints as a node that is the only member of a cluster.
-fn keys_of(flags: &BackupFlags) -> NodeOptions {
+fn node_options_of(flags: &BackupFlags) -> NodeOptions {
     NodeOptions {
         directory: flags.directory.clone(),
         aeron_directory: flags.aeron_directory.clone(),

@@ -57,18 +57,18 @@ impl Client {
     /// every pass of its loop, and a value that this function returns together with the client.
     pub(crate) fn connect_with<T>(
         config: Config,
-        make: impl FnOnce(&Handle) -> (Duty, T),
+        make: impl FnOnce(&Handle) -> (ExtraWork, T),
     ) -> Result<(Self, T), ClientStartError> {
         Self::start(config, &os::ports(None)?, |handle| {
-            let (duty, value) = make(handle);
-            (Some(duty), value)
+            let (extra_work, value) = make(handle);
+            (Some(extra_work), value)
         })
     }
 
     fn start<T>(
         config: Config,
         ports: &Ports,
-        make: impl FnOnce(&Handle) -> (Option<Duty>, T),
+        make: impl FnOnce(&Handle) -> (Option<ExtraWork>, T),
     ) -> Result<(Self, T), ClientStartError> {
         let mut connecting = client::Client::connect(config, ports, os::clock::now());
         let client = loop {
@@ -78,9 +78,9 @@ impl Client {
             }
         };
         let handle = client.handle();
-        let (to_user, events) = sync_channel(EVENTS_MAX);
-        let (duty, value) = make(&handle);
-        let agent = Box::new(Conductor { client, to_user, duty });
+        let (event_sender, events) = sync_channel(EVENTS_MAX);
+        let (extra_work, value) = make(&handle);
+        let agent = Box::new(Conductor { client, event_sender, extra_work });
         let network = ports.network.clone();
         let thread = AgentThread::spawn(agent, IdleStrategy::BACKOFF, network)?;
         Ok((Self { handle, events, thread: Some(thread) }, value))
@@ -124,12 +124,12 @@ impl Drop for Client {
 }
 
 /// Work that the client's thread does in every pass.
-pub(crate) type Duty = Box<dyn FnMut(Now) -> Work + Send>;
+pub(crate) type ExtraWork = Box<dyn FnMut(Now) -> Work + Send>;
 
 struct Conductor {
     client: client::Client,
-    to_user: SyncSender<ClientEvent>,
-    duty: Option<Duty>,
+    event_sender: SyncSender<ClientEvent>,
+    extra_work: Option<ExtraWork>,
 }
 
 impl Agent for Conductor {
@@ -140,9 +140,9 @@ impl Agent for Conductor {
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         let work = self.client.do_work(now);
         // The event is dropped if the queue is full, or if the `Client` that reads it is gone.
-        self.client.poll_events(|event| drop(self.to_user.try_send(event)));
+        self.client.poll_events(|event| drop(self.event_sender.try_send(event)));
         let work = work.map_err(|error| Halt::Failed(error.to_string()))?;
-        Ok(self.duty.as_mut().map_or(work, |duty| work.and(duty(now))))
+        Ok(self.extra_work.as_mut().map_or(work, |extra_work| work.and(extra_work(now))))
     }
 
     fn on_close(&mut self, _now: Now) {

@@ -19,7 +19,7 @@ use crate::directory::{DirectoryError, DriverDirectory};
 
 /// Time in milliseconds without a heartbeat after which a driver counts as dead: the default of
 /// Aeron's driver timeout.
-const LIVENESS_MS: i64 = 10_000;
+const LIVENESS_TIMEOUT_MS: i64 = 10_000;
 
 /// Why a request to a member failed.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum ControlError {
     NoMember(i32),
     /// Only the leader of a cluster accepts requests.
     #[error(
-        "this member is not a leader in service: its role is {0}; repeat the request on the \
+        "this member is not an active leader: its role is {0}; repeat the request on the \
          leader's host"
     )]
     NotLeader(String),
@@ -47,7 +47,7 @@ pub enum ControlError {
 
 /// Why the leader refused a request while its control toggle had the value `toggle`.
 ///
-/// `neutral` means that the cluster is in service: it then refuses only [`Toggle::Resume`].
+/// `neutral` means that the cluster is running: it then refuses only [`Toggle::Resume`].
 /// `suspend` means that the cluster is suspended: it then refuses every other request.
 fn describe_busy(toggle: &str) -> String {
     match toggle {
@@ -82,7 +82,7 @@ impl ClusterControl {
     #[must_use]
     pub fn is_alive(&self, now: Now) -> bool {
         let has_heartbeat =
-            self.directory.heartbeat_age_ms(now).is_some_and(|age| age < LIVENESS_MS);
+            self.directory.heartbeat_age_ms(now).is_some_and(|age| age < LIVENESS_TIMEOUT_MS);
         // A driver of Coracle locks this file as long as its process lives.
         has_heartbeat && !os::read_only::is_unlocked(&self.path.join(driver::LOCK_FILE_NAME))
     }
@@ -125,7 +125,7 @@ impl ClusterControl {
     /// Sends a request to this member. The member must be the leader, and must not be executing
     /// another request.
     ///
-    /// A suspended cluster accepts only [`Toggle::Resume`], and a cluster in service accepts every
+    /// A suspended cluster accepts only [`Toggle::Resume`], and a running cluster accepts every
     /// other request. To see whether the request is done, read [`Gauge::ControlToggle`] with
     /// [`ClusterControl::value`]: the leader sets the toggle to [`Toggle::Neutral`] once the
     /// request is done. There are two exceptions. After [`Toggle::Suspend`] the toggle keeps that
@@ -152,7 +152,7 @@ impl ClusterControl {
         if toggle.replace(expected, request as i64) {
             return Ok(());
         }
-        // 0 is `Toggle::Inactive`, the value while the member is not a leader in service.
+        // 0 is `Toggle::Inactive`, the value while the member is not an active leader.
         match self.value(Gauge::ControlToggle).ok_or_else(no_member)? {
             0 => Err(ControlError::NotLeader(self.role().map_or_else(String::new, role_name))),
             value => Err(ControlError::Busy(toggle_name(value))),
@@ -190,8 +190,8 @@ pub fn state_name(value: i64) -> String {
     name_at(&names, value)
 }
 
-/// Name of a state of an election, or the number if it is unknown. It is `none` for a member in
-/// service.
+/// Name of a state of an election, or the number if it is unknown. It is `none` once the election
+/// is complete.
 #[must_use]
 pub fn election_name(value: i64) -> String {
     let names = [

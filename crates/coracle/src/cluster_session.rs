@@ -8,11 +8,11 @@ use cluster_client::{
 };
 use runtime::{Nanos, Now};
 
-use crate::client_thread::Duty;
+use crate::client_thread::ExtraWork;
 use crate::{Client, ClientStartError};
 
 /// How long to sleep between two passes in which nothing happened.
-const INTERVAL: Nanos = Nanos::from_micros(50);
+const POLL_INTERVAL: Nanos = Nanos::from_micros(50);
 
 /// Why a session could not be opened or used.
 #[derive(Debug, thiserror::Error)]
@@ -78,8 +78,8 @@ impl ClusterSession {
             let cluster = ClusterClient::connect(config.clone(), credentials, handle.clone(), now);
             let session = Arc::new(Mutex::new(KeptSession::new(cluster, &config, now)));
             let kept = Arc::clone(&session);
-            let duty: Duty = Box::new(move |now| lock(&kept).keep_alive(now));
-            (duty, session)
+            let extra_work: ExtraWork = Box::new(move |now| lock(&kept).keep_alive(now));
+            (extra_work, session)
         })?;
         let mut session = Self { session, message_timeout, client };
         session.open()?;
@@ -180,7 +180,7 @@ impl ClusterSession {
     fn step(&mut self) -> Result<(), SessionError> {
         let done = lock(&self.session).do_work(os::clock::now())?;
         if done == 0 {
-            os::thread::sleep(INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }

@@ -7,8 +7,8 @@ use driver::Config;
 #[must_use]
 pub fn directory_warning(config: &Config) -> Option<String> {
     let directory = &config.directory;
-    let is_due = directory.warn_if_exists && directory.path.is_dir();
-    is_due.then(|| format!("warning: {} exists", directory.path.display()))
+    let must_warn = directory.warn_if_exists && directory.path.is_dir();
+    must_warn.then(|| format!("warning: {} exists", directory.path.display()))
 }
 
 #[deprecated(note = "the driver uses all of its options: call directory_warning instead")]

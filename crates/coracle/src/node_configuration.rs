@@ -44,7 +44,7 @@ impl NodeConfiguration {
         flags: NodeOptions,
         sources: &Sources,
     ) -> Result<Self, OptionsError> {
-        Self::of(Self::merge(file, flags, sources)?)
+        Self::from_merged(Self::merge(file, flags, sources)?)
     }
 
     /// The first half of [`NodeConfiguration::read`], after which the caller may change the keys
@@ -59,7 +59,7 @@ impl NodeConfiguration {
     }
 
     /// The second half of [`NodeConfiguration::read`].
-    pub(crate) fn of(mut merged: MergedOptions) -> Result<Self, OptionsError> {
+    pub(crate) fn from_merged(mut merged: MergedOptions) -> Result<Self, OptionsError> {
         let mut run = RunOptions::default();
         merged.apply(|name, text| run.set(name, text))?;
         merged.choose_threads();

@@ -25,7 +25,7 @@ pub(crate) const MEMBER_ID: &str = "aeron.cluster.member.id";
 const CLUSTER_ID: &str = "aeron.cluster.id";
 
 /// Aeron's names for the keys `member_id` and `cluster_id`.
-pub(crate) const IDS: [&str; 2] = [MEMBER_ID, CLUSTER_ID];
+pub(crate) const ID_PROPERTIES: [&str; 2] = [MEMBER_ID, CLUSTER_ID];
 
 /// The properties that the key `secret_file` sets.
 const SECRET_FILE_PROPERTIES: [&str; 2] =
@@ -99,20 +99,20 @@ pub struct NodeOptions {
     /// First port of member 0, if `hosts` is given.
     pub base_port: Option<u16>,
     /// Preset of durability and timeouts.
-    #[serde(deserialize_with = "word")]
+    #[serde(deserialize_with = "deserialize_enum")]
     pub profile: Option<Profile>,
     /// Whether the parts of the node (driver, archive, consensus module, services) share one
     /// thread.
-    #[serde(deserialize_with = "word")]
+    #[serde(deserialize_with = "deserialize_enum")]
     pub threads: Option<Threads>,
     /// What a thread does when there is nothing to do.
-    #[serde(deserialize_with = "word")]
+    #[serde(deserialize_with = "deserialize_enum")]
     pub idle: Option<Idle>,
     /// Term length of all streams, such as 64k.
-    #[serde(deserialize_with = "setting")]
+    #[serde(deserialize_with = "deserialize_setting")]
     pub term_length: Option<i32>,
     /// Unit of the time in the log: `ms`, `us` or `ns`.
-    #[serde(deserialize_with = "time_unit")]
+    #[serde(deserialize_with = "deserialize_time_unit")]
     pub time_unit: Option<TimeUnit>,
     /// Name of the service. Tools print it, and a program with several services can choose one by
     /// this name. With `none`, the node itself runs no service, because all services run in
@@ -124,36 +124,38 @@ pub struct NodeOptions {
     /// to each other's archives.
     pub secret_file: Option<PathBuf>,
     /// The leader requests a snapshot when the last one is this old, such as 10m.
-    #[serde(deserialize_with = "setting")]
+    #[serde(deserialize_with = "deserialize_setting")]
     pub snapshot_interval: Option<Interval>,
     /// The leader requests a snapshot when the log has grown by this many bytes, such as 1g.
-    #[serde(deserialize_with = "setting")]
+    #[serde(deserialize_with = "deserialize_setting")]
     pub snapshot_log_length: Option<u64>,
     /// Which members take these snapshots: `all` or `follower`.
-    #[serde(deserialize_with = "setting")]
+    #[serde(deserialize_with = "deserialize_setting")]
     pub snapshot_by: Option<SnapshotBy>,
     /// Number of snapshots to keep. Older ones and the log before them are removed.
-    #[serde(deserialize_with = "setting")]
+    #[serde(deserialize_with = "deserialize_setting")]
     pub keep_snapshots: Option<u32>,
     /// Options of driver, archive, consensus module and service, by property name.
-    #[serde(deserialize_with = "properties")]
+    #[serde(deserialize_with = "deserialize_properties")]
     pub properties: Vec<(String, String)>,
 }
 
 /// Deserializes an option whose value is one of a few words, such as `profile`.
-fn word<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(
+fn deserialize_enum<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(
     from: D,
 ) -> Result<Option<T>, D::Error> {
     String::deserialize(from)?.parse().map(Some).map_err(D::Error::custom)
 }
 
 /// Deserializes a value that is written like that of a property: a number, or a text such as `64k`.
-fn setting<'de, D: Deserializer<'de>, T: Setting>(from: D) -> Result<Option<T>, D::Error> {
+fn deserialize_setting<'de, D: Deserializer<'de>, T: Setting>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
     let text = text_of(&toml::Value::deserialize(from)?).map_err(D::Error::custom)?;
     T::parse(&text).map(Some).map_err(|cause| D::Error::custom(format!("{text}: {cause}")))
 }
 
-fn time_unit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<TimeUnit>, D::Error> {
+fn deserialize_time_unit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<TimeUnit>, D::Error> {
     let text = String::deserialize(from)?;
     let clock =
         Clock::parse(&text).map_err(|cause| D::Error::custom(format!("{text}: {cause}")))?;
@@ -161,7 +163,9 @@ fn time_unit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<TimeUnit>, D::
 }
 
 /// Deserializes the table of properties, whose values may be texts, numbers and booleans.
-fn properties<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(String, String)>, D::Error> {
+fn deserialize_properties<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<(String, String)>, D::Error> {
     let table: BTreeMap<String, toml::Value> = BTreeMap::deserialize(from)?;
     let rows = table.into_iter().map(|(name, value)| match text_of(&value) {
         Ok(text) => Ok((name, text)),
@@ -177,22 +181,22 @@ fn text_of(value: &toml::Value) -> Result<String, String> {
         toml::Value::Integer(number) => Ok(number.to_string()),
         toml::Value::Float(number) => Ok(number.to_string()),
         toml::Value::Boolean(flag) => Ok(flag.to_string()),
-        _ => Err("expected a text, a number, true or false".to_string()),
+        _ => Err("expected a string, a number, true or false".to_string()),
     }
 }
 
 /// Names in a TOML table, with their positions in the file.
-type Names = BTreeMap<Spanned<String>, IgnoredAny>;
+type SpannedNames = BTreeMap<Spanned<String>, IgnoredAny>;
 
 /// The names of the properties in a file.
 #[derive(serde::Deserialize)]
 struct PropertyNames {
     #[serde(default)]
-    properties: Names,
+    properties: SpannedNames,
 }
 
 /// `path:line` of each key and property of a configuration file, by name.
-pub(crate) type Lines = BTreeMap<String, String>;
+pub(crate) type OriginsByName = BTreeMap<String, String>;
 
 /// Sets a property in the parts of a node, or the id of its member or cluster.
 pub(crate) fn set_property(
@@ -200,7 +204,11 @@ pub(crate) fn set_property(
     name: &str,
     text: &str,
 ) -> Result<(), SettingError> {
-    if IDS.contains(&name) { config.cluster.set(name, text) } else { config.set(name, text) }
+    if ID_PROPERTIES.contains(&name) {
+        config.cluster.set(name, text)
+    } else {
+        config.set(name, text)
+    }
 }
 
 /// Checks a property in a configuration file. Unlike a property file, this file has no properties
@@ -233,7 +241,7 @@ impl NodeOptions {
         Ok(Self::read_with_lines(path)?.0)
     }
 
-    pub(crate) fn read_with_lines(path: &Path) -> Result<(Self, Lines), NodeOptionsError> {
+    pub(crate) fn read_with_lines(path: &Path) -> Result<(Self, OriginsByName), NodeOptionsError> {
         let text = read_text(path);
         let text = text.map_err(|error| NodeOptionsError::Io { path: path.into(), error })?;
         Self::parse_with_lines(&text, path)
@@ -247,7 +255,10 @@ impl NodeOptions {
         Ok(Self::parse_with_lines(text, path)?.0)
     }
 
-    fn parse_with_lines(text: &str, path: &Path) -> Result<(Self, Lines), NodeOptionsError> {
+    fn parse_with_lines(
+        text: &str,
+        path: &Path,
+    ) -> Result<(Self, OriginsByName), NodeOptionsError> {
         let line_at = |offset| text.bytes().take(offset).filter(|&byte| byte == b'\n').count() + 1;
         let error_in = |line, cause| NodeOptionsError::Line { path: path.into(), line, cause };
         let syntax_error = |error: toml::de::Error| {
@@ -255,7 +266,7 @@ impl NodeOptions {
             error_in(line_at(offset), error.message().replace('\n', "; "))
         };
         let options: Self = toml::from_str(text).map_err(syntax_error)?;
-        let keys: Names = toml::from_str(text).map_err(syntax_error)?;
+        let keys: SpannedNames = toml::from_str(text).map_err(syntax_error)?;
         let PropertyNames { properties } = toml::from_str(text).map_err(syntax_error)?;
         let names = keys.into_keys().chain(properties.into_keys());
         let lines: BTreeMap<String, usize> =
@@ -272,8 +283,8 @@ impl NodeOptions {
             check_renamed(&options.properties[..=index])
                 .map_err(|error| error_in(line_of(name), error.to_string()))?;
         }
-        let place = |(name, line)| (name, format!("{}:{line}", path.display()));
-        Ok((options, lines.into_iter().map(place).collect()))
+        let to_origin = |(name, line)| (name, format!("{}:{line}", path.display()));
+        Ok((options, lines.into_iter().map(to_origin).collect()))
     }
 
     /// Overrides these options with those that are set in `other`. Used for command lines, which
@@ -313,30 +324,30 @@ impl NodeOptions {
             keep_snapshots,
             properties,
         } = other;
-        fn take<T>(target: &mut Option<T>, source: Option<T>) {
+        fn override_if_set<T>(target: &mut Option<T>, source: Option<T>) {
             if source.is_some() {
                 *target = source;
             }
         }
-        take(&mut self.directory, directory);
-        take(&mut self.aeron_directory, aeron_directory);
-        take(&mut self.cluster_id, cluster_id);
-        take(&mut self.member_id, member_id);
-        take(&mut self.members, members);
-        take(&mut self.hosts, hosts);
-        take(&mut self.base_port, base_port);
-        take(&mut self.profile, profile);
-        take(&mut self.threads, threads);
-        take(&mut self.idle, idle);
-        take(&mut self.term_length, term_length);
-        take(&mut self.time_unit, time_unit);
-        take(&mut self.service, service);
-        take(&mut self.services, services);
-        take(&mut self.secret_file, secret_file);
-        take(&mut self.snapshot_interval, snapshot_interval);
-        take(&mut self.snapshot_log_length, snapshot_log_length);
-        take(&mut self.snapshot_by, snapshot_by);
-        take(&mut self.keep_snapshots, keep_snapshots);
+        override_if_set(&mut self.directory, directory);
+        override_if_set(&mut self.aeron_directory, aeron_directory);
+        override_if_set(&mut self.cluster_id, cluster_id);
+        override_if_set(&mut self.member_id, member_id);
+        override_if_set(&mut self.members, members);
+        override_if_set(&mut self.hosts, hosts);
+        override_if_set(&mut self.base_port, base_port);
+        override_if_set(&mut self.profile, profile);
+        override_if_set(&mut self.threads, threads);
+        override_if_set(&mut self.idle, idle);
+        override_if_set(&mut self.term_length, term_length);
+        override_if_set(&mut self.time_unit, time_unit);
+        override_if_set(&mut self.service, service);
+        override_if_set(&mut self.services, services);
+        override_if_set(&mut self.secret_file, secret_file);
+        override_if_set(&mut self.snapshot_interval, snapshot_interval);
+        override_if_set(&mut self.snapshot_log_length, snapshot_log_length);
+        override_if_set(&mut self.snapshot_by, snapshot_by);
+        override_if_set(&mut self.keep_snapshots, keep_snapshots);
         self.properties.extend(properties);
     }
 
@@ -370,7 +381,7 @@ impl NodeOptions {
     }
 
     /// Whether the keys alone say which member the node is, and where its files are.
-    pub(crate) const fn is_complete(&self) -> bool {
+    pub(crate) const fn has_directory_id_and_members(&self) -> bool {
         self.directory.is_some() && self.member_id.is_some() && self.has_members()
     }
 
@@ -463,8 +474,9 @@ impl NodeOptions {
         if is_aerons_default || self.property("aeron.dir").is_some() {
             properties.push(("aeron.dir.delete.on.shutdown".to_string(), "false".to_string()));
         }
-        let own = self.properties.iter().filter(|(name, text)| !is_outside_config(name, text));
-        properties.extend(own.cloned());
+        let user_properties =
+            self.properties.iter().filter(|(name, text)| !is_outside_config(name, text));
+        properties.extend(user_properties.cloned());
         let shared_directory = self.directory.is_none().then(runtime::config::default_directory);
         let defaults = Settings::new(directory, member_id, members);
         Ok(Settings {
@@ -579,7 +591,7 @@ mod tests {
         assert!(twice.starts_with("node.toml:3: coracle.archive.wal=true: "), "{twice}");
         assert!(twice.contains("coracle.archive.guards=false"), "{twice}");
         let table = refused("[properties]\naeron.mtu.length = 1408");
-        assert!(table.contains("aeron: expected a text, a number"), "{table}");
+        assert!(table.contains("aeron: expected a string, a number"), "{table}");
     }
 
     #[test]

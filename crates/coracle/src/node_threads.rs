@@ -29,7 +29,7 @@ use crate::relief_thread::ReliefThread;
 use crate::service_program::ServiceProgram;
 
 /// Interval at which [`Node::wait_unless`] checks whether the node has ended or must stop.
-const INTERVAL: Nanos = Nanos::from_millis(100);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(100);
 
 /// Interval at which a closing node checks whether its consensus module is ready to shut down.
 const CLOSE_INTERVAL: Nanos = Nanos::from_millis(1);
@@ -130,7 +130,7 @@ impl Node {
         let clock = Arc::new(ActiveClock::new(step_max, now));
         let agents = node::launch(config, services, authenticator, ports, now)?;
         let close_handle = Some(agents.module.close_handle());
-        let (relief, agents) = threads_of(agents, (threads, idle, run), &layout);
+        let (relief, agents) = plan_threads(agents, (threads, idle, run), &layout);
         // The argument of `Idle::strategy` is whether the thread has sockets.
         let (strategy, network) = (idle.strategy(true), &ports.network);
         let relief =
@@ -179,7 +179,7 @@ impl Node {
     pub fn wait_unless(self, stop: &AtomicBool) -> Result<(), Halt> {
         // Acquire: pairs with the store of the thread or signal handler that sets `stop`.
         while !stop.load(Ordering::Acquire) && self.is_running() {
-            os::thread::sleep(INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
         }
         self.close()
     }
@@ -241,7 +241,7 @@ type PlannedThread = (NodePart, Box<dyn Agent>, IdleStrategy);
 
 /// Returns the [`Relief`] that steps the node while a service is busy, and the threads to start, in
 /// the order in which they are stopped later. `layout` is that of the driver.
-fn threads_of(
+fn plan_threads(
     agents: NodeAgents,
     (threads, idle, run): (Threads, Idle, &RunOptions),
     layout: &ThreadLayout,
@@ -313,10 +313,10 @@ pub(crate) fn run_node<const COUNT: usize>(
     if merged.options.service.is_none() {
         merged.options.services.get_or_insert_with(|| vec![String::new(); COUNT]);
     }
-    let mut node = NodeConfiguration::of(merged)?;
+    let mut node = NodeConfiguration::from_merged(merged)?;
     let configuration = node.text();
     arguments.report(node.given(), &configuration);
-    if arguments.only_prints {
+    if arguments.is_print_only {
         return Ok(());
     }
     let stop = os::signal::termination()?;

@@ -21,10 +21,11 @@ pub fn own_name_warning(config: &Config) -> Option<String> {
     name_warning(config, "")
 }
 
-/// Like [`own_name_warning`]. `followed` has the endpoints of the members that a standby follows,
-/// separated by commas, and is empty for a member.
-pub(crate) fn name_warning(config: &Config, followed: &str) -> Option<String> {
-    let (name, address) = loopback_names(config, followed, addresses_of).into_iter().next()?;
+/// Like [`own_name_warning`]. `followed_endpoints` has the endpoints of the members that a standby
+/// follows, separated by commas, and is empty for a member.
+pub(crate) fn name_warning(config: &Config, followed_endpoints: &str) -> Option<String> {
+    let (name, address) =
+        loopback_names(config, followed_endpoints, addresses_of).into_iter().next()?;
     Some(format!(
         "warning: {name} resolves to {address} on this host, which other hosts cannot reach: this \
          node listens on all addresses instead (see docs/node.md, \"Names\")"
@@ -33,9 +34,13 @@ pub(crate) fn name_warning(config: &Config, followed: &str) -> Option<String> {
 
 /// Returns `ports` with a changed name resolution. If a name of this member has a loopback address,
 /// it resolves to 0.0.0.0 or `::` instead. The member then listens on all addresses. For
-/// `followed`, see [`name_warning`].
-pub(crate) fn with_reachable_names(ports: &Ports, config: &Config, followed: &str) -> Ports {
-    let names = loopback_names(config, followed, addresses_of);
+/// `followed_endpoints`, see [`name_warning`].
+pub(crate) fn with_reachable_names(
+    ports: &Ports,
+    config: &Config,
+    followed_endpoints: &str,
+) -> Ports {
+    let names = loopback_names(config, followed_endpoints, addresses_of);
     if names.is_empty() {
         return ports.clone();
     }
@@ -45,12 +50,16 @@ pub(crate) fn with_reachable_names(ports: &Ports, config: &Config, followed: &st
 }
 
 /// Host names, each with its loopback address.
-type Names = BTreeSet<(String, IpAddr)>;
+type LoopbackNames = BTreeSet<(String, IpAddr)>;
 
 /// Returns the names of this member that have a loopback address. Returns an empty set if all other
 /// members have loopback addresses too: then the whole cluster is on this host, and its members can
 /// reach each other. A member whose name cannot be resolved counts as being on another host.
-fn loopback_names(config: &Config, followed: &str, resolve: impl Fn(&str) -> Vec<IpAddr>) -> Names {
+fn loopback_names(
+    config: &Config,
+    followed_endpoints: &str,
+    resolve: impl Fn(&str) -> Vec<IpAddr>,
+) -> LoopbackNames {
     let member = &config.cluster.member;
     // An invalid list counts as empty here. The consensus module refuses it when the node starts.
     let members = members::parse(&member.members).unwrap_or_default();
@@ -58,13 +67,15 @@ fn loopback_names(config: &Config, followed: &str, resolve: impl Fn(&str) -> Vec
         members.iter().partition(|it| it.id.0 == member.member_id);
     let loopback_of = |host: &str| resolve(host).into_iter().next().filter(IpAddr::is_loopback);
     let hosts = own.into_iter().flat_map(hosts_of).filter(|host| host.parse::<IpAddr>().is_err());
-    let names: Names =
+    let names: LoopbackNames =
         hosts.filter_map(|host| Some((host.to_string(), loopback_of(host)?))).collect();
-    let is_elsewhere = |host| loopback_of(host).is_none();
-    let mut other_hosts =
-        others.into_iter().flat_map(hosts_of).chain(followed.split(',').filter_map(host_of));
-    if names.is_empty() || !other_hosts.any(is_elsewhere) {
-        return Names::new();
+    let is_remote = |host| loopback_of(host).is_none();
+    let mut other_hosts = others
+        .into_iter()
+        .flat_map(hosts_of)
+        .chain(followed_endpoints.split(',').filter_map(host_of));
+    if names.is_empty() || !other_hosts.any(is_remote) {
+        return LoopbackNames::new();
     }
     names
 }
@@ -87,7 +98,7 @@ fn addresses_of(host: &str) -> Vec<IpAddr> {
 
 /// Background workers that replace `names` by the wildcard address before they resolve a host name.
 struct SubstitutingWorkers {
-    names: Arc<Names>,
+    names: Arc<LoopbackNames>,
     inner: Arc<dyn Workers>,
 }
 
@@ -105,7 +116,7 @@ impl Workers for SubstitutingWorkers {
 }
 
 struct SubstitutingBackground {
-    names: Arc<Names>,
+    names: Arc<LoopbackNames>,
     inner: Box<dyn Background>,
 }
 
@@ -123,7 +134,7 @@ impl Background for SubstitutingBackground {
 }
 
 /// The wildcard address if the name is one of `names`, else the unchanged name.
-fn substitute(names: &Names, name: String) -> String {
+fn substitute(names: &LoopbackNames, name: String) -> String {
     match names.iter().find(|(own, _)| *own == name) {
         Some((_, IpAddr::V4(_))) => "0.0.0.0".to_string(),
         Some((_, IpAddr::V6(_))) => "::".to_string(),
@@ -138,15 +149,15 @@ mod tests {
     use super::*;
 
     /// The loopback names of member 0 in a cluster with one member on each of these hosts.
-    fn names(hosts: &[&str]) -> Names {
+    fn names(hosts: &[&str]) -> LoopbackNames {
         names_following(hosts, "")
     }
 
-    fn names_following(hosts: &[&str], followed: &str) -> Names {
+    fn names_following(hosts: &[&str], followed_endpoints: &str) -> LoopbackNames {
         let hosts = hosts.iter().map(ToString::to_string).collect();
         let members = Members::Hosts { hosts, base_port: 9_000 };
         let config = Settings::new("/node", 0, members).config().unwrap();
-        loopback_names(&config, followed, |host| match host {
+        loopback_names(&config, followed_endpoints, |host| match host {
             "own" => vec![IpAddr::from([127, 0, 1, 1])],
             "other" => vec![IpAddr::from([10, 0, 0, 2])],
             "unknown" => vec![],
@@ -167,17 +178,17 @@ mod tests {
     fn a_standby_listens_on_all_addresses_only_if_it_follows_members_on_other_hosts() {
         let names = names_following(&["own"], "127.0.0.1:9003, other:9103");
         assert_eq!(substitute(&names, "own".to_string()), "0.0.0.0");
-        assert_eq!(names_following(&["own"], "127.0.0.1:9003,own:9103"), Names::new());
+        assert_eq!(names_following(&["own"], "127.0.0.1:9003,own:9103"), LoopbackNames::new());
     }
 
     #[test]
     fn no_name_is_replaced_if_all_members_are_on_one_host_or_member_0_has_no_loopback_name() {
         for hosts in [&["own"][..], &["own", "own"], &["own", "127.0.0.1"]] {
-            assert_eq!(names(hosts), Names::new());
+            assert_eq!(names(hosts), LoopbackNames::new());
         }
         // Member 0 is listed by an address, which is used as it is.
-        assert_eq!(names(&["127.0.0.1", "other"]), Names::new());
+        assert_eq!(names(&["127.0.0.1", "other"]), LoopbackNames::new());
         // The name of member 0 has no loopback address.
-        assert_eq!(names(&["other", "own"]), Names::new());
+        assert_eq!(names(&["other", "own"]), LoopbackNames::new());
     }
 }

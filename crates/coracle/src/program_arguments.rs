@@ -22,7 +22,7 @@ pub(crate) struct ProgramArguments {
     pub(crate) file: Option<PathBuf>,
     pub(crate) sources: Sources,
     /// Whether the program prints its configuration and exits.
-    pub(crate) only_prints: bool,
+    pub(crate) is_print_only: bool,
 }
 
 impl ProgramArguments {
@@ -43,7 +43,7 @@ impl ProgramArguments {
         arguments: impl IntoIterator<Item = String>,
         sources: Sources,
     ) -> Result<Self, String> {
-        let mut parsed = Self { file: None, sources, only_prints: false };
+        let mut parsed = Self { file: None, sources, is_print_only: false };
         let mut arguments = arguments.into_iter();
         let (mut promotes, mut is_forced) = (false, false);
         while let Some(argument) = arguments.next() {
@@ -57,7 +57,7 @@ impl ProgramArguments {
                 }
                 "--promote" => promotes = true,
                 "--force" => is_forced = true,
-                "--print-configuration" => parsed.only_prints = true,
+                "--print-configuration" => parsed.is_print_only = true,
                 "-D" => sources.properties.push(arguments.next().ok_or("-D needs NAME=VALUE")?),
                 flag if flag.starts_with("-D") => sources.properties.push(flag[2..].to_string()),
                 flag if flag.starts_with('-') => return Err(format!("{flag}: {USAGE}")),
@@ -95,7 +95,7 @@ impl ProgramArguments {
     /// `--print-configuration` or a property requests that.
     pub(crate) fn report(&self, given: &mut GivenOptions, configuration: &str) {
         given.take_warnings().iter().for_each(|warning| print_to_stderr(warning));
-        if self.only_prints || given.is_printed_at_start() {
+        if self.is_print_only || given.is_printed_at_start() {
             let _ = io::stdout().write_all(configuration.as_bytes());
         }
     }
@@ -111,7 +111,7 @@ pub(crate) fn exit_code(
     match program() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.to_string().ends_with(RESTART_NEEDED) => {
-            print_to_stderr("starting again, from the snapshot of another member");
+            print_to_stderr("restarting from the snapshot of another member");
             print_to_stderr(&format!("{error}: {}", execute_again()));
             ExitCode::FAILURE
         }
@@ -173,7 +173,7 @@ mod tests {
     fn properties_may_be_written_as_for_java() {
         let parsed = parse("a=1 -Db=2 -D c=x.toml --strict --print-configuration").unwrap();
         assert_eq!(parsed.sources.properties, ["a=1", "b=2", "c=x.toml"]);
-        assert!(parsed.sources.is_strict && parsed.only_prints && parsed.file.is_none());
+        assert!(parsed.sources.is_strict && parsed.is_print_only && parsed.file.is_none());
         assert_eq!(parse("--help").unwrap_err(), format!("--help: {USAGE}"));
     }
 }

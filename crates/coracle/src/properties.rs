@@ -117,7 +117,7 @@ impl GivenOption {
     }
 
     /// Puts the file and the line, or the variable, in front of a message about this option.
-    fn locate(&self, message: &dyn Display) -> String {
+    fn with_origin(&self, message: &dyn Display) -> String {
         match &self.origin {
             Origin::Flag(_) => message.to_string(),
             origin => format!("{origin}: {message}"),
@@ -125,11 +125,11 @@ impl GivenOption {
     }
 
     pub(crate) fn error(&self, message: &dyn Display) -> OptionsError {
-        OptionsError::Invalid(self.locate(message))
+        OptionsError::Invalid(self.with_origin(message))
     }
 
     pub(crate) fn warning(&self, message: &dyn Display) -> String {
-        format!("warning: {}", self.locate(message))
+        format!("warning: {}", self.with_origin(message))
     }
 }
 
@@ -160,7 +160,7 @@ impl GivenOptions {
         rows: Vec<OptionRow>,
     ) -> Result<Self, OptionsError> {
         let mut options = Vec::new();
-        let names = rows.iter().map(|row| row.property).chain(program.missing_names());
+        let names = rows.iter().map(|row| row.property).chain(program.unsupported_names());
         // A name may occur twice in `names`. Each variable is removed when it is found, so that it
         // is added only once.
         let mut variables = sources.variables.clone();
@@ -177,7 +177,7 @@ impl GivenOptions {
         });
         let warnings = warnings.collect();
         for path in &sources.files {
-            options.extend(in_file(path, &read_file(path)?)?);
+            options.extend(parse_file(path, &read_file(path)?)?);
         }
         for property in &sources.properties {
             let parts = property.split_once('=');
@@ -208,7 +208,7 @@ impl GivenOptions {
         // under its two names.
         let mut applied = Vec::new();
         // The last value of each option that the program does not have.
-        let mut others = BTreeMap::new();
+        let mut unsupported = BTreeMap::new();
         let mut warnings = Vec::new();
         for option in &self.options {
             let (name, value) = (option.name.as_str(), option.value.as_str());
@@ -218,25 +218,28 @@ impl GivenOptions {
                     check_renamed(&applied).map_err(|error| option.error(&error))?;
                 }
                 Err(SettingError::Unknown(_)) => {
-                    others.insert(name, option);
+                    unsupported.insert(name, option);
                 }
                 // An invalid list of interceptors causes only a warning, because the value may be
                 // valid for Aeron's driver, which can load interceptors from a library.
                 Err(error) if name == INTERCEPTORS => {
-                    warnings.push(option.locate(&format!("ignored: {error}")));
+                    warnings.push(option.with_origin(&format!("ignored: {error}")));
                 }
                 Err(error) => return Err(option.error(&error)),
             }
         }
-        for option in others.into_values() {
-            warnings.extend(self.warning_about_missing(option)?);
+        for option in unsupported.into_values() {
+            warnings.extend(self.warning_about_unsupported(option)?);
         }
         self.warnings.extend(warnings);
         Ok(())
     }
 
     /// The warning about an option that the program does not have, if there is a reason for one.
-    fn warning_about_missing(&self, option: &GivenOption) -> Result<Option<String>, OptionsError> {
+    fn warning_about_unsupported(
+        &self,
+        option: &GivenOption,
+    ) -> Result<Option<String>, OptionsError> {
         let GivenOption { name, value, .. } = option;
         let treatment = self.program.treatment(name, value);
         let Some(text) = treatment.message(name, value) else { return Ok(None) };
@@ -378,7 +381,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, OptionsError> {
 }
 
 /// The options in a property file with this content.
-fn in_file(path: &Path, bytes: &[u8]) -> Result<Vec<GivenOption>, OptionsError> {
+fn parse_file(path: &Path, bytes: &[u8]) -> Result<Vec<GivenOption>, OptionsError> {
     // The text of the error begins with the number of the line.
     let invalid = |error| OptionsError::Invalid(format!("{}:{error}", path.display()));
     let options = file::parse(bytes).map_err(invalid)?.into_iter().map(|property| {

@@ -25,7 +25,7 @@ use runtime::network::Network;
 /// When a service becomes busy, a leader may be silent for up to twice this time. Its followers
 /// accept that, because their heartbeat timeout is 400 ms or more with each
 /// [`Profile`](node::Profile).
-const INTERVAL: Nanos = Nanos::from_millis(60);
+const CHECK_INTERVAL: Nanos = Nanos::from_millis(60);
 
 /// A second thread for a node. It steps the node while a service keeps the node's own thread busy.
 pub(crate) struct ReliefThread {
@@ -47,7 +47,7 @@ impl ReliefThread {
             while let Some(passes) = relief.passes()
                 && !stop_flag.load(Ordering::Acquire)
             {
-                sleep(INTERVAL);
+                sleep(CHECK_INTERVAL);
                 // Before its first pass, the node's own thread has not started the parts yet.
                 if passes > 0 && relief.passes() == Some(passes) {
                     take_over(&relief, passes, &clock, strategy, network.as_ref());

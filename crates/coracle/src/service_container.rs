@@ -29,7 +29,7 @@ const IDLE_STRATEGY: &str = "aeron.cluster.idle.strategy";
 
 /// Interval at which [`ServiceContainer::wait_unless`] checks whether the container has ended or
 /// must stop.
-const INTERVAL: Nanos = Nanos::from_millis(100);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(100);
 /// Interval at which [`ClientThread`] steps the container's client of the driver.
 const CLIENT_INTERVAL: Nanos = Nanos::from_millis(100);
 
@@ -101,7 +101,7 @@ impl ServiceContainer {
     pub fn wait_unless(self, stop: &AtomicBool) -> Result<(), Halt> {
         // Acquire: pairs with the store of the thread or signal handler that sets `stop`.
         while !stop.load(Ordering::Acquire) && self.is_running() {
-            sleep(INTERVAL);
+            sleep(POLL_INTERVAL);
         }
         self.close()
     }
@@ -191,7 +191,7 @@ pub(crate) fn run_container(
     let (options, mut given) = configure(&arguments)?;
     let configuration = given.configuration_with(&options.derived_values(&arguments));
     arguments.report(&mut given, &configuration);
-    if arguments.only_prints {
+    if arguments.is_print_only {
         return Ok(());
     }
     let ContainerOptions { service: config, aeron, events, idle } = options;

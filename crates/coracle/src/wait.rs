@@ -5,7 +5,7 @@ use runtime::Nanos;
 
 /// How long the caller sleeps between two polls, and so the longest delay of an answer. Meanwhile
 /// the driver can use the caller's core.
-const INTERVAL: Nanos = Nanos::from_micros(200);
+const POLL_INTERVAL: Nanos = Nanos::from_micros(200);
 
 /// Blocks until a request is answered.
 ///
@@ -31,7 +31,7 @@ impl<T> Wait for Pending<T> {
             if let Some(answer) = self.poll()? {
                 return Ok(answer);
             }
-            os::thread::sleep(INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
         }
     }
 }

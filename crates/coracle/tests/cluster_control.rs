@@ -32,7 +32,7 @@ fn a_request_changes_the_toggle_only_if_the_member_accepts_it() {
     // New counters are 0: the toggle is inactive, and the role is that of a follower.
     let (mut toggle, mut role) = (add(Gauge::ControlToggle, 3), add(Gauge::NodeRole, 3));
     let error = ask(Toggle::Snapshot).unwrap_err().to_string();
-    assert!(error.starts_with("this member is not a leader in service: its role is follower; "));
+    assert!(error.starts_with("this member is not an active leader: its role is follower; "));
     toggle.set(Toggle::Neutral as i64);
     role.set(2);
     assert_eq!(control.role(), Some(Role::Leader));

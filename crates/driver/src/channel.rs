@@ -256,10 +256,10 @@ impl<'a> Channel<'a> {
     /// IPC channel has no endpoint to tag, so its channel tag may be any text.
     fn tags(&self) -> Result<(Option<i64>, Option<i64>), Refusal> {
         let Some(text) = self.get("tags") else { return Ok((None, None)) };
-        let wrong = || Refusal::channel(format!("tags={text}: expected numbers, as in 1,2"));
+        let invalid = || Refusal::channel(format!("tags={text}: expected numbers, as in 1,2"));
         let mut parts = text.split(',').map(|part| match part {
             "" => Ok(None),
-            part => part.parse().map(Some).map_err(|_| wrong()),
+            part => part.parse().map(Some).map_err(|_| invalid()),
         });
         let channel_tag = match parts.next().transpose() {
             Err(_) if self.is_ipc() => None,
@@ -355,7 +355,9 @@ impl<'a> Channel<'a> {
             }),
             group_tag: self.value_or_generic_error("gtag", "a number", |text| text.parse().ok())?,
             // As in Aeron, 0 stands for the driver's default.
-            window: self.value_or_generic_error("rcv-wnd", LENGTH, length)?.filter(|&it| it > 0),
+            window: self
+                .value_or_generic_error("rcv-wnd", LENGTH, length)?
+                .filter(|&window| window > 0),
             congestion: self.congestion()?,
             nak_delay: self.value_or_channel_error("nak-delay", DURATION, duration)?,
         })
@@ -522,14 +524,14 @@ mod tests {
     }
 
     #[test]
-    fn time_stamps_have_an_offset_or_take_the_reserved_value() {
+    fn a_time_stamp_offset_is_a_payload_offset_or_the_reserved_value_field() {
         let udp = |tail: &str| Channel::parse(&format!("aeron:udp?endpoint=a:1|{tail}"))?.udp();
         let read = udp("channel-snd-ts-offset=reserved|channel-rcv-ts-offset=16").unwrap();
         assert_eq!(read.send_time_stamp, Some(TimestampOffset::ReservedValue));
         assert_eq!(read.receive_time_stamp, Some(TimestampOffset::Payload(16)));
-        let wrong = udp("channel-rcv-ts-offset=-1").unwrap_err().text;
+        let invalid = udp("channel-rcv-ts-offset=-1").unwrap_err().text;
         let expected = "channel-rcv-ts-offset=-1: expected an offset in bytes or reserved";
-        assert_eq!(wrong, expected);
+        assert_eq!(invalid, expected);
         assert!(udp("channel-snd-ts-offset=0|channel-rcv-ts-offset=4").is_err());
         let media = udp("channel-rcv-ts-offset=0|media-rcv-ts-offset=8").unwrap();
         assert_eq!(media.media_time_stamp, Some(TimestampOffset::Payload(8)));
@@ -548,12 +550,12 @@ mod tests {
         };
         assert_eq!((read("0"), read("7"), read("-1")), (Ok(Some(0)), Ok(Some(7)), Ok(None)));
         assert_eq!(read("prototype"), Ok(Some(PROTOTYPE)));
-        for wrong in ["what", "-2", "-3"] {
-            let refusal = read(wrong).unwrap_err();
-            assert_eq!(refusal.code, ErrorCode::GENERIC, "{wrong}");
+        for invalid in ["what", "-2", "-3"] {
+            let refusal = read(invalid).unwrap_err();
+            assert_eq!(refusal.code, ErrorCode::GENERIC, "{invalid}");
             let expected = "invalid response-correlation-id, must be a number greater than or \
                             equal to -1, or 'prototype': ";
-            assert_eq!(refusal.text, format!("{expected}{wrong}"));
+            assert_eq!(refusal.text, format!("{expected}{invalid}"));
         }
     }
 
@@ -575,7 +577,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_and_session_ids_are_numbers_or_refused() {
+    fn tags_and_session_ids_that_are_not_numbers_are_refused() {
         let common = |text: &str| Channel::parse(text).unwrap().common();
         let read = common("aeron:ipc?tags=5,-6|session-id=tag:9").unwrap();
         assert_eq!((read.channel_tag, read.entity_tag), (Some(5), Some(-6)));
@@ -583,14 +585,14 @@ mod tests {
         let only_entity = common("aeron:ipc?tags=,6").unwrap();
         assert_eq!((only_entity.channel_tag, only_entity.entity_tag), (None, Some(6)));
         assert_eq!(common("aeron:ipc?tags=a,6,c"), Ok(only_entity));
-        for wrong in ["udp?tags=a", "ipc?tags=1,b", "ipc?session-id=b"] {
-            let refusal = common(&format!("aeron:{wrong}")).unwrap_err();
-            assert_eq!(refusal.code, ErrorCode::INVALID_CHANNEL, "{wrong}");
+        for invalid in ["udp?tags=a", "ipc?tags=1,b", "ipc?session-id=b"] {
+            let refusal = common(&format!("aeron:{invalid}")).unwrap_err();
+            assert_eq!(refusal.code, ErrorCode::INVALID_CHANNEL, "{invalid}");
         }
     }
 
     #[test]
-    fn the_stream_id_of_a_publication_is_that_of_the_request() {
+    fn the_stream_id_in_a_channel_must_match_the_request() {
         let check = |text: &str| Channel::parse(text).unwrap().check_stream_id(StreamId(7));
         assert_eq!((check("aeron:ipc"), check("aeron:ipc?stream-id=7")), (Ok(()), Ok(())));
         let refusal = check("aeron:ipc?stream-id=8").unwrap_err();

@@ -51,7 +51,7 @@ use crate::config::Config;
 use crate::messages::{ConductorEvent, EndpointId, ReceiverCommand, SenderCommand};
 use crate::ports::PortPool;
 use crate::queue::{Inbox, Outbox};
-use crate::system::record_stall;
+use crate::system::record_cycle_time;
 use clients::{ClientRecord, CounterLink};
 use commands::CurrentCommand;
 use events::Reresolution;
@@ -119,7 +119,7 @@ pub(crate) struct Conductor {
     current_command: CurrentCommand,
     /// Addresses of the host names that were looked up for the current command; `None` for those
     /// whose lookup has failed.
-    names: BTreeMap<String, Option<IpAddr>>,
+    resolved_hosts: BTreeMap<String, Option<IpAddr>>,
     reresolutions: BTreeMap<Ticket, Reresolution>,
     host_names: HostNames,
     /// `None` if `aeron.driver.resolver.interface` is not set.
@@ -146,13 +146,13 @@ pub(crate) struct Conductor {
     reserved_ports: Vec<ReservedPort>,
     /// Holds the outcomes of background jobs during a poll. Kept to reuse its memory.
     outcomes: Vec<(Ticket, Outcome)>,
-    stalls: StallTracker,
+    stall_tracker: StallTracker,
     /// Position of the next command in the ring, and when the timeout for that command began. A
     /// client that died while writing a command never completes it, so the conductor skips the
     /// command after the timeout. At each check, the timeout begins anew if the ring is empty, or
     /// if the current command waits, for example for a host name.
     next_command: Option<(i64, Nanos)>,
-    last_timer: Option<Nanos>,
+    last_timer_pass: Option<Nanos>,
     /// When the driver tries again to reserve space for logs, after a failure. `None` if no attempt
     /// has failed since the last retry.
     space_retry_at: Option<Nanos>,
@@ -190,7 +190,7 @@ impl Conductor {
                 .copied()
                 .map(ReservedPort::new)
                 .collect(),
-            stalls: StallTracker::new(config.agents.conductor_cycle_threshold),
+            stall_tracker: StallTracker::new(config.agents.conductor_cycle_threshold),
             name_resolver: NameResolver::new(&config.resolver),
             host_names: HostNames::new(config.name_resolver_threshold()),
             config,
@@ -206,7 +206,7 @@ impl Conductor {
             rng,
             _lock: context.lock,
             current_command: CurrentCommand::default(),
-            names: BTreeMap::new(),
+            resolved_hosts: BTreeMap::new(),
             reresolutions: BTreeMap::new(),
             clients: BTreeMap::new(),
             counter_links: BTreeMap::new(),
@@ -222,7 +222,7 @@ impl Conductor {
             endpoint_count: 0,
             outcomes: Vec::new(),
             next_command: None,
-            last_timer: None,
+            last_timer_pass: None,
             space_retry_at: None,
             is_terminated: false,
             pass_timer: FullPassTimer::new(),
@@ -253,11 +253,11 @@ impl Conductor {
 
     fn poll_timer(&mut self, now: Now) -> Result<usize, Halt> {
         let interval = self.config.timeouts.timer_interval;
-        if self.last_timer.is_some_and(|last| now.mono < last + interval) {
+        if self.last_timer_pass.is_some_and(|last| now.mono < last + interval) {
             return Ok(0);
         }
         self.check_cnc_file()?;
-        if self.last_timer.replace(now.mono).is_none() {
+        if self.last_timer_pass.replace(now.mono).is_none() {
             self.hold_reserved_ports();
             self.host_names.redirect(&self.config.resolver, &mut self.proxy);
         }
@@ -273,7 +273,7 @@ impl Conductor {
         self.end_cool_downs(now);
         self.check_images(now.mono);
         self.check_space();
-        self.check_ring(now);
+        self.unblock_stuck_command(now);
         Ok(1)
     }
 
@@ -294,7 +294,8 @@ impl Conductor {
         if let Some(id) = self.logs.on_reserved(ticket) {
             return self.on_space_reservation(id, &outcome, now);
         }
-        if self.logs.on_removed(ticket, &outcome) || self.on_resolver_host(ticket, &outcome) {
+        if self.logs.on_removed(ticket, &outcome) || self.on_name_resolver_lookup(ticket, &outcome)
+        {
             return;
         }
         let Some(outcome) = self.on_command_outcome(ticket, outcome, now) else { return };
@@ -313,7 +314,7 @@ impl Conductor {
         };
         let must_report = space.on_outcome(!matches!(outcome, Outcome::Failed(_)));
         if let Outcome::Failed(error) = outcome {
-            self.logs.is_scarce = true;
+            self.logs.is_space_scarce = true;
             self.space_retry_at.get_or_insert(now.mono + SPACE_RETRY_INTERVAL);
             if !must_report {
                 return;
@@ -330,7 +331,7 @@ impl Conductor {
     /// Checks whether space is scarce, and allows another attempt for logs without space.
     fn check_space(&mut self) {
         self.space_retry_at = None;
-        // Called only for its side effect: it updates `is_scarce`.
+        // Called only for its side effect: it updates `is_space_scarce`.
         let _usable = self.logs.measure_free_space();
         self.publications.values_mut().for_each(|record| record.space.retry());
         self.images.values_mut().for_each(|image| image.space.retry());
@@ -339,11 +340,11 @@ impl Conductor {
     /// Updates the limits of publications, and starts to reserve space ahead of publications and
     /// images. Returns the number of publications that changed.
     fn update_publications(&mut self) -> usize {
-        let (mut count, mut is_awaited) = (0, false);
+        let (mut count, mut needs_new_limit_soon) = (0, false);
         let mut update = |id: &i64, record: &mut PublicationRecord| {
             let position_before = record.position.get();
-            count += usize::from(record.update(self.logs.is_scarce));
-            is_awaited |= record.has_used_much_of_window_since(position_before);
+            count += usize::from(record.update(self.logs.is_space_scarce));
+            needs_new_limit_soon |= record.has_used_much_of_window_since(position_before);
             if let Some(range) =
                 record.space.begin_reservation(record.position.get(), record.waits_for_space)
             {
@@ -367,12 +368,12 @@ impl Conductor {
             });
         }
         for (id, image) in &mut self.images {
-            if let Some(range) = image.update_space(self.logs.is_scarce) {
+            if let Some(range) = image.update_space(self.logs.is_space_scarce) {
                 self.logs.reserve(*id, &image.file, range);
             }
         }
         // A publisher that writes fast soon needs a new limit, so the next full pass comes earlier.
-        self.pass_timer.set_awaited(is_awaited);
+        self.pass_timer.set_awaited(needs_new_limit_soon);
         count
     }
 }
@@ -386,6 +387,7 @@ impl Agent for Conductor {
         Some(self.clients.len())
     }
 
+    /// Whether a client's command is waiting in the ring.
     fn is_called(&self) -> bool {
         self.commands.producer_position() != self.commands.consumer_position()
     }
@@ -398,7 +400,13 @@ impl Agent for Conductor {
             SystemCounter::ConductorMaxCycleTime,
             SystemCounter::ConductorCycleTimeThresholdExceeded,
         );
-        record_stall(&mut self.stalls, &self.proxy.system, cycle_counters, self.was_idle, now);
+        record_cycle_time(
+            &mut self.stall_tracker,
+            &self.proxy.system,
+            cycle_counters,
+            self.was_idle,
+            now,
+        );
         self.proxy.epoch_ms = now.epoch_millis();
         self.proxy.event_log.begin_pass(now);
         self.host_names.now = now;
@@ -418,7 +426,7 @@ impl Agent for Conductor {
         }
         done += self.update_publications();
         // Commands that did not fit into the queue of sender or receiver need another pass soon.
-        if self.to_sender.has_stash() || self.to_receiver.has_stash() {
+        if self.to_sender.has_overflow() || self.to_receiver.has_overflow() {
             done += 1;
         }
         self.was_idle = done == 0;
@@ -426,10 +434,11 @@ impl Agent for Conductor {
             return Err(Halt::Terminated);
         }
         let interval = self.config.timeouts.timer_interval;
-        let next_timer = self.last_timer.map_or(now.mono, |last| last + interval);
-        let next_names = self.name_resolver.as_ref().map(|resolver| resolver.next_deadline());
-        let others = [self.space_retry_at, next_names].into_iter().flatten();
-        let next_deadline = others.fold(next_timer, Nanos::min);
+        let next_timer = self.last_timer_pass.map_or(now.mono, |last| last + interval);
+        let next_name_exchange =
+            self.name_resolver.as_ref().map(|resolver| resolver.next_deadline());
+        let other_deadlines = [self.space_retry_at, next_name_exchange].into_iter().flatten();
+        let next_deadline = other_deadlines.fold(next_timer, Nanos::min);
         Ok(self.pass_timer.after_full_pass(Work { done, next_deadline }))
     }
 

@@ -622,7 +622,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_driver_has_valid_options_and_takes_less_than_two_mebibytes() {
+    fn the_small_config_is_valid_and_its_buffers_take_less_than_two_mebibytes() {
         let config = Config::small("/dev/shm/small");
         assert_eq!(config.check(), Ok(()));
         assert_eq!(config.directory, Config::at("/dev/shm/small").directory);
@@ -676,7 +676,7 @@ mod tests {
     }
 
     #[test]
-    fn values_with_which_no_stream_could_work_are_refused() {
+    fn invalid_page_size_receiver_window_and_max_resend_are_refused() {
         for (name, value) in [
             ("aeron.file.page.size", "5000"),
             ("aeron.file.page.size", "0"),

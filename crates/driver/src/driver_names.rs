@@ -22,17 +22,17 @@ struct KnownDriver {
     /// Where the driver exchanges names. Its channels use other ports of the same host.
     address: SocketAddr,
     /// When the driver last announced its name, to this driver or to another one.
-    announced: Nanos,
+    announced_at: Nanos,
 }
 
 /// Another driver's address, to which this driver sends frames with names.
 struct Neighbor {
     /// When the driver at this address last announced its name.
-    announced: Nanos,
+    announced_at: Nanos,
     /// Whether an announcement came from this address itself. If not, only frames from other
     /// addresses have named this one, and perhaps no driver runs there. Such an address gets only
     /// the short frame with the name of this driver.
-    has_announced: bool,
+    is_confirmed: bool,
 }
 
 /// The names that a driver knows.
@@ -63,9 +63,9 @@ impl DriverNames {
     /// The address of the driver with this name, which may be this driver.
     pub(crate) fn lookup(&self, name: &str) -> Option<IpAddr> {
         let of_family = |is_v6| self.drivers.get(&(name.as_bytes().to_vec(), is_v6));
-        let known = of_family(false).or_else(|| of_family(true)).map(|known| known.address);
-        let own = (name == self.own_name).then_some(self.own_address);
-        known.or(own).map(|address| address.ip())
+        let driver = of_family(false).or_else(|| of_family(true)).map(|driver| driver.address);
+        let own_address = (name == self.own_name).then_some(self.own_address);
+        driver.or(own_address).map(|address| address.ip())
     }
 
     /// Number of names, without that of this driver.
@@ -78,11 +78,12 @@ impl DriverNames {
         self.neighbors.keys().copied()
     }
 
-    /// The listeners: the neighbours that have announced their name directly to this driver. Only
+    /// The neighbours that have announced their name directly to this driver. Only
     /// they get the names of other drivers.
-    pub(crate) fn listeners(&self) -> impl Iterator<Item = SocketAddr> {
-        let listeners = self.neighbors.iter().filter(|(_, known)| known.has_announced);
-        listeners.map(|(address, _)| *address)
+    pub(crate) fn confirmed_neighbors(&self) -> impl Iterator<Item = SocketAddr> {
+        let confirmed_neighbors =
+            self.neighbors.iter().filter(|(_, neighbor)| neighbor.is_confirmed);
+        confirmed_neighbors.map(|(address, _)| *address)
     }
 
     pub(crate) fn is_neighbor(&self, address: SocketAddr) -> bool {
@@ -112,7 +113,7 @@ impl DriverNames {
             // reachable. So the source address of the frame is used.
             address.set_ip(source.ip());
         }
-        let announced = now - Nanos::from_millis(i64::from(entry.age_ms.max(0)));
+        let announced_at = now - Nanos::from_millis(i64::from(entry.age_ms.max(0)));
         // As in Aeron, this driver recognises its own entry by name and port only, because its IP
         // address may be a wildcard.
         let is_own =
@@ -122,25 +123,25 @@ impl DriverNames {
         // An entry without a name must not be passed on: Aeron's drivers would drop the rest of the
         // frame after it.
         let is_valid = is_usable && !entry.name.is_empty();
-        if is_own || !is_valid || now - announced >= self.timeout {
+        if is_own || !is_valid || now - announced_at >= self.timeout {
             return;
         }
         let key = (entry.name.to_vec(), address.is_ipv6());
         let has_room = self.drivers.len() < DRIVERS_MAX;
         // Entries arrive from several neighbours, so an older one may come later.
-        if self.drivers.get(&key).map_or(has_room, |known| known.announced <= announced) {
-            self.drivers.insert(key, KnownDriver { address, announced });
+        if self.drivers.get(&key).map_or(has_room, |driver| driver.announced_at <= announced_at) {
+            self.drivers.insert(key, KnownDriver { address, announced_at });
         }
-        let has_announced = entry.is_self() && ip == source.ip();
+        let is_confirmed = entry.is_self() && ip == source.ip();
         let has_room = self.neighbors.len() < DRIVERS_MAX;
         // Any entry can add a neighbour, but only the neighbour's own announcements renew it.
         match self.neighbors.get_mut(&address) {
-            Some(known) if entry.is_self() => {
-                known.announced = announced;
-                known.has_announced |= has_announced;
+            Some(neighbor) if entry.is_self() => {
+                neighbor.announced_at = announced_at;
+                neighbor.is_confirmed |= is_confirmed;
             }
             None if has_room => {
-                self.neighbors.insert(address, Neighbor { announced, has_announced });
+                self.neighbors.insert(address, Neighbor { announced_at, is_confirmed });
             }
             _ => {}
         }
@@ -149,8 +150,8 @@ impl DriverNames {
     /// Forgets drivers that have announced no name for the timeout.
     pub(crate) fn remove_silent(&mut self, now: Nanos) {
         let timeout = self.timeout;
-        self.drivers.retain(|_, known| now - known.announced < timeout);
-        self.neighbors.retain(|_, known| now - known.announced < timeout);
+        self.drivers.retain(|_, driver| now - driver.announced_at < timeout);
+        self.neighbors.retain(|_, neighbor| now - neighbor.announced_at < timeout);
     }
 
     /// The frame with the name of this driver.
@@ -162,16 +163,16 @@ impl DriverNames {
     }
 
     /// Frames of at most `length_max` bytes with the names of the other drivers, to be sent to each
-    /// listener. If this would take more than [`DRIVERS_MAX`] datagrams, the next call continues
-    /// with the names that are left.
+    /// confirmed neighbour. If this would take more than [`DRIVERS_MAX`] datagrams, the next call
+    /// continues with the names that are left.
     pub(crate) fn frames(&mut self, length_max: usize, now: Nanos) -> Vec<Vec<u8>> {
-        let count_max = DRIVERS_MAX / self.listeners().count().max(1);
+        let count_max = DRIVERS_MAX / self.confirmed_neighbors().count().max(1);
         let first = std::mem::take(&mut self.next_name);
         let later = self.drivers.range(first.clone()..);
-        let entries = later.chain(self.drivers.range(..first)).map(|((name, _), known)| Entry {
+        let entries = later.chain(self.drivers.range(..first)).map(|((name, _), driver)| Entry {
             flags: 0,
-            address: known.address,
-            age_ms: i32::try_from((now - known.announced).as_millis()).unwrap_or(i32::MAX),
+            address: driver.address,
+            age_ms: i32::try_from((now - driver.announced_at).as_millis()).unwrap_or(i32::MAX),
             name,
         });
         let mut entries = entries.peekable();
@@ -214,8 +215,8 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn names(name: &str, own: &str) -> DriverNames {
-        DriverNames::new(name, address(own), TIMEOUT)
+    fn names(name: &str, own_address: &str) -> DriverNames {
+        DriverNames::new(name, address(own_address), TIMEOUT)
     }
 
     /// Passes a frame from `source` to a driver.
@@ -241,11 +242,11 @@ mod tests {
         for frame in third.frames(1408, Nanos(0)) {
             deliver(&mut second, &frame, "10.0.0.3:8050", Nanos(0));
         }
-        assert_eq!(second.count(), 1, "its own name is not one of the others");
+        assert_eq!(second.count(), 1, "a driver must not store its own name");
     }
 
     #[test]
-    fn a_name_is_forgotten_even_if_others_still_pass_it_on() {
+    fn a_name_expires_even_if_other_drivers_still_forward_it() {
         let (first, mut second) = (names("a", "10.0.0.1:8050"), names("b", "10.0.0.2:8050"));
         let mut third = names("c", "10.0.0.3:8050");
         deliver(&mut second, &first.own_frame(), "10.0.0.1:8050", Nanos(0));
@@ -286,20 +287,20 @@ mod tests {
     }
 
     #[test]
-    fn only_addresses_that_announced_themselves_get_the_names_of_others() {
+    fn a_neighbour_is_confirmed_only_by_an_announcement_from_its_own_address() {
         let mut target = names("a", "10.0.0.1:8050");
         let frame = names("b", "10.0.0.2:8050").own_frame();
         deliver(&mut target, &frame, "10.0.0.9:8050", Nanos(0));
-        assert_eq!((target.neighbors().len(), target.listeners().count()), (1, 0));
+        assert_eq!((target.neighbors().len(), target.confirmed_neighbors().count()), (1, 0));
         deliver(&mut target, &frame, "10.0.0.2:8050", Nanos(0));
-        assert!(target.listeners().eq([address("10.0.0.2:8050")]));
+        assert!(target.confirmed_neighbors().eq([address("10.0.0.2:8050")]));
     }
 
     #[test]
     fn entries_without_a_name_or_with_a_multicast_address_are_ignored() {
         let mut target = names("a", "10.0.0.1:8050");
-        for (name, own) in [("", "10.0.0.2:8050"), ("b", "239.0.0.1:8050")] {
-            deliver(&mut target, &names(name, own).own_frame(), "10.0.0.2:8050", Nanos(0));
+        for (name, own_address) in [("", "10.0.0.2:8050"), ("b", "239.0.0.1:8050")] {
+            deliver(&mut target, &names(name, own_address).own_frame(), "10.0.0.2:8050", Nanos(0));
         }
         assert_eq!((target.count(), target.neighbors().len()), (0, 0));
     }
@@ -308,18 +309,20 @@ mod tests {
     fn names_above_the_datagram_limit_are_sent_by_later_calls() {
         let mut target = names("a", "10.0.0.1:8050");
         for number in 0..DRIVERS_MAX {
-            let own = format!("10.0.0.2:{}", 10_000 + number);
-            let frame = names(&format!("driver{number:04}"), &own).own_frame();
+            let own_address = format!("10.0.0.2:{}", 10_000 + number);
+            let frame = names(&format!("driver{number:04}"), &own_address).own_frame();
             deliver(&mut target, &frame, "10.0.0.2:8050", Nanos(0));
         }
         let mut sent = std::collections::BTreeSet::new();
-        // There are `DRIVERS_MAX` listeners, and the frames of one call may take at most as many
-        // datagrams. That is one for each listener, so each call returns a single frame. An entry
-        // has 24 bytes, so 58 entries fit into a frame of 1408 bytes.
+        // There are `DRIVERS_MAX` confirmed neighbours, and the frames of one call may take at most
+        // as many datagrams. That is one for each neighbour, so each call returns a single frame.
+        // An entry has 24 bytes, so 58 entries fit into a frame of 1408 bytes.
         for _ in 0..DRIVERS_MAX.div_ceil(58) {
             let frames = target.frames(1408, Nanos(0));
             assert_eq!(frames.len(), 1);
-            let Ok(Frame::Resolution(body)) = decode(&frames[0]) else { panic!("no names") };
+            let Ok(Frame::Resolution(body)) = decode(&frames[0]) else {
+                panic!("no resolution frame")
+            };
             sent.extend(entries(body).map(|entry| entry.unwrap().name.to_vec()));
         }
         assert_eq!(sent.len(), DRIVERS_MAX);

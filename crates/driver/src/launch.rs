@@ -147,7 +147,7 @@ pub fn launch(config: Config, ports: &Ports, now: Now) -> Result<DriverAgents, L
     let loss = create_reserved(ports, &loss_path, loss_length, [whole_report]);
     let loss = loss.inspect_err(|_| remove_cnc_file(ports, &path))?;
     let loss_report = LossReport::new(AtomicBuffer::new(Arc::clone(loss.region())));
-    let agents = assemble(config, ports, (&cnc_buffer, &sections), loss_report, lock, now)?;
+    let agents = create_agents(config, ports, (&cnc_buffer, &sections), loss_report, lock, now)?;
     // Release: a client that reads the version sees everything that was written before.
     cnc_buffer.store_i32_release(cnc::VERSION_OFFSET, cnc::VERSION.0);
     Ok(agents)
@@ -190,7 +190,7 @@ fn file_error(path: &Path, length: u64) -> impl FnOnce(io::Error) -> LaunchError
     }
 }
 
-fn assemble(
+fn create_agents(
     config: Config,
     ports: &Ports,
     (cnc_buffer, sections): (&AtomicBuffer, &Sections),

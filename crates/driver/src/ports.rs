@@ -73,7 +73,7 @@ impl PortPool {
     }
 
     /// Marks a port as free.
-    pub(crate) fn give_back(&mut self, port: u16) {
+    pub(crate) fn release(&mut self, port: u16) {
         self.taken.remove(&port);
     }
 }
@@ -94,7 +94,7 @@ mod tests {
         assert_eq!((next(0), next(0), next(0)), (Some(20_000), Some(20_002), None));
         let text = pool.exhausted("the.option").text;
         assert_eq!(text, "no available ports in range 20000 20002 of the.option");
-        pool.give_back(20_000);
+        pool.release(20_000);
         assert_eq!(pool.choose(0), Some(20_000));
     }
 
@@ -103,8 +103,8 @@ mod tests {
         let text = "10.0.0.1:9002 [::]:9003";
         assert_eq!(AddressList::parse(text).unwrap().show(), text);
         assert_eq!(AddressList::parse(""), Ok(AddressList::default()));
-        for wrong in ["9002", "localhost:9002", "10.0.0.1:0", "10.0.0.1:9002,10.0.0.1:9003"] {
-            assert!(AddressList::parse(wrong).unwrap_err().contains(wrong));
+        for invalid in ["9002", "localhost:9002", "10.0.0.1:0", "10.0.0.1:9002,10.0.0.1:9003"] {
+            assert!(AddressList::parse(invalid).unwrap_err().contains(invalid));
         }
     }
 

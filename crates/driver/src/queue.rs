@@ -1,9 +1,9 @@
 //! Bounded queues between the agents, each with an [`Outbox`] and an [`Inbox`]. Neither blocks or
 //! holds a lock.
 //!
-//! Messages that do not fit into the queue wait in the *stash*, an overflow list in the outbox. The
+//! Messages that do not fit into the queue wait in an overflow list in the outbox. The
 //! agent that owns the outbox sends them at the start of its next pass. The conductor takes no
-//! client commands while one of its own stashes is full, so that its stashes stay small.
+//! client commands while one of its own overflow lists is full, so that these lists stay short.
 //!
 //! Agents check their inboxes in every pass. So the check has to be cheap: for an empty queue, it
 //! takes only one atomic load.
@@ -19,8 +19,8 @@ use crate::system::SystemCounters;
 
 /// Largest number of messages in a queue.
 const QUEUE_LENGTH: usize = 1024;
-/// A stash with this many messages is full: its owner should not add more.
-const STASH_LENGTH: usize = 1024;
+/// An overflow list with this many messages is full: its owner should not add more.
+const OVERFLOW_LENGTH: usize = 1024;
 
 /// The sending end.
 pub(crate) struct Outbox<T> {
@@ -28,9 +28,9 @@ pub(crate) struct Outbox<T> {
     /// Set after each message. Once the inbox has found the queue empty, it does not check the
     /// queue again until this flag is set.
     has_messages: Arc<AtomicBool>,
-    stash: VecDeque<T>,
+    overflow: VecDeque<T>,
     /// Counts the attempts to send to a full queue.
-    fails: SystemCounter,
+    failure_counter: SystemCounter,
     system: SystemCounters,
 }
 
@@ -43,8 +43,11 @@ pub(crate) struct Inbox<T> {
     may_hold_messages: bool,
 }
 
-/// Creates a queue. The counter `fails` counts the attempts to send to a full queue.
-pub(crate) fn queue<T>(fails: SystemCounter, system: &SystemCounters) -> (Outbox<T>, Inbox<T>) {
+/// Creates a queue. The counter `failure_counter` counts the attempts to send to a full queue.
+pub(crate) fn queue<T>(
+    failure_counter: SystemCounter,
+    system: &SystemCounters,
+) -> (Outbox<T>, Inbox<T>) {
     let (sender, receiver) = sync_channel(QUEUE_LENGTH);
     let has_messages = Arc::new(AtomicBool::new(false));
     let inbox = Inbox {
@@ -52,8 +55,11 @@ pub(crate) fn queue<T>(fails: SystemCounter, system: &SystemCounters) -> (Outbox
         has_messages: Arc::clone(&has_messages),
         may_hold_messages: false,
     };
-    let stash = VecDeque::new();
-    (Outbox { queue: sender, has_messages, stash, fails, system: system.clone() }, inbox)
+    let overflow = VecDeque::new();
+    (
+        Outbox { queue: sender, has_messages, overflow, failure_counter, system: system.clone() },
+        inbox,
+    )
 }
 
 impl<T> Inbox<T> {
@@ -77,26 +83,26 @@ impl<T> Inbox<T> {
 }
 
 impl<T> Outbox<T> {
-    /// Creates another sending end of the same queue, with a stash of its own.
+    /// Creates another sending end of the same queue, with its own overflow list.
     pub(crate) fn another_outbox(&self) -> Self {
         Self {
             queue: self.queue.clone(),
             has_messages: Arc::clone(&self.has_messages),
-            stash: VecDeque::new(),
-            fails: self.fails,
+            overflow: VecDeque::new(),
+            failure_counter: self.failure_counter,
             system: self.system.clone(),
         }
     }
 
-    /// Sends a message that must arrive. It is accepted even if the stash is full.
+    /// Sends a message that must arrive. It is accepted even if the overflow list is full.
     pub(crate) fn push(&mut self, message: T) {
-        self.stash.push_back(message);
+        self.overflow.push_back(message);
         self.flush();
     }
 
-    /// Sends a message. If the stash is full, drops the message and returns false. Use this for
-    /// messages whose loss is acceptable: error reports, and events that recur, such as the arrival
-    /// of a setup frame.
+    /// Sends a message. If the overflow list is full, drops the message and returns false. Use this
+    /// for messages whose loss is acceptable: error reports, and events that recur, such as the
+    /// arrival of a setup frame.
     pub(crate) fn offer(&mut self, message: T) -> bool {
         if self.is_full() {
             return false;
@@ -105,16 +111,16 @@ impl<T> Outbox<T> {
         true
     }
 
-    /// Sends the messages in the stash, as far as the queue has room.
+    /// Sends the messages in the overflow list, as far as the queue has room.
     #[inline]
     pub(crate) fn flush(&mut self) {
-        while let Some(message) = self.stash.pop_front() {
+        while let Some(message) = self.overflow.pop_front() {
             match self.queue.try_send(message) {
                 // Release: pairs with the acquire in `Inbox::try_recv`.
                 Ok(()) => self.has_messages.store(true, Ordering::Release),
                 Err(TrySendError::Full(message)) => {
-                    self.system.increment(self.fails);
-                    self.stash.push_front(message);
+                    self.system.increment(self.failure_counter);
+                    self.overflow.push_front(message);
                     return;
                 }
                 // The receiving agent has ended and needs no messages.
@@ -123,14 +129,14 @@ impl<T> Outbox<T> {
         }
     }
 
-    /// Whether the stash is full. The owner should then not add messages.
+    /// Whether the overflow list is full. The owner should then not add messages.
     pub(crate) fn is_full(&self) -> bool {
-        self.stash.len() >= STASH_LENGTH
+        self.overflow.len() >= OVERFLOW_LENGTH
     }
 
-    /// Whether messages wait in the stash, so that the owner must run again soon.
-    pub(crate) fn has_stash(&self) -> bool {
-        !self.stash.is_empty()
+    /// Whether messages wait in the overflow list, so that the owner must run again soon.
+    pub(crate) fn has_overflow(&self) -> bool {
+        !self.overflow.is_empty()
     }
 }
 
@@ -157,15 +163,18 @@ mod tests {
     }
 
     #[test]
-    fn messages_that_do_not_fit_into_the_queue_wait_in_the_stash() {
+    fn messages_that_do_not_fit_into_the_queue_wait_in_the_overflow_list() {
         let system = SystemCounters::new(AtomicBuffer::new(Region::heap(1 << 16)));
         let (mut outbox, mut inbox) = queue(SystemCounter::SenderProxyFails, &system);
         (0..QUEUE_LENGTH + 3).for_each(|number| outbox.push(number));
-        assert!(outbox.has_stash());
+        assert!(outbox.has_overflow());
         let first: Vec<usize> = std::iter::from_fn(|| inbox.try_recv()).collect();
         assert_eq!(first, (0..QUEUE_LENGTH).collect::<Vec<_>>());
         outbox.flush();
         let rest: Vec<usize> = std::iter::from_fn(|| inbox.try_recv()).collect();
-        assert_eq!((rest, outbox.has_stash()), ((QUEUE_LENGTH..QUEUE_LENGTH + 3).collect(), false));
+        assert_eq!(
+            (rest, outbox.has_overflow()),
+            ((QUEUE_LENGTH..QUEUE_LENGTH + 3).collect(), false)
+        );
     }
 }

@@ -23,7 +23,7 @@ use wire::counters::SystemCounter;
 use crate::config::Config;
 use crate::messages::{ConductorEvent, EndpointId, ReceiverCommand};
 use crate::queue::{Inbox, Outbox};
-use crate::system::{SystemCounters, record_stall};
+use crate::system::{SystemCounters, record_cycle_time};
 use endpoint::ReceiveEndpoint;
 use loss_generator::LossGenerators;
 
@@ -36,7 +36,7 @@ pub(crate) struct Receiver {
     loss: Option<LossGenerators>,
     report: LossReport,
     system: SystemCounters,
-    stalls: StallTracker,
+    stall_tracker: StallTracker,
     /// Earliest time at which an endpoint has to act without new input, as last computed.
     deadline: Nanos,
     /// Whether anything was done since the deadline was computed.
@@ -59,7 +59,7 @@ impl Receiver {
             loss: LossGenerators::new(&config.interceptors),
             report,
             system,
-            stalls: StallTracker::new(config.agents.receiver_cycle_threshold),
+            stall_tracker: StallTracker::new(config.agents.receiver_cycle_threshold),
             deadline: Nanos(0),
             is_deadline_stale: true,
             was_idle: false,
@@ -77,7 +77,7 @@ impl Receiver {
 
     /// Recomputes the deadline once it has passed, or in the first idle pass after a busy one. All
     /// other passes keep the deadline, because a new computation checks every image.
-    fn renew_deadline(&mut self, is_busy: bool, now: Nanos) {
+    fn update_deadline(&mut self, is_busy: bool, now: Nanos) {
         self.is_deadline_stale |= is_busy;
         if self.deadline <= now || self.is_deadline_stale && !is_busy {
             let deadlines = self.endpoints.iter().map(ReceiveEndpoint::next_deadline);
@@ -99,7 +99,8 @@ impl Receiver {
         match command {
             Command::AddEndpoint(endpoint) => self.endpoints.push(*endpoint),
             Command::RemoveEndpoint(id) => {
-                if let Some(index) = self.endpoints.iter().position(|known| known.id() == id) {
+                if let Some(index) = self.endpoints.iter().position(|endpoint| endpoint.id() == id)
+                {
                     let endpoint = self.endpoints.remove(index);
                     endpoint.close(&mut self.report, &mut self.events, time);
                 }
@@ -138,7 +139,7 @@ impl Receiver {
                 self.with_endpoint(endpoint, |e| e.end_cool_down(stream.0, session.0));
             }
             Command::ElicitSetup { endpoint, stream, session } => {
-                self.with_endpoint(endpoint, |e| e.elicit(stream.0, session.0));
+                self.with_endpoint(endpoint, |e| e.elicit_setup(stream.0, session.0));
             }
             Command::Resolved { endpoint, name, address } => {
                 self.with_endpoint(endpoint, |e| e.on_resolved(&name, address));
@@ -157,7 +158,13 @@ impl Agent for Receiver {
             SystemCounter::ReceiverMaxCycleTime,
             SystemCounter::ReceiverCycleTimeThresholdExceeded,
         );
-        record_stall(&mut self.stalls, &self.system, cycle_counters, self.was_idle, now);
+        record_cycle_time(
+            &mut self.stall_tracker,
+            &self.system,
+            cycle_counters,
+            self.was_idle,
+            now,
+        );
         let (time, now) = (now, now.mono);
         self.events.flush();
         let mut done = self.poll_commands(time);
@@ -167,10 +174,10 @@ impl Agent for Receiver {
         }
         self.was_idle = done == 0;
         // Events that did not fit into the conductor's queue need another pass soon.
-        if self.events.has_stash() {
+        if self.events.has_overflow() {
             done += 1;
         }
-        self.renew_deadline(done > 0, now);
+        self.update_deadline(done > 0, now);
         Ok(Work { done, next_deadline: self.deadline })
     }
 }

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_error_log_names_the_code_in_the_words_of_aeron() {
+    fn error_codes_are_logged_with_the_same_text_as_in_aeron() {
         let generic = log_text(ErrorCode::GENERIC, "mtu=9");
         assert_eq!(generic, "(-11) generic error, see message: mtu=9");
         let channel = log_text(ErrorCode::INVALID_CHANNEL, "mtu=9");

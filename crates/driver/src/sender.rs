@@ -12,7 +12,7 @@ pub(crate) mod retransmit;
 mod setups;
 
 use runtime::duty_cycle::StallTracker;
-use runtime::point::{Point, strikes};
+use runtime::point::{Point, should_inject};
 use runtime::{Agent, Halt, Nanos, Now, Work};
 use wire::counters::SystemCounter;
 
@@ -20,7 +20,7 @@ use crate::config::Config;
 use crate::messages::{ConductorEvent, EndpointId, SenderCommand};
 use crate::queue::{Inbox, Outbox};
 use crate::receiver::loss_generator::LossGenerators;
-use crate::system::{SystemCounters, record_stall};
+use crate::system::{SystemCounters, record_cycle_time};
 use endpoint::SendEndpoint;
 
 /// Maximum number of setups that one pass sends for publications without a receiver. Each takes a
@@ -38,7 +38,7 @@ pub(crate) struct Sender {
     /// Artificial loss of datagrams from receivers; `None` if it is not configured.
     loss: Option<LossGenerators>,
     system: SystemCounters,
-    stalls: StallTracker,
+    stall_tracker: StallTracker,
     /// Number of passes with data after which the sender polls for status messages.
     poll_ratio: u32,
     /// Longest time between two polls for status messages: half the interval at which receivers
@@ -72,7 +72,7 @@ impl Sender {
             next_endpoint: 0,
             loss: LossGenerators::new(&config.interceptors),
             system,
-            stalls: StallTracker::new(config.agents.sender_cycle_threshold),
+            stall_tracker: StallTracker::new(config.agents.sender_cycle_threshold),
             poll_ratio: config.sockets.status_poll_ratio,
             poll_interval: Nanos(config.timeouts.status_message.0 / 2),
             timer_interval: config.timeouts.reresolution_check,
@@ -141,16 +141,16 @@ impl Sender {
     /// Lets every endpoint send. If the pass reaches [`UNANSWERED_SETUPS_MAX`], the next one starts
     /// with the endpoint where this happened. Returns the number of data bytes sent.
     fn send(&mut self, now: Now) -> usize {
-        let (later, sooner) = self.endpoints.split_at_mut(self.next_endpoint);
+        let (before_next, from_next) = self.endpoints.split_at_mut(self.next_endpoint);
         let (mut setups_left, mut sent) = (UNANSWERED_SETUPS_MAX, 0);
-        let mut ran_out_at = None;
-        for (index, endpoint) in sooner.iter_mut().chain(later).enumerate() {
+        let mut limit_reached_at = None;
+        for (index, endpoint) in from_next.iter_mut().chain(before_next).enumerate() {
             sent += endpoint.send(&mut setups_left, now);
             if setups_left == 0 {
-                ran_out_at.get_or_insert(index);
+                limit_reached_at.get_or_insert(index);
             }
         }
-        if let Some(index) = ran_out_at {
+        if let Some(index) = limit_reached_at {
             self.next_endpoint = (self.next_endpoint + index) % self.endpoints.len();
         }
         sent
@@ -190,7 +190,7 @@ impl Sender {
 
     /// Recomputes the deadline once it has passed, or in the first idle pass after a busy one. All
     /// other passes keep the deadline, because a new computation checks every publication.
-    fn renew_deadline(&mut self, is_busy: bool, now: Nanos) {
+    fn update_deadline(&mut self, is_busy: bool, now: Nanos) {
         self.is_deadline_stale |= is_busy;
         if self.deadline <= now || self.is_deadline_stale && !is_busy {
             self.deadline = self.next_deadline();
@@ -218,20 +218,26 @@ impl Agent for Sender {
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         let cycle_counters =
             (SystemCounter::SenderMaxCycleTime, SystemCounter::SenderCycleTimeThresholdExceeded);
-        record_stall(&mut self.stalls, &self.system, cycle_counters, self.was_idle, now);
+        record_cycle_time(
+            &mut self.stall_tracker,
+            &self.system,
+            cycle_counters,
+            self.was_idle,
+            now,
+        );
         let (time, now) = (now, now.mono);
         self.events.flush();
         let mut done = self.poll_commands(now);
         // Simulation tests skip some sends here to inject a fault.
-        let sent = if strikes(Point::SendLeft) { 0 } else { self.send(time) };
+        let sent = if should_inject(Point::SendLeft) { 0 } else { self.send(time) };
         done += usize::from(sent > 0) + self.poll_endpoints(sent, now);
         self.on_timer(now);
         self.was_idle = done == 0;
         // Events that did not fit into the conductor's queue need another pass soon.
-        if self.events.has_stash() {
+        if self.events.has_overflow() {
             done += 1;
         }
-        self.renew_deadline(done > 0, now);
+        self.update_deadline(done > 0, now);
         Ok(Work { done, next_deadline: self.deadline })
     }
 }

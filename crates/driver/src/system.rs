@@ -42,7 +42,7 @@ impl SystemCounters {
 ///
 /// `was_idle`: the last pass found no work. The thread may have slept since then, so the time since
 /// that pass does not count as a cycle.
-pub(crate) fn record_stall(
+pub(crate) fn record_cycle_time(
     tracker: &mut StallTracker,
     system: &SystemCounters,
     (longest, exceeded): (SystemCounter, SystemCounter),

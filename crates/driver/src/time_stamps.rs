@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_two_time_stamps_that_overlap_are_named() {
+    fn find_overlap_returns_the_first_overlapping_pair() {
         let payload = |offset| Some(TimestampOffset::Payload(offset));
         assert_eq!(find_overlap(&[("a", payload(0)), ("b", None), ("c", payload(8))]), None);
         let overlapping = [("a", payload(0)), ("b", payload(16)), ("c", payload(9))];

@@ -63,14 +63,14 @@ impl Transmitter {
         let mut index = index(position, self.capacity);
         let to_end = self.capacity - index;
         if to_end < required {
-            self.announce(position.wrapping_add((to_end + required) as i64));
-            self.put_record(index, to_end, PADDING_TYPE);
+            self.store_tail_intent(position.wrapping_add((to_end + required) as i64));
+            self.write_record_header(index, to_end, PADDING_TYPE);
             position = position.wrapping_add(to_end as i64);
             index = 0;
         } else {
-            self.announce(position.wrapping_add(required as i64));
+            self.store_tail_intent(position.wrapping_add(required as i64));
         }
-        self.put_record(index, record_length, message_type);
+        self.write_record_header(index, record_length, message_type);
         self.buffer.copy_in(index + RECORD_HEADER_LENGTH, message);
         // Release: both stores pair with the receivers' acquire loads of these two fields.
         self.buffer.store_i64_release(self.capacity + LATEST_OFFSET, position);
@@ -81,14 +81,14 @@ impl Transmitter {
 
     /// Called before any byte of the buffer is overwritten: stores where the next record will end.
     /// Receivers compare this position with their own to detect that they were lapped.
-    fn announce(&self, tail: i64) {
+    fn store_tail_intent(&self, tail: i64) {
         self.buffer.store_i64_release(self.capacity + TAIL_INTENT_OFFSET, tail);
         // Release: a receiver that sees a byte written after this fence also sees the new tail,
         // once it has passed its own acquire fence.
         release_fence();
     }
 
-    fn put_record(&self, index: usize, length: usize, message_type: i32) {
+    fn write_record_header(&self, index: usize, length: usize, message_type: i32) {
         self.buffer.store_i32(index + RECORD_LENGTH_OFFSET, length as i32);
         self.buffer.store_i32(index + RECORD_TYPE_OFFSET, message_type);
     }
@@ -142,7 +142,7 @@ impl Receiver {
     /// The receiver was lapped, or a record is corrupt. Messages are lost in both cases. The next
     /// call continues with the latest message.
     pub fn receive(&mut self) -> Result<Option<(i32, &[u8])>, ReceiveError> {
-        match self.advance() {
+        match self.copy_next_message() {
             Ok(Some((message_type, length))) => Ok(Some((message_type, &self.message[..length]))),
             Ok(None) => Ok(None),
             Err(error) => {
@@ -153,38 +153,38 @@ impl Receiver {
     }
 
     /// Copies the next message to `self.message`. Returns its type and its length in bytes.
-    fn advance(&mut self) -> Result<Option<(i32, usize)>, ReceiveError> {
+    fn copy_next_message(&mut self) -> Result<Option<(i32, usize)>, ReceiveError> {
         // Acquire: pairs with the release store of the tail by the transmitter.
         let tail = self.buffer.load_i64_acquire(self.capacity + TAIL_OFFSET);
         if tail.wrapping_sub(self.next) <= 0 {
             return Ok(None);
         }
         let mut cursor = self.next;
-        let (mut message_type, mut length) = self.record(cursor, cursor)?;
+        let (mut message_type, mut length) = self.read_record_header(cursor, cursor)?;
         let mut next = cursor.wrapping_add(align_record(length) as i64);
         if message_type == PADDING_TYPE {
             // Padding fills the end of the buffer. The message is in the record after it.
             let after = next;
-            (message_type, length) = self.record(after, cursor)?;
+            (message_type, length) = self.read_record_header(after, cursor)?;
             next = after.wrapping_add(align_record(length) as i64);
             cursor = after;
         }
-        let payload = length - RECORD_HEADER_LENGTH;
+        let payload_length = length - RECORD_HEADER_LENGTH;
         let at = index(cursor, self.capacity) + RECORD_HEADER_LENGTH;
-        self.buffer.copy_out(at, &mut self.message[..payload]);
+        self.buffer.copy_out(at, &mut self.message[..payload_length]);
         // This check shows that type, length and message belong to the same record.
-        self.validate(self.next)?;
+        self.check_not_lapped(self.next)?;
         self.next = next;
-        Ok(Some((message_type, payload)))
+        Ok(Some((message_type, payload_length)))
     }
 
     /// Type and length of the record at `position`. The length includes the record's header. Fails
     /// if the transmitter has overwritten anything from the position `oldest` on.
-    fn record(&self, position: i64, oldest: i64) -> Result<(i32, usize), ReceiveError> {
+    fn read_record_header(&self, position: i64, oldest: i64) -> Result<(i32, usize), ReceiveError> {
         let at = index(position, self.capacity);
         let length = self.buffer.load_i32(at + RECORD_LENGTH_OFFSET);
         let message_type = self.buffer.load_i32(at + RECORD_TYPE_OFFSET);
-        self.validate(oldest)?;
+        self.check_not_lapped(oldest)?;
         let fits = length >= RECORD_HEADER_LENGTH as i32 && length as usize <= self.capacity - at;
         if !fits {
             return Err(ReceiveError::Malformed { position, length });
@@ -193,12 +193,12 @@ impl Receiver {
     }
 
     /// Checks that the transmitter has not overwritten anything from `position` on.
-    fn validate(&self, position: i64) -> Result<(), ReceiveError> {
-        // Acquire: all earlier loads and copies happen before the load of the announced tail. Pairs
-        // with the release fence in `Transmitter::announce`.
+    fn check_not_lapped(&self, position: i64) -> Result<(), ReceiveError> {
+        // Acquire: all earlier loads and copies happen before the load of the tail intent. Pairs
+        // with the release fence in `Transmitter::store_tail_intent`.
         acquire_fence();
-        let intent = self.buffer.load_i64_acquire(self.capacity + TAIL_INTENT_OFFSET);
-        if intent.wrapping_sub(position) > self.capacity as i64 {
+        let tail_intent = self.buffer.load_i64_acquire(self.capacity + TAIL_INTENT_OFFSET);
+        if tail_intent.wrapping_sub(position) > self.capacity as i64 {
             return Err(ReceiveError::Lapped);
         }
         Ok(())
@@ -305,7 +305,7 @@ mod tests {
     #[test]
     #[cfg(not(miri))] // A lapped copy races by design: see condition 5 of `AtomicBuffer`.
     #[allow(clippy::disallowed_methods)] // A stress test starts threads itself.
-    fn a_message_that_arrives_is_never_mixed_with_another() {
+    fn a_lapped_receiver_never_gets_a_torn_message() {
         let buffer = buffer();
         let mut transmitter = Transmitter::new(buffer.clone()).unwrap();
         let mut receiver = Receiver::new(buffer).unwrap();

@@ -39,11 +39,11 @@ const HEADER_LENGTH: usize = 32;
 /// 2. *Alive*: the `Arc<Region>` keeps the memory for as long as this value exists.
 /// 3. *Aligned*: `base` is 8-aligned and offsets of atomics are multiples of their size.
 /// 4. *No references*: bytes are loaded, stored and copied, never borrowed. There are two
-///    exceptions. `published` borrows the bytes of a published frame: an acquire load has returned
-///    a positive length for the frame. The publisher limit, and the rules for cleaning terms,
-///    ensure that these bytes are not written again before every reader that borrows them has
-///    passed the frame. `with_unreachable` lends bytes that only the log's single publisher may
-///    access.
+///    exceptions. `borrow_published` borrows the bytes of a published frame: an acquire load has
+///    returned a positive length for the frame. The publisher limit, and the rules for cleaning
+///    terms, ensure that these bytes are not written again before every reader that borrows them
+///    has passed the frame. `with_unpublished_mut` lends bytes that only the log's single publisher
+///    may access.
 /// 5. *Racing copies*: words that pass between threads are atomics. Plain copies touch only bytes
 ///    that a protocol gave to one side (a claimed range, a published record). Where a copy may
 ///    still race (a lapped broadcast receiver, another process that breaks the protocol), its bytes
@@ -412,7 +412,7 @@ impl AtomicBuffer {
     /// length. While the bytes are borrowed, the caller must not advance its position in the log
     /// past them, so that the driver does not reuse them.
     #[inline]
-    pub(crate) unsafe fn published(&self, offset: usize, length: usize) -> Bytes<'_> {
+    pub(crate) unsafe fn borrow_published(&self, offset: usize, length: usize) -> Bytes<'_> {
         let address = self.range(offset, length);
         // SAFETY: conditions 1 and 2; condition 4 by the caller.
         unsafe { std::slice::from_raw_parts(address.as_ptr(), length) }
@@ -425,7 +425,7 @@ impl AtomicBuffer {
     /// term, after a frame that is not published yet. So tethered readers do not reach it. An
     /// untethered reader that the publisher has overtaken may still copy from the range. Condition
     /// 5 covers that race.
-    pub(crate) unsafe fn with_unreachable<R>(
+    pub(crate) unsafe fn with_unpublished_mut<R>(
         &self,
         offset: usize,
         length: usize,
@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_complete_for_lengths_below_and_above_a_piece() {
+    fn copies_are_complete_whether_or_not_they_are_cut_into_pieces() {
         let buffer = buffer(16 * 1024);
         for length in [0, 1, 1023, 1024, 1025, 2048, 5000, 9999] {
             let source: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();

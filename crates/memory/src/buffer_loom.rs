@@ -63,13 +63,13 @@ impl Region {
         }
     }
 
-    fn is_touched(&self, offset: usize) -> bool {
+    fn has_cell(&self, offset: usize) -> bool {
         let cells = self.cells.lock().unwrap_or_else(PoisonError::into_inner);
         cells.contains_key(&(offset / 8))
     }
 
     /// The existing cells of a range, which begins and ends at a multiple of 8.
-    fn touched(&self, offset: usize, length: usize) -> Vec<Arc<AtomicU64>> {
+    fn existing_cells(&self, offset: usize, length: usize) -> Vec<Arc<AtomicU64>> {
         let cells = self.cells.lock().unwrap_or_else(PoisonError::into_inner);
         cells.range(offset / 8..(offset + length) / 8).map(|(_, cell)| Arc::clone(cell)).collect()
     }
@@ -99,7 +99,11 @@ impl AtomicBuffer {
     #[must_use]
     pub fn slice(&self, offset: usize, length: usize) -> Self {
         assert!(offset % 8 == 0);
-        Self { offset: self.at(offset, length), length, region: Arc::clone(&self.region) }
+        Self {
+            offset: self.region_offset(offset, length),
+            length,
+            region: Arc::clone(&self.region),
+        }
     }
 
     #[must_use]
@@ -114,7 +118,7 @@ impl AtomicBuffer {
 
     /// Converts an offset in this buffer to an offset in the region. Panics if the buffer does not
     /// contain `length` bytes at `offset`.
-    fn at(&self, offset: usize, length: usize) -> usize {
+    fn region_offset(&self, offset: usize, length: usize) -> usize {
         assert!(
             length <= self.length && offset <= self.length - length,
             "{length} bytes at {offset} are not inside a buffer of {}",
@@ -123,15 +127,15 @@ impl AtomicBuffer {
         self.offset + offset
     }
 
-    /// Like `at`, for an aligned word of `length` bytes.
-    fn word(&self, offset: usize, length: usize) -> usize {
-        let at = self.at(offset, length);
+    /// Like `region_offset`, for an aligned word of `length` bytes.
+    fn word_offset(&self, offset: usize, length: usize) -> usize {
+        let at = self.region_offset(offset, length);
         assert!(at % length == 0, "misaligned");
         at
     }
 
     fn load(&self, offset: usize, length: usize, order: Ordering) -> u64 {
-        let at = self.word(offset, length);
+        let at = self.word_offset(offset, length);
         let cell = self.region.cell(at);
         let value =
             if self.region.is_interleaved { cell.fetch_or(0, order) } else { cell.load(order) };
@@ -139,7 +143,7 @@ impl AtomicBuffer {
     }
 
     fn store(&self, offset: usize, length: usize, value: u64, order: Ordering) {
-        let at = self.word(offset, length);
+        let at = self.word_offset(offset, length);
         let cell = self.region.cell(at);
         if length == 8 {
             return self.region.store_cell(&cell, value, order);
@@ -147,7 +151,7 @@ impl AtomicBuffer {
         let shift = 8 * (at % 8);
         let keep = !(mask(length) << shift);
         let update = |old: u64| Some((old & keep) | ((value & mask(length)) << shift));
-        cell.fetch_update(order, Ordering::Relaxed, update).expect("the update is always some");
+        cell.fetch_update(order, Ordering::Relaxed, update).expect("`update` never returns `None`");
     }
 
     #[must_use]
@@ -178,7 +182,7 @@ impl AtomicBuffer {
     }
 
     pub fn compare_exchange_i32(&self, offset: usize, current: i32, new: i32) -> bool {
-        let at = self.word(offset, 4);
+        let at = self.word_offset(offset, 4);
         let shift = 8 * (at % 8);
         let update = |old: u64| {
             let is_current = (old >> shift) as i32 == current;
@@ -207,12 +211,12 @@ impl AtomicBuffer {
     }
 
     pub fn fetch_add_i64(&self, offset: usize, delta: i64) -> i64 {
-        let at = self.word(offset, 8);
+        let at = self.word_offset(offset, 8);
         self.region.cell(at).fetch_add(delta as u64, Ordering::AcqRel) as i64
     }
 
     pub fn compare_exchange_i64(&self, offset: usize, current: i64, new: i64) -> bool {
-        let at = self.word(offset, 8);
+        let at = self.word_offset(offset, 8);
         self.region
             .cell(at)
             .compare_exchange(current as u64, new as u64, Ordering::AcqRel, Ordering::Acquire)
@@ -270,14 +274,14 @@ impl AtomicBuffer {
 
     pub fn copy_in(&self, offset: usize, source: &[u8]) {
         // Panics if the buffer does not contain the whole range.
-        self.at(offset, source.len());
+        self.region_offset(offset, source.len());
         let (mut at, mut rest) = (offset, source);
         while !rest.is_empty() {
             let length = if at % 8 == 0 && rest.len() >= 8 { 8 } else { 1 };
             let mut word = [0; 8];
             word[..length].copy_from_slice(&rest[..length]);
-            // Zeros over untouched cells need no cell: a log's metadata is mostly such zeros.
-            if word == [0; 8] && !self.region.is_touched(self.offset + at) {
+            // Creates no cell just to store zeros: a log's metadata is mostly zeros.
+            if word == [0; 8] && !self.region.has_cell(self.offset + at) {
                 (at, rest) = (at + length, &rest[length..]);
                 continue;
             }
@@ -287,12 +291,12 @@ impl AtomicBuffer {
     }
 
     pub fn copy_out(&self, offset: usize, target: &mut [u8]) {
-        self.at(offset, target.len());
+        self.region_offset(offset, target.len());
         let mut at = 0;
         while at < target.len() {
             let length = if (offset + at) % 8 == 0 && target.len() - at >= 8 { 8 } else { 1 };
-            let is_touched = self.region.is_touched(self.offset + offset + at);
-            let word = match is_touched {
+            let has_cell = self.region.has_cell(self.offset + offset + at);
+            let word = match has_cell {
                 true => self.load(offset + at, length, Ordering::Relaxed),
                 false => 0,
             };
@@ -309,9 +313,9 @@ impl AtomicBuffer {
     }
 
     pub fn zero(&self, offset: usize, length: usize) {
-        let at = self.at(offset, length);
+        let at = self.region_offset(offset, length);
         assert!(at % 8 == 0 && length % 8 == 0, "the model zeroes whole cells");
-        for cell in self.region.touched(at, length) {
+        for cell in self.region.existing_cells(at, length) {
             self.region.store_cell(&cell, 0, Ordering::Relaxed);
         }
     }
@@ -325,7 +329,7 @@ impl AtomicBuffer {
 
     /// # Safety
     /// Always safe to call in loom builds, because it copies the bytes.
-    pub(crate) unsafe fn published(&self, offset: usize, length: usize) -> Bytes<'_> {
+    pub(crate) unsafe fn borrow_published(&self, offset: usize, length: usize) -> Bytes<'_> {
         let mut bytes = vec![0; length];
         self.copy_out(offset, &mut bytes);
         bytes.into()
@@ -333,7 +337,7 @@ impl AtomicBuffer {
 
     /// # Safety
     /// Always safe to call in loom builds, because `write` gets a copy.
-    pub(crate) unsafe fn with_unreachable<R>(
+    pub(crate) unsafe fn with_unpublished_mut<R>(
         &self,
         offset: usize,
         length: usize,

@@ -106,8 +106,8 @@ mod tests {
         assert_eq!((first, second, third), (CounterId(0), CounterId(1), CounterId(2)));
         let full = counters.allocate(TYPE, b"", "", 1009).unwrap_err();
         assert_eq!(full, CounterError::Full { capacity: 3 });
-        let again = counters.allocate(TYPE, b"k", "again", 1010).unwrap();
-        assert_eq!(again.id(), first);
+        let reused = counters.allocate(TYPE, b"k", "again", 1010).unwrap();
+        assert_eq!(reused.id(), first);
         let record = counters.reader().record(first).unwrap();
         assert_eq!((&record.key[..3], record.label.as_str()), (&b"k\0\0"[..], "again"));
     }
@@ -119,8 +119,8 @@ mod tests {
         counter.identify(1, 2, 3);
         counter.set_release(4);
         counters.free(counter.id(), 0);
-        let again = counters.allocate(TYPE, b"", "", 1000).unwrap();
-        let record = counters.reader().record(again.id()).unwrap();
+        let reused = counters.allocate(TYPE, b"", "", 1000).unwrap();
+        let record = counters.reader().record(reused.id()).unwrap();
         let ids = (record.registration_id, record.owner_id, record.reference_id);
         assert_eq!((record.value, ids), (0, (0, 0, 0)));
     }
@@ -132,8 +132,8 @@ mod tests {
         counter.identify(77, 1, 0);
         let (id, reader) = (counter.id(), counters.reader().clone());
         assert!(reader.writer(id, 77).is_ok());
-        let other = CounterError::Registration { id, expected: 78, found: 77 };
-        assert_eq!(reader.writer(id, 78).unwrap_err(), other);
+        let mismatch = CounterError::Registration { id, expected: 78, found: 77 };
+        assert_eq!(reader.writer(id, 78).unwrap_err(), mismatch);
         for bad in [CounterId(1), CounterId(2), CounterId(-1), CounterId(i32::MIN)] {
             assert_eq!(reader.writer(bad, 77).unwrap_err(), CounterError::NotAllocated(bad));
         }

@@ -49,10 +49,10 @@ impl LogBuffer {
         term_id: TermId,
         term_offset: i32,
     ) -> Result<Self, LogError> {
-        let whole = AtomicBuffer::new(region);
-        let metadata = metadata_of(&whole)?;
+        let file = AtomicBuffer::new(region);
+        let metadata = metadata_of(&file)?;
         metadata.copy_in(0, &description.to_bytes());
-        let log = Self::from_buffers(&whole, metadata)?;
+        let log = Self::from_buffers(&file, metadata)?;
         let (count, tails) =
             layout::initial_tails(description.initial_term_id, term_id, term_offset);
         for (index, tail) in tails.iter().enumerate() {
@@ -71,10 +71,10 @@ impl LogBuffer {
         region: Arc<Region>,
         description: &LogDescription,
     ) -> Result<Self, LogError> {
-        let whole = AtomicBuffer::new(region);
-        let metadata = metadata_of(&whole)?;
+        let file = AtomicBuffer::new(region);
+        let metadata = metadata_of(&file)?;
         metadata.copy_in(0, &description.to_bytes());
-        Self::from_buffers(&whole, metadata)
+        Self::from_buffers(&file, metadata)
     }
 
     /// Opens a log that the driver created.
@@ -82,19 +82,19 @@ impl LogBuffer {
     /// # Errors
     /// The region is not a log, or does not have the length that follows from the log's metadata.
     pub fn open(region: Arc<Region>) -> Result<Self, LogError> {
-        let whole = AtomicBuffer::new(region);
-        let metadata = metadata_of(&whole)?;
-        Self::from_buffers(&whole, metadata)
+        let file = AtomicBuffer::new(region);
+        let metadata = metadata_of(&file)?;
+        Self::from_buffers(&file, metadata)
     }
 
-    fn from_buffers(whole: &AtomicBuffer, metadata: AtomicBuffer) -> Result<Self, LogError> {
+    fn from_buffers(file: &AtomicBuffer, metadata: AtomicBuffer) -> Result<Self, LogError> {
         let mut bytes = [0; layout::METADATA_LENGTH];
         metadata.copy_out(0, &mut bytes);
         let description = LogDescription::decode(&bytes)?;
-        description.check_file_length(whole.length() as u64)?;
+        description.check_file_length(file.length() as u64)?;
         let length = description.term_length.unsigned_abs() as usize;
         Ok(Self {
-            terms: [0, 1, 2].map(|index| whole.slice(index * length, length)),
+            terms: [0, 1, 2].map(|index| file.slice(index * length, length)),
             metadata,
             bits_to_shift: description.term_length.trailing_zeros(),
             description,
@@ -182,7 +182,7 @@ impl LogBuffer {
     #[must_use]
     pub fn tail(&self, count: i32) -> RawTail {
         // Acquire: pairs with the fetch-add or store of publishers.
-        RawTail(self.metadata.load_i64_acquire(layout::tail_counter_offset(index_of(count))))
+        RawTail(self.metadata.load_i64_acquire(layout::tail_counter_offset(term_index_of(count))))
     }
 
     /// The position up to which publishers have claimed space in the log.
@@ -241,14 +241,14 @@ impl LogBuffer {
     /// whether this call completed the rotation.
     pub fn rotate(&self, count: i32, term_id: TermId) -> bool {
         let (next, next_id) = (count.wrapping_add(1), term_id.wrapping_add(1));
-        let offset = layout::tail_counter_offset(index_of(next));
+        let offset = layout::tail_counter_offset(term_index_of(next));
         loop {
             let tail = RawTail(self.metadata.load_i64_acquire(offset));
             // The next term reuses the buffer of the oldest of the three terms. If the tail counter
             // no longer has the id of that term, another caller has already replaced the counter.
-            let is_old = tail.term_id() == next_id.wrapping_add(-3);
-            let fresh = RawTail::new(next_id, 0).0;
-            if !is_old || self.metadata.compare_exchange_i64(offset, tail.0, fresh) {
+            let has_oldest_term_id = tail.term_id() == next_id.wrapping_add(-3);
+            let new_tail = RawTail::new(next_id, 0).0;
+            if !has_oldest_term_id || self.metadata.compare_exchange_i64(offset, tail.0, new_tail) {
                 break;
             }
         }
@@ -259,17 +259,17 @@ impl LogBuffer {
 /// Index of the term buffer for an active term count. A count from shared memory may be negative.
 #[inline]
 #[allow(clippy::cast_sign_loss)] // A remainder of three is 0, 1 or 2.
-fn index_of(count: i32) -> usize {
+fn term_index_of(count: i32) -> usize {
     count.rem_euclid(3) as usize
 }
 
 /// The metadata, which is the last part of the file.
-fn metadata_of(whole: &AtomicBuffer) -> Result<AtomicBuffer, LogError> {
-    let length = whole.length();
+fn metadata_of(file: &AtomicBuffer) -> Result<AtomicBuffer, LogError> {
+    let length = file.length();
     // The metadata contains 64-bit atomics, so it must begin at a multiple of 8.
     let begin = length.checked_sub(layout::METADATA_LENGTH).filter(|begin| begin % 8 == 0);
     let begin = begin.ok_or(LogError::Short { length })?;
-    Ok(whole.slice(begin, layout::METADATA_LENGTH))
+    Ok(file.slice(begin, layout::METADATA_LENGTH))
 }
 
 #[cfg(test)]

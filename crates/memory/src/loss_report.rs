@@ -113,8 +113,8 @@ fn scan(buffer: &AtomicBuffer) -> impl Iterator<Item = (usize, usize, LossRecord
         if count <= 0 {
             return None;
         }
-        let (channel, channel_end) = text(buffer, offset + CHANNEL_OFFSET)?;
-        let (source, end) = text(buffer, channel_end.next_multiple_of(4))?;
+        let (channel, channel_end) = read_text(buffer, offset + CHANNEL_OFFSET)?;
+        let (source, end) = read_text(buffer, channel_end.next_multiple_of(4))?;
         let record = LossRecord {
             count,
             bytes_lost: buffer.load_i64_acquire(offset + TOTAL_BYTES_LOST_OFFSET),
@@ -134,7 +134,7 @@ fn scan(buffer: &AtomicBuffer) -> impl Iterator<Item = (usize, usize, LossRecord
 
 /// Reads the length of a text (`i32`) and the text after it. Returns the text and the offset of its
 /// end; `None` if the length is negative or exceeds the buffer.
-fn text(buffer: &AtomicBuffer, at: usize) -> Option<(String, usize)> {
+fn read_text(buffer: &AtomicBuffer, at: usize) -> Option<(String, usize)> {
     if at + 4 > buffer.length() {
         return None;
     }
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_report_gets_no_more_entries_and_a_new_writer_appends_to_old_ones() {
+    fn a_new_writer_appends_after_existing_entries_until_the_report_is_full() {
         // The report has room for two short entries of 64 bytes. An entry with a source of 30
         // letters would take 128 bytes.
         let buffer = AtomicBuffer::new(Region::heap(128));
@@ -188,7 +188,7 @@ mod tests {
         assert!(report.create_entry(1, 1, SESSION_AND_STREAM, "c", &"d".repeat(30)).is_none());
         assert!(report.create_entry(1, 1, SESSION_AND_STREAM, "c", "d").is_some());
         assert!(report.create_entry(1, 1, SESSION_AND_STREAM, "", "").is_none());
-        let channels: Vec<_> = read_losses(&buffer).map(|found| found.channel).collect();
+        let channels: Vec<_> = read_losses(&buffer).map(|record| record.channel).collect();
         assert_eq!(channels, ["a", "c"]);
     }
 

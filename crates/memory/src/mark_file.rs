@@ -34,10 +34,11 @@ pub enum TakeOverError {
         /// The current time (epoch milliseconds).
         now_ms: i64,
     },
-    /// Another process has changed the timestamp first, or has called [`MarkFile::take_over`].
+    /// This process has lost the race for the file: another process has changed the timestamp
+    /// first, or has called [`MarkFile::take_over`].
     #[error(
-        "another process is taking over the mark file; if no process is starting there, delete the \
-         file"
+        "another process is taking over the mark file; delete the file if no other process is \
+         starting"
     )]
     Lost,
 }
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_brief_take_over_expires_if_its_process_crashes() {
+    fn the_timestamp_of_take_over_briefly_expires_if_the_process_crashes() {
         let file = file();
         file.signal_ready(VERSION, 100_000);
         assert_eq!(file.take_over_briefly(110_000, 10_000), Ok(()));

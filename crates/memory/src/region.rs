@@ -48,7 +48,7 @@ impl Region {
         let block = unsafe { alloc_zeroed(layout) };
         let Some(block) = NonNull::new(block) else { handle_alloc_error(layout) };
         let skipped = block.align_offset(PAGE_LENGTH);
-        assert!(skipped <= PAGE_LENGTH, "a block cannot be aligned to a page");
+        assert!(skipped <= PAGE_LENGTH, "cannot align the allocation to a page");
         // SAFETY: at most a page is skipped, and the block is a page longer than the region.
         let base = unsafe { block.add(skipped) };
         let owner = Box::new(HeapBlock { block, layout });

@@ -46,7 +46,7 @@ pub enum WriteError {
     #[error("message type {0} is not positive")]
     Type(i32),
     /// Head and tail contradict each other: another process has corrupted the ring.
-    #[error("ring is damaged: tail {tail}, head {head}")]
+    #[error("ring is corrupt: tail {tail}, head {head}")]
     Damaged {
         /// Tail position found.
         tail: i64,
@@ -189,7 +189,7 @@ impl RingProducer {
             if !self.has_room(tail, head, required) {
                 head = self.refresh_head();
                 if !self.has_room(tail, head, required) {
-                    return Err(self.full_or_damaged(tail, head));
+                    return Err(self.no_room_error(tail, head));
                 }
             }
             let index = self.ring.index(tail);
@@ -205,13 +205,13 @@ impl RingProducer {
             if self.ring.index(head) < required {
                 head = self.refresh_head();
                 if self.ring.index(head) < required {
-                    return Err(self.full_or_damaged(tail, head));
+                    return Err(self.no_room_error(tail, head));
                 }
             }
             // Now `required` bytes at the beginning and `to_end` bytes at the end are free, unless
             // another process has corrupted the head or the tail.
             if !self.has_room(tail, head, required + to_end) {
-                return Err(self.full_or_damaged(tail, head));
+                return Err(self.no_room_error(tail, head));
             }
             if self.move_tail(tail, required + to_end) {
                 self.ring.pad(index, to_end);
@@ -227,7 +227,7 @@ impl RingProducer {
     }
 
     /// The error for a claim without room.
-    fn full_or_damaged(&self, tail: i64, head: i64) -> WriteError {
+    fn no_room_error(&self, tail: i64, head: i64) -> WriteError {
         let used = tail.wrapping_sub(head);
         if 0 <= used && used <= self.ring.capacity as i64 {
             return WriteError::Full;
@@ -249,10 +249,10 @@ impl RingProducer {
         head
     }
 
-    /// Moves the tail from `tail` by `by` bytes. Returns false if another producer has moved it
+    /// Moves the tail from `tail` by `length` bytes. Returns false if another producer has moved it
     /// first.
-    fn move_tail(&self, tail: i64, by: usize) -> bool {
-        let target = tail.wrapping_add(by as i64);
+    fn move_tail(&self, tail: i64, length: usize) -> bool {
+        let target = tail.wrapping_add(length as i64);
         self.ring.buffer.compare_exchange_i64(self.ring.capacity + TAIL_OFFSET, tail, target)
     }
 }
@@ -389,17 +389,17 @@ impl RingConsumer {
         let head = self.ring.head();
         let start = self.ring.index(head);
         let to_end = self.ring.capacity - start;
-        let (mut done, mut messages) = (0, 0);
-        while done < to_end && messages < limit {
-            let index = start + done;
+        let (mut bytes_read, mut messages) = (0, 0);
+        while bytes_read < to_end && messages < limit {
+            let index = start + bytes_read;
             let length = self.ring.record_length(index);
             if length <= 0 {
                 break;
             }
             let aligned = align_record(length as usize);
-            if (length as usize) < RECORD_HEADER_LENGTH || aligned > to_end - done {
-                self.release(head, start, done);
-                return Err(self.drop_to_tail(length));
+            if (length as usize) < RECORD_HEADER_LENGTH || aligned > to_end - bytes_read {
+                self.release(head, start, bytes_read);
+                return Err(self.discard_to_tail(length));
             }
             let message_type = self.ring.buffer.load_i32(index + RECORD_TYPE_OFFSET);
             if message_type != PADDING_TYPE {
@@ -410,9 +410,9 @@ impl RingConsumer {
                 }
                 messages += 1;
             }
-            done += aligned;
+            bytes_read += aligned;
         }
-        self.release(head, start, done);
+        self.release(head, start, bytes_read);
         Ok(messages)
     }
 
@@ -431,7 +431,7 @@ impl RingConsumer {
 
     /// Discards everything up to the tail, because the records after a corrupt one cannot be found.
     /// `length` is the invalid length, for the error.
-    fn drop_to_tail(&self, length: i32) -> MalformedRecord {
+    fn discard_to_tail(&self, length: i32) -> MalformedRecord {
         let position = self.ring.head();
         let tail = self.ring.tail();
         let dropped = tail.wrapping_sub(position).clamp(0, self.ring.capacity as i64);

@@ -1,8 +1,8 @@
-//! A coarse step combines several events, and ends once all members are at rest. A *row* is a
-//! cluster state, the *ghost* is the cluster's history, and a *late* message is a delayed one.
+//! A coarse step combines several events, and ends once all members are stable. The *ghost* is the
+//! cluster's history, and a *late* message is a delayed one.
 //!
-//! A leader is at rest once it has recorded all its entries. A follower is at rest once it and its
-//! leader have received each other's messages. A member in a canvass is at rest once its timeouts
+//! A leader is stable once it has recorded all its entries. A follower is stable once it and its
+//! leader have received each other's messages. A member in a canvass is stable once its timeouts
 //! have expired, unless it is comparing its leadership terms with those of a leader.
 //!
 //! A ballot is one step, and so is the exchange of messages between a leader and a member that has
@@ -15,18 +15,18 @@ use wire::position::Position;
 
 use crate::message::{Body, Message};
 use crate::node::ENTRY;
-use crate::world::{EventKey, Label, Row, Successors, UNUSED, World};
+use crate::world::{EventKey, Label, State, Successors, UNUSED, World};
 
 /// Maximum number of messages that a member without a leader sends in an exchange with a leader.
-const QUESTIONS_MAX: usize = 32;
+const REQUESTS_MAX: usize = 32;
 /// Maximum number of messages that arrive because of one message, including that one.
 const ANSWERS_MAX: usize = 16;
-/// Maximum number of rounds until all members are at rest. More are a violation.
+/// Maximum number of rounds until all members are stable. More are a violation.
 const ROUNDS_MAX: usize = 32;
 
 struct Outcome {
     /// The cluster state after the event.
-    row: Row,
+    state: State,
     /// Messages that the member sent only once, at this event.
     sent_once: Vec<u32>,
     label: Label,
@@ -52,77 +52,78 @@ impl Successors {
 }
 
 impl World {
-    /// Finds all states that follow from `row` in one coarse step.
-    pub(crate) fn expand_coarsely(&mut self, row: &Row, found: &mut Successors) {
+    /// Finds all states that follow from `state` in one coarse step.
+    pub(crate) fn expand_coarsely(&mut self, state: &State, out: &mut Successors) {
         for member in 0..self.setup.members {
-            if self.election_state(row, member) == ElectionState::Canvass {
-                self.become_candidate(found, row, member, true);
+            if self.election_state(state, member) == ElectionState::Canvass {
+                self.become_candidate(out, state, member, true);
                 if self.setup.has_introductions() {
-                    self.become_candidate(found, row, member, false);
+                    self.become_candidate(out, state, member, false);
                 }
-                self.force_election(found, row, member);
+                self.force_election(out, state, member);
                 for leader in 0..self.setup.members {
-                    if self.member(row, leader).leads {
-                        self.meet_leader(found, row, member, leader);
+                    if self.member(state, leader).leads {
+                        self.ask_leader(out, state, member, leader);
                     }
                 }
                 // Trying `Restart` only in a canvass misses no state: a member can first enter a
                 // canvass without changing its disk, and only the disk survives a restart.
                 if self.setup.has_crashes {
-                    self.expand_coarse_event(found, row, member, EventKey::Restart);
+                    self.expand_coarse_event(out, state, member, EventKey::Restart);
                 }
             } else {
-                self.expand_coarse_event(found, row, member, EventKey::Expire);
-                self.expand_coarse_event(found, row, member, EventKey::Append);
-                if let Some(key) = self.next_log_event(row, member) {
-                    self.expand_coarse_event(found, row, member, key);
+                self.expand_coarse_event(out, state, member, EventKey::Expire);
+                self.expand_coarse_event(out, state, member, EventKey::Append);
+                if let Some(key) = self.next_log_event(state, member) {
+                    self.expand_coarse_event(out, state, member, key);
                 }
-                self.receive_from_other_leaders(found, row, member);
-                if self.setup.has_closes && self.member(row, member).node.agent.image.is_some() {
+                self.receive_from_other_leaders(out, state, member);
+                let has_image = self.member(state, member).node.agent.image.is_some();
+                if self.setup.has_image_closures && has_image {
                     // `Close(true)`: the leader closed its publication in an orderly shutdown.
-                    self.expand_coarse_event(found, row, member, EventKey::Close(false));
-                    self.expand_coarse_event(found, row, member, EventKey::Close(true));
+                    self.expand_coarse_event(out, state, member, EventKey::Close(false));
+                    self.expand_coarse_event(out, state, member, EventKey::Close(true));
                 }
                 if self.setup.has_lower_commits {
-                    self.receive_lower_commits(found, row, member);
+                    self.receive_lower_commits(out, state, member);
                 }
             }
             if self.setup.has_snapshots {
-                self.expand_coarse_event(found, row, member, EventKey::Snapshot);
+                self.expand_coarse_event(out, state, member, EventKey::Snapshot);
             }
-            if self.ghost(row).lost_disks < self.setup.lost_disks {
-                self.expand_coarse_event(found, row, member, EventKey::LoseDisk);
+            if self.ghost(state).lost_disks < self.setup.lost_disks {
+                self.expand_coarse_event(out, state, member, EventKey::LoseDisk);
             }
-            if self.may_replace_disk(row, member) {
-                self.expand_coarse_event(found, row, member, EventKey::ReplaceDisk);
+            if self.may_replace_disk(state, member) {
+                self.expand_coarse_event(out, state, member, EventKey::ReplaceDisk);
             }
-            if self.member(row, member).node.is_alone {
-                self.expand_coarse_event(found, row, member, EventKey::Grow);
+            if self.member(state, member).node.is_alone {
+                self.expand_coarse_event(out, state, member, EventKey::Grow);
             }
-            for key in self.corruption_events(row, member) {
-                self.expand_coarse_event(found, row, member, key);
+            for key in self.corruption_events(state, member) {
+                self.expand_coarse_event(out, state, member, key);
             }
         }
-        for place in self.late_places() {
-            let message = row[place];
+        for slot in self.late_slots() {
+            let message = state[slot];
             if message != UNUSED {
                 let to = self.message(message).to;
                 // The message arrives, with and without a duplicate that stays in flight.
-                let mut without = *row;
-                without[place] = UNUSED;
-                self.expand_coarse_event(found, row, to, EventKey::Deliver(message));
-                self.expand_coarse_event(found, &without, to, EventKey::Deliver(message));
+                let mut without = *state;
+                without[slot] = UNUSED;
+                self.expand_coarse_event(out, state, to, EventKey::Deliver(message));
+                self.expand_coarse_event(out, &without, to, EventKey::Deliver(message));
             }
         }
     }
 
     /// Adds the states in which a member receives a message of a leader that it does not follow.
-    fn receive_from_other_leaders(&mut self, found: &mut Successors, row: &Row, member: usize) {
+    fn receive_from_other_leaders(&mut self, out: &mut Successors, state: &State, member: usize) {
         for other in 0..self.setup.members {
-            let is_own = other == member || self.leader_of(row, member) == Some(other);
-            if self.member(row, other).leads && !is_own {
-                for id in self.messages_between(row, other, member) {
-                    self.expand_coarse_event(found, row, member, EventKey::Deliver(id));
+            let is_excluded = other == member || self.leader_of(state, member) == Some(other);
+            if self.member(state, other).leads && !is_excluded {
+                for id in self.messages_between(state, other, member) {
+                    self.expand_coarse_event(out, state, member, EventKey::Deliver(id));
                 }
             }
         }
@@ -131,12 +132,12 @@ impl World {
     /// Adds the states in which a follower receives a commit position below the end of the leader's
     /// log. An Aeron leader that waits for a quorum may announce less than is committed, because it
     /// also counts members whose logs end in an older term and lack committed entries.
-    fn receive_lower_commits(&mut self, found: &mut Successors, row: &Row, member: usize) {
-        let Some(leader) = self.leader_of(row, member) else { return };
-        if self.election_state(row, leader) != ElectionState::LeaderLogReplication {
+    fn receive_lower_commits(&mut self, out: &mut Successors, state: &State, member: usize) {
+        let Some(leader) = self.leader_of(state, member) else { return };
+        if self.election_state(state, leader) != ElectionState::LeaderLogReplication {
             return;
         }
-        let core = &self.member(row, leader).node.core;
+        let core = &self.member(state, leader).node.core;
         let (term, end) = (core.leadership_term_id(), core.append_position().0);
         for at in 1..end / ENTRY {
             let body = Body::Peer(PeerMessage::CommitPosition(CommitPosition {
@@ -145,66 +146,67 @@ impl World {
                 leader_member_id: MemberId(leader as i32),
             }));
             let id = self.intern_message(Message { to: member, body, introduction: None });
-            self.expand_coarse_event(found, row, member, EventKey::Deliver(id));
+            self.expand_coarse_event(out, state, member, EventKey::Deliver(id));
         }
     }
 
-    fn election_state(&self, row: &Row, member: usize) -> ElectionState {
-        self.member(row, member).node.core.election_state()
+    fn election_state(&self, state: &State, member: usize) -> ElectionState {
+        self.member(state, member).node.core.election_state()
     }
 
     /// The results of an event at one member: first that of the complete event, then one for each
     /// crash during the event.
-    fn outcomes(&mut self, row: &Row, member: usize, key: EventKey) -> Vec<Outcome> {
-        let (begin, end) = self.effects(row[member], key);
+    fn outcomes(&mut self, state: &State, member: usize, key: EventKey) -> Vec<Outcome> {
+        let (begin, end) = self.effects(state[member], key);
         let mut outcomes = Vec::with_capacity((end - begin) as usize);
         for index in begin..end {
             let (to, crash_point) = self.effect(index);
             let sent_once = self.sent_once(index).to_vec();
-            let mut next = *row;
+            let mut next = *state;
             next[member] = to;
-            let violation = self.apply(row, &mut next, member, index, key);
+            let violation = self.apply(state, &mut next, member, index, key);
             let label = Label { member: member as u8, key, crash_point };
-            outcomes.push(Outcome { row: next, sent_once, label, violation });
+            outcomes.push(Outcome { state: next, sent_once, label, violation });
         }
         outcomes
     }
 
     /// Adds an event, and the messages that its member may have sent, to the path.
-    fn extend_path(&self, found: &mut Successors, before: &Row, outcome: &Outcome) {
-        found.path.push(outcome.label);
+    fn extend_path(&self, out: &mut Successors, before: &State, outcome: &Outcome) {
+        out.path.push(outcome.label);
         if self.setup.late_messages > 0 {
             let member = self.member(before, usize::from(outcome.label.member));
-            found.sent_messages.extend(member.deliverable.iter().chain(&outcome.sent_once));
+            out.sent_messages.extend(member.deliverable.iter().chain(&outcome.sent_once));
         }
     }
 
-    /// Handles an event at one member, brings all members to rest, and adds the resulting states.
+    /// Handles an event at one member, stabilises all members, and adds the resulting states.
     fn expand_coarse_event(
         &mut self,
-        found: &mut Successors,
-        row: &Row,
+        out: &mut Successors,
+        state: &State,
         member: usize,
         key: EventKey,
     ) {
-        found.event_number += 1;
-        for outcome in self.outcomes(row, member, key) {
-            // A lost disk can cause a violation although the row stays the same: report it too.
-            if outcome.row != *row || matches!(key, EventKey::LoseDisk | EventKey::ReplaceDisk) {
-                self.expand_outcome(found, row, &outcome);
+        out.event_number += 1;
+        for outcome in self.outcomes(state, member, key) {
+            // A lost disk can cause a violation although the state stays the same: report it too.
+            let is_disk_lost = matches!(key, EventKey::LoseDisk | EventKey::ReplaceDisk);
+            if outcome.state != *state || is_disk_lost {
+                self.expand_outcome(out, state, &outcome);
             }
         }
     }
 
     /// Adds the states that follow from one result of an event, then restores the path.
-    fn expand_outcome(&mut self, found: &mut Successors, before: &Row, outcome: &Outcome) {
-        let mark = found.mark();
-        self.extend_path(found, before, outcome);
+    fn expand_outcome(&mut self, out: &mut Successors, before: &State, outcome: &Outcome) {
+        let mark = out.mark();
+        self.extend_path(out, before, outcome);
         match &outcome.violation {
-            Some(text) => self.add_successor(found, &outcome.row, Some(text.clone())),
-            None => self.come_to_rest(found, &outcome.row),
+            Some(text) => self.add_successor(out, &outcome.state, Some(text.clone())),
+            None => self.stabilise_all(out, &outcome.state),
         }
-        found.rewind(mark);
+        out.rewind(mark);
     }
 
     /// Continues the step with an event that always follows. Returns the state after the event, and
@@ -212,97 +214,97 @@ impl World {
     /// a crash during the event.
     fn advance(
         &mut self,
-        found: &mut Successors,
-        row: &Row,
+        out: &mut Successors,
+        state: &State,
         member: usize,
         key: EventKey,
-    ) -> Option<(Row, Vec<u32>)> {
-        let mut outcomes = self.outcomes(row, member, key).into_iter();
-        let Some(first) = outcomes.next() else { return Some((*row, Vec::new())) };
+    ) -> Option<(State, Vec<u32>)> {
+        let mut outcomes = self.outcomes(state, member, key).into_iter();
+        let Some(first) = outcomes.next() else { return Some((*state, Vec::new())) };
         for crashed in outcomes {
-            self.expand_outcome(found, row, &crashed);
+            self.expand_outcome(out, state, &crashed);
         }
         if first.violation.is_some() {
-            self.expand_outcome(found, row, &first);
+            self.expand_outcome(out, state, &first);
             return None;
         }
-        if first.row != *row || !first.sent_once.is_empty() {
-            self.extend_path(found, row, &first);
+        if first.state != *state || !first.sent_once.is_empty() {
+            self.extend_path(out, state, &first);
         }
-        Some((first.row, first.sent_once))
+        Some((first.state, first.sent_once))
     }
 
-    /// Brings all members to rest, then adds the state.
-    fn come_to_rest(&mut self, found: &mut Successors, row: &Row) {
-        let mark = found.mark();
-        let mut row = *row;
+    /// Runs all members until they are stable, then adds the state.
+    fn stabilise_all(&mut self, out: &mut Successors, state: &State) {
+        let mark = out.mark();
+        let mut state = *state;
         for _ in 0..ROUNDS_MAX {
-            let before = row;
+            let before = state;
             for member in 0..self.setup.members {
-                let Some(next) = self.bring_to_rest(found, &row, member) else {
-                    found.rewind(mark);
+                let Some(next) = self.stabilise(out, &state, member) else {
+                    out.rewind(mark);
                     return;
                 };
-                row = next;
+                state = next;
             }
-            if row == before {
-                self.add_with_late_messages(found, &row);
-                found.rewind(mark);
+            if state == before {
+                self.add_with_late_messages(out, &state);
+                out.rewind(mark);
                 return;
             }
         }
-        self.add_successor(found, &row, Some("the members exchange messages without end".into()));
-        found.rewind(mark);
+        self.add_successor(out, &state, Some("the members exchange messages without end".into()));
+        out.rewind(mark);
     }
 
     /// Adds the state, and for each message of the path a copy with this message still in flight.
-    fn add_with_late_messages(&mut self, found: &mut Successors, row: &Row) {
-        self.add_successor(found, row, None);
+    fn add_with_late_messages(&mut self, out: &mut Successors, state: &State) {
+        self.add_successor(out, state, None);
         if self.setup.late_messages == 0 {
             return;
         }
-        let mut messages = found.sent_messages.clone();
+        let mut messages = out.sent_messages.clone();
         messages.sort_unstable();
         messages.dedup();
         for id in messages {
             let is_deliverable =
-                (0..self.setup.members).any(|m| self.member(row, m).deliverable.contains(&id));
+                (0..self.setup.members).any(|m| self.member(state, m).deliverable.contains(&id));
             let is_vote = matches!(&self.message(id).body, Body::Peer(PeerMessage::Vote(_)));
             // Deliverable messages may arrive in this state anyway. A late vote has no effect:
             // votes count only in their ballot, which is one step.
             if !is_deliverable
                 && !is_vote
-                && let Some(next) = self.with_late(row, id)
+                && let Some(next) = self.with_late(state, id)
             {
-                self.add_successor(found, &next, None);
+                self.add_successor(out, &next, None);
             }
         }
     }
 
-    /// Brings a member to rest, as far as the other members allow. `None` if there was a violation.
-    fn bring_to_rest(&mut self, found: &mut Successors, row: &Row, member: usize) -> Option<Row> {
-        let state = self.election_state(row, member);
-        if matches!(state, ElectionState::FollowerBallot | ElectionState::Canvass) {
-            return self.expire_timeouts(found, row, member);
+    /// Runs a member until it is stable, or must wait for others. `None` if there was a violation.
+    fn stabilise(&mut self, out: &mut Successors, state: &State, member: usize) -> Option<State> {
+        let phase = self.election_state(state, member);
+        if matches!(phase, ElectionState::FollowerBallot | ElectionState::Canvass) {
+            return self.expire_all(out, state, member);
         }
-        let own = self.member(row, member);
+        let own = self.member(state, member);
         if own.leads {
-            return Some(self.advance(found, row, member, EventKey::RecordOwn)?.0);
+            return Some(self.advance(out, state, member, EventKey::RecordOwn)?.0);
         }
         if own.node.core.halted().is_some() {
-            return Some(*row);
+            return Some(*state);
         }
-        match self.leader_of(row, member) {
-            Some(leader) => self.exchange(found, row, member, leader),
-            None => Some(self.advance(found, row, member, EventKey::Expire)?.0),
+        match self.leader_of(state, member) {
+            Some(leader) => self.exchange(out, state, member, leader),
+            None => Some(self.advance(out, state, member, EventKey::Expire)?.0),
         }
     }
 
     /// The leader that `member` follows, unless that leader has left the term.
-    fn leader_of(&self, row: &Row, member: usize) -> Option<usize> {
-        let core = &self.member(row, member).node.core;
+    fn leader_of(&self, state: &State, member: usize) -> Option<usize> {
+        let core = &self.member(state, member).node.core;
         let leader = usize::try_from(core.leader()?.0).ok()?;
-        let other = self.member(row, leader);
+        let other = self.member(state, leader);
         let is_same = other.node.core.leadership_term_id() == core.leadership_term_id();
         (other.leads && is_same).then_some(leader)
     }
@@ -311,126 +313,126 @@ impl World {
     /// log if it has caught up. `None` if there was a violation.
     fn exchange(
         &mut self,
-        found: &mut Successors,
-        row: &Row,
+        out: &mut Successors,
+        state: &State,
         follower: usize,
         leader: usize,
-    ) -> Option<Row> {
-        let mut row = *row;
+    ) -> Option<State> {
+        let mut state = *state;
         for (from, to) in [(leader, follower), (follower, leader)] {
-            for id in self.messages_between(&row, from, to) {
+            for id in self.messages_between(&state, from, to) {
                 // An earlier message may have changed which messages the sender sends.
-                if self.member(&row, from).deliverable.contains(&id) {
-                    row = self.deliver_with_answers(found, &row, from, id)?;
+                if self.member(&state, from).deliverable.contains(&id) {
+                    state = self.deliver_with_answers(out, &state, from, id)?;
                 }
             }
         }
-        if self.next_log_event(&row, follower) == Some(EventKey::Join) {
-            row = self.advance(found, &row, follower, EventKey::Join)?.0;
+        if self.next_log_event(&state, follower) == Some(EventKey::Join) {
+            state = self.advance(out, &state, follower, EventKey::Join)?.0;
         }
-        Some(row)
+        Some(state)
     }
 
     /// Messages from `from` to `to` that may arrive in this state.
-    fn messages_between(&self, row: &Row, from: usize, to: usize) -> Vec<u32> {
-        let deliverable = &self.member(row, from).deliverable;
+    fn messages_between(&self, state: &State, from: usize, to: usize) -> Vec<u32> {
+        let deliverable = &self.member(state, from).deliverable;
         deliverable.iter().copied().filter(|&id| self.message(id).to == to).collect()
     }
 
     /// Delivers a message, then the answers between sender and receiver; `None` after a violation.
     fn deliver_with_answers(
         &mut self,
-        found: &mut Successors,
-        row: &Row,
+        out: &mut Successors,
+        state: &State,
         from: usize,
         id: u32,
-    ) -> Option<Row> {
-        let mut row = *row;
+    ) -> Option<State> {
+        let mut state = *state;
         let mut in_flight = std::collections::VecDeque::from([(from, id)]);
         for _ in 0..ANSWERS_MAX {
             let Some((from, id)) = in_flight.pop_front() else { break };
             let to = self.message(id).to;
-            let (next, sent_once) = self.advance(found, &row, to, EventKey::Deliver(id))?;
-            row = next;
+            let (next, sent_once) = self.advance(out, &state, to, EventKey::Deliver(id))?;
+            state = next;
             let to_sender = sent_once.into_iter().filter(|&id| self.message(id).to == from);
             in_flight.extend(to_sender.map(|id| (to, id)));
         }
-        Some(row)
+        Some(state)
     }
 
     /// Lets the timeouts of a member expire until that changes nothing, but at most four times,
     /// because the states could repeat without end. `None` if there was a violation.
-    fn expire_timeouts(&mut self, found: &mut Successors, row: &Row, member: usize) -> Option<Row> {
-        let mut row = *row;
+    fn expire_all(&mut self, out: &mut Successors, state: &State, member: usize) -> Option<State> {
+        let mut state = *state;
         for _ in 0..4 {
-            let (next, _) = self.advance(found, &row, member, EventKey::Expire)?;
-            if next == row {
+            let (next, _) = self.advance(out, &state, member, EventKey::Expire)?;
+            if next == state {
                 break;
             }
-            row = next;
+            state = next;
         }
-        Some(row)
+        Some(state)
     }
 
     /// Adds the states after an exchange between a leader and a member that has no leader: position
     /// report, answer, and the messages of a term comparison. The exchange ends when the member
     /// follows the leader, truncates its log or records a term. Until then the comparison changes
     /// nothing, so no state is added for its parts, except one in which the first answer is lost.
-    fn meet_leader(&mut self, found: &mut Successors, row: &Row, member: usize, leader: usize) {
-        let mark = found.mark();
-        found.event_number += 1;
-        self.try_to_meet_leader(found, row, member, leader);
-        found.rewind(mark);
+    fn ask_leader(&mut self, out: &mut Successors, state: &State, member: usize, leader: usize) {
+        let mark = out.mark();
+        out.event_number += 1;
+        self.try_to_ask_leader(out, state, member, leader);
+        out.rewind(mark);
     }
 
-    /// Does the work of `meet_leader`. Returns `None` after a violation or a missing answer.
-    fn try_to_meet_leader(
+    /// Does the work of `ask_leader`. Returns `None` after a violation or a missing answer.
+    fn try_to_ask_leader(
         &mut self,
-        found: &mut Successors,
-        row: &Row,
+        out: &mut Successors,
+        state: &State,
         member: usize,
         leader: usize,
     ) -> Option<()> {
-        let (mut row, mut last) = (*row, None);
-        for _ in 0..QUESTIONS_MAX {
-            let Some(question) = self.question(&row, member, leader) else { break };
-            if last == Some(question) {
+        let (mut state, mut last) = (*state, None);
+        for _ in 0..REQUESTS_MAX {
+            let Some(request) = self.next_request(&state, member, leader) else { break };
+            if last == Some(request) {
                 // The last answer has changed nothing, so the exchange is over.
                 break;
             }
             let (next, sent_once) =
-                self.advance(found, &row, leader, EventKey::Deliver(question))?;
-            if last.is_none() && next != row {
+                self.advance(out, &state, leader, EventKey::Deliver(request))?;
+            if last.is_none() && next != state {
                 // The report arrives, but the answer is lost.
-                self.come_to_rest(found, &next);
+                self.stabilise_all(out, &next);
             }
-            last = Some(question);
-            let disk = self.member(&row, member).node.disk.clone();
-            row = next;
-            let answer = self.answer(&row, member, leader, &sent_once)?;
-            row = self.advance(found, &row, member, EventKey::Deliver(answer))?.0;
-            let own = &self.member(&row, member).node;
+            last = Some(request);
+            let disk = self.member(&state, member).node.disk.clone();
+            state = next;
+            let answer = self.answer(&state, member, leader, &sent_once)?;
+            state = self.advance(out, &state, member, EventKey::Deliver(answer))?.0;
+            let own = &self.member(&state, member).node;
             if own.core.election_state() != ElectionState::Canvass || own.disk != disk {
                 break;
             }
         }
-        let own = &self.member(&row, member).node;
+        let own = &self.member(&state, member).node;
         let is_over = match own.core.election_state() {
-            ElectionState::Canvass => !self.is_comparing(&row, member),
+            ElectionState::Canvass => !self.is_comparing(&state, member),
             // It became candidate (V2 in docs/election.md). `become_candidate` adds the ballot.
             ElectionState::CandidateBallot | ElectionState::Nominate => false,
             _ => true,
         };
         if is_over {
-            self.come_to_rest(found, &row);
+            self.stabilise_all(out, &state);
         }
         Some(())
     }
 
     /// Whether the member compares its terms with a leader's. It then sends canvass positions other
     /// than the end of its log.
-    fn is_comparing(&self, row: &Row, member: usize) -> bool {
-        let own = self.member(row, member);
+    fn is_comparing(&self, state: &State, member: usize) -> bool {
+        let own = self.member(state, member);
         let report = (own.node.core.terms().last(), own.node.core.append_position());
         own.deliverable.iter().any(|&id| match &self.message(id).body {
             Body::Peer(PeerMessage::CanvassPosition(m)) => {
@@ -440,26 +442,26 @@ impl World {
         })
     }
 
-    /// The message that a member without a leader sends to `leader`: a question of its term
+    /// The message that a member without a leader sends to `leader`: a request for its term
     /// comparison, or else its position report.
-    fn question(&self, row: &Row, member: usize, leader: usize) -> Option<u32> {
-        let own = &self.member(row, member).node;
+    fn next_request(&self, state: &State, member: usize, leader: usize) -> Option<u32> {
+        let own = &self.member(state, member).node;
         let report = (own.core.terms().last(), own.core.append_position());
-        let messages = self.messages_between(row, member, leader).into_iter();
+        let messages = self.messages_between(state, member, leader).into_iter();
         let canvass = messages.filter_map(|id| match &self.message(id).body {
             Body::Peer(PeerMessage::CanvassPosition(m)) => {
                 Some((report == (m.log_leadership_term_id, m.log_position), id))
             }
             _ => None,
         });
-        // `false` is less than `true`: a question comes before the position report.
+        // `false` is less than `true`: such a request comes before the position report.
         canvass.min().map(|(_, id)| id)
     }
 
-    /// The leader's answer to a question: its `NewLeadershipTerm` for this member.
-    fn answer(&self, row: &Row, member: usize, leader: usize, sent_once: &[u32]) -> Option<u32> {
-        let deliverable = &self.member(row, leader).deliverable;
-        sent_once.iter().chain(deliverable).copied().find(|&id| {
+    /// The leader's answer to a request: its `NewLeadershipTerm` for this member.
+    fn answer(&self, state: &State, member: usize, leader: usize, sent: &[u32]) -> Option<u32> {
+        let deliverable = &self.member(state, leader).deliverable;
+        sent.iter().chain(deliverable).copied().find(|&id| {
             let message = self.message(id);
             let is_term = matches!(&message.body, Body::Peer(PeerMessage::NewLeadershipTerm(_)));
             message.to == member && is_term
@@ -471,63 +473,62 @@ impl World {
     /// `with_introductions` is set, a report also names its sender's disk and known memberships.
     fn become_candidate(
         &mut self,
-        found: &mut Successors,
-        row: &Row,
+        out: &mut Successors,
+        state: &State,
         candidate: usize,
         with_introductions: bool,
     ) {
-        let mark = found.mark();
-        found.event_number += 1;
-        let mut row = *row;
-        let messages = self.startup_messages(&row, candidate, with_introductions);
+        let mark = out.mark();
+        out.event_number += 1;
+        let mut state = *state;
+        let messages = self.startup_messages(&state, candidate, with_introductions);
         for key in messages.into_iter().map(EventKey::Deliver).chain([EventKey::Expire]) {
-            if self.election_state(&row, candidate) != ElectionState::Canvass {
+            if self.election_state(&state, candidate) != ElectionState::Canvass {
                 break;
             }
             // The first outcome is the one without a crash. A crash that leaves the new candidate
             // term on disk equals a restart after a ballot without votes.
-            let Some(first) = self.outcomes(&row, candidate, key).into_iter().next() else { break };
-            self.extend_path(found, &row, &first);
-            row = first.row;
+            let outcomes = self.outcomes(&state, candidate, key);
+            let Some(first) = outcomes.into_iter().next() else { break };
+            self.extend_path(out, &state, &first);
+            state = first.state;
         }
-        if self.election_state(&row, candidate) == ElectionState::CandidateBallot {
-            self.ballot(found, &row, candidate, 0);
+        if self.election_state(&state, candidate) == ElectionState::CandidateBallot {
+            self.ballot(out, &state, candidate, 0);
         }
-        found.rewind(mark);
+        out.rewind(mark);
     }
 
     /// Adds the states in which a vote request of `member` arrives. A member in a canvass requests
     /// votes only to force an election (V2 in docs/election.md).
-    fn force_election(&mut self, found: &mut Successors, row: &Row, member: usize) {
+    fn force_election(&mut self, out: &mut Successors, state: &State, member: usize) {
         for voter in 0..self.setup.members {
-            if let Some(request) = self.vote_request(row, member, voter) {
-                self.expand_coarse_event(found, row, voter, EventKey::Deliver(request));
+            if let Some(request) = self.vote_request(state, member, voter) {
+                self.expand_coarse_event(out, state, voter, EventKey::Deliver(request));
             }
         }
     }
 
     /// Continues a ballot with the members from `voter` on. Each receives the vote request or not,
     /// and its vote arrives or not. Then the ballot ends.
-    fn ballot(&mut self, found: &mut Successors, row: &Row, candidate: usize, voter: usize) {
-        if self.election_state(row, candidate) != ElectionState::CandidateBallot {
-            self.come_to_rest(found, row);
-            return;
+    fn ballot(&mut self, out: &mut Successors, state: &State, candidate: usize, voter: usize) {
+        if self.election_state(state, candidate) != ElectionState::CandidateBallot {
+            return self.stabilise_all(out, state);
         }
         if voter >= self.setup.members {
-            for outcome in self.outcomes(row, candidate, EventKey::Expire) {
-                self.expand_outcome(found, row, &outcome);
+            for outcome in self.outcomes(state, candidate, EventKey::Expire) {
+                self.expand_outcome(out, state, &outcome);
             }
             return;
         }
-        self.ballot(found, row, candidate, voter + 1);
-        if let Some(request) = self.vote_request(row, candidate, voter) {
-            self.deliver_vote_request(found, row, (candidate, voter, request), true);
+        self.ballot(out, state, candidate, voter + 1);
+        if let Some(request) = self.vote_request(state, candidate, voter) {
+            self.deliver_vote_request(out, state, (candidate, voter, request), true);
         }
     }
 
-    /// The vote request of a candidate to a voter.
-    fn vote_request(&self, row: &Row, candidate: usize, voter: usize) -> Option<u32> {
-        self.messages_between(row, candidate, voter)
+    fn vote_request(&self, state: &State, candidate: usize, voter: usize) -> Option<u32> {
+        self.messages_between(state, candidate, voter)
             .into_iter()
             .find(|&id| matches!(&self.message(id).body, Body::Peer(PeerMessage::RequestVote(_))))
     }
@@ -536,62 +537,61 @@ impl World {
     /// follower or leader only stops following or leading. It may vote at a second request.
     fn deliver_vote_request(
         &mut self,
-        found: &mut Successors,
-        row: &Row,
+        out: &mut Successors,
+        state: &State,
         ballot: (usize, usize, u32),
         is_first: bool,
     ) {
         let (candidate, voter, request) = ballot;
-        for outcome in self.outcomes(row, voter, EventKey::Deliver(request)) {
-            if outcome.row == *row && outcome.sent_once.is_empty() {
+        for outcome in self.outcomes(state, voter, EventKey::Deliver(request)) {
+            if outcome.state == *state && outcome.sent_once.is_empty() {
                 continue;
             }
             if outcome.violation.is_some() {
-                self.expand_outcome(found, row, &outcome);
+                self.expand_outcome(out, state, &outcome);
                 continue;
             }
-            let mark = found.mark();
-            let leaves = is_first && self.election_state(row, voter) != ElectionState::Canvass;
-            self.extend_path(found, row, &outcome);
-            let vote = self.vote(&outcome.row, voter, candidate, &outcome.sent_once);
-            if let Some(next) = self.expire_timeouts(found, &outcome.row, voter) {
-                self.ballot(found, &next, candidate, voter + 1);
+            let mark = out.mark();
+            let leaves = is_first && self.election_state(state, voter) != ElectionState::Canvass;
+            self.extend_path(out, state, &outcome);
+            let vote = self.vote(&outcome.state, voter, candidate, &outcome.sent_once);
+            if let Some(next) = self.expire_all(out, &outcome.state, voter) {
+                self.ballot(out, &next, candidate, voter + 1);
                 match vote {
                     Some(vote) => {
                         for counted in self.outcomes(&next, candidate, EventKey::Deliver(vote)) {
-                            self.count_vote(found, &next, &counted, (candidate, voter));
+                            self.count_vote(out, &next, &counted, (candidate, voter));
                         }
                     }
-                    None if leaves => self.deliver_vote_request(found, &next, ballot, false),
+                    None if leaves => self.deliver_vote_request(out, &next, ballot, false),
                     None => {}
                 }
             }
-            found.rewind(mark);
+            out.rewind(mark);
         }
     }
 
     /// Continues a ballot after a vote has arrived.
     fn count_vote(
         &mut self,
-        found: &mut Successors,
-        before: &Row,
+        out: &mut Successors,
+        before: &State,
         outcome: &Outcome,
         (candidate, voter): (usize, usize),
     ) {
         if outcome.violation.is_some() || outcome.label.crash_point > 0 {
-            self.expand_outcome(found, before, outcome);
-            return;
+            return self.expand_outcome(out, before, outcome);
         }
-        let mark = found.mark();
-        self.extend_path(found, before, outcome);
-        self.ballot(found, &outcome.row, candidate, voter + 1);
-        found.rewind(mark);
+        let mark = out.mark();
+        self.extend_path(out, before, outcome);
+        self.ballot(out, &outcome.state, candidate, voter + 1);
+        out.rewind(mark);
     }
 
     /// The vote for the candidate, from a voter that has just received the request.
-    fn vote(&self, row: &Row, voter: usize, candidate: usize, sent_once: &[u32]) -> Option<u32> {
-        let deliverable = &self.member(row, voter).deliverable;
-        deliverable.iter().chain(sent_once).copied().find(|&id| {
+    fn vote(&self, state: &State, voter: usize, candidate: usize, sent: &[u32]) -> Option<u32> {
+        let deliverable = &self.member(state, voter).deliverable;
+        deliverable.iter().chain(sent).copied().find(|&id| {
             let message = self.message(id);
             let is_vote = matches!(&message.body, Body::Peer(PeerMessage::Vote(vote)) if vote.vote);
             message.to == candidate && is_vote

@@ -70,19 +70,19 @@ impl FingerprintCheck {
 /// does not show the messages.
 fn find_difference(world: &World, state: u32, node: &Node, key: EventKey) -> Option<String> {
     let event = world.event(key);
-    let own = with_expired_canvass(&world.setup, &world.member_state(state).node)
+    let expected = with_expired_canvass(&world.setup, &world.member_state(state).node)
         .handle(&world.setup, &event);
-    let other = with_expired_canvass(&world.setup, node).handle(&world.setup, &event);
+    let actual = with_expired_canvass(&world.setup, node).handle(&world.setup, &event);
     let fingerprints = |steps: &Steps| {
         steps.iter().map(|step| step_fingerprint(&world.setup, step)).collect::<Vec<u128>>()
     };
-    let is_same = fingerprints(&own) == fingerprints(&other);
+    let is_same = fingerprints(&expected) == fingerprints(&actual);
     let node_after = |steps: &Steps| steps.first().map(|step| step.node.clone());
     (!is_same).then(|| {
         format!(
             "members with equal fingerprints react differently to {event:?}: {:?} and {:?}",
-            node_after(&own),
-            node_after(&other)
+            node_after(&expected),
+            node_after(&actual)
         )
     })
 }

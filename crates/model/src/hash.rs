@@ -34,11 +34,9 @@ impl Renaming {
     pub fn all(members: usize) -> Vec<Self> {
         let mut all = vec![Vec::new()];
         for _ in 0..members {
-            let extend = |names: &Vec<usize>| {
-                let rest = (0..members).filter(|name| !names.contains(name)).collect::<Vec<_>>();
-                rest.into_iter()
-                    .map(|name| [names.as_slice(), &[name]].concat())
-                    .collect::<Vec<_>>()
+            let extend = |new_ids: &Vec<usize>| {
+                let rest = (0..members).filter(|id| !new_ids.contains(id)).collect::<Vec<_>>();
+                rest.into_iter().map(|id| [new_ids.as_slice(), &[id]].concat()).collect::<Vec<_>>()
             };
             all = all.iter().flat_map(extend).collect();
         }
@@ -47,21 +45,21 @@ impl Renaming {
 
     /// The index in [`Self::all`] of the renaming that gives the members these new ids.
     #[must_use]
-    pub fn index(names: &[usize]) -> usize {
-        // Counts the renamings before this one. Each of them first differs from `names` at some
+    pub fn index(new_ids: &[usize]) -> usize {
+        // Counts the renamings before this one. Each of them first differs from `new_ids` at some
         // index `at`, where it has a lower id. Its remaining ids may be in any order.
-        let lower = |(at, name): (usize, &usize)| {
-            names[at + 1..].iter().filter(|later| *later < name).count()
+        let lower = |(at, id): (usize, &usize)| {
+            new_ids[at + 1..].iter().filter(|later| *later < id).count()
         };
-        let permutations = |at: usize| (1..names.len() - at).product::<usize>();
-        names.iter().enumerate().map(|(at, name)| lower((at, name)) * permutations(at)).sum()
+        let permutations = |at: usize| (1..new_ids.len() - at).product::<usize>();
+        new_ids.iter().enumerate().map(|(at, id)| lower((at, id)) * permutations(at)).sum()
     }
 
     /// The new id of `member`. An id that is not in the cluster stays as it is.
     #[must_use]
     pub fn of(&self, member: MemberId) -> MemberId {
-        let name = usize::try_from(member.0).ok().and_then(|index| self.0.get(index));
-        name.map_or(member, |&name| MemberId(name as i32))
+        let id = usize::try_from(member.0).ok().and_then(|index| self.0.get(index));
+        id.map_or(member, |&id| MemberId(id as i32))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::setup::Setup;
 use crate::world::{self, EventKey, World};
 
 /// Number of steps in a timeout. Periodic messages are due once in each step (`node::timeouts`).
-const STEPS_OF_TIMEOUT: u64 = 64;
+const STEPS_PER_TIMEOUT: u64 = 64;
 /// Length of a schedule, in timeouts. A schedule is one run of the cluster, with its own random
 /// clock rates. If the cluster does not serve within this time, the schedule has failed.
 const TIMEOUTS_MAX: u64 = 60;
@@ -41,11 +41,15 @@ struct Cluster {
     random_state: u64,
 }
 
-/// The number of steps until the cluster serves, from the state `row` and with the member `dead`
-/// not running. `None` if the state is stuck.
+/// The number of steps until the cluster serves, from `state` and with the member `dead` not
+/// running. `None` if the state is stuck.
 #[must_use]
-pub fn serves(world: &World, row: &world::Row, dead: Option<usize>) -> Option<u64> {
-    (0..SCHEDULES).find_map(|seed| Cluster::new(world, row, dead, seed).run())
+pub fn steps_until_serving(
+    world: &World,
+    state: &world::State,
+    dead: Option<usize>,
+) -> Option<u64> {
+    (0..SCHEDULES).find_map(|seed| Cluster::new(world, state, dead, seed).run())
 }
 
 /// Whether the cluster can serve without the member `dead`: the living members that may vote are a
@@ -53,28 +57,28 @@ pub fn serves(world: &World, row: &world::Row, dead: Option<usize>) -> Option<u6
 /// docs/election.md). In setups with replaced disks or new members, the answer is `false` whenever
 /// a member is dead.
 #[must_use]
-pub fn has_voters(world: &World, row: &world::Row, dead: Option<usize>) -> bool {
+pub fn has_voting_quorum(world: &World, state: &world::State, dead: Option<usize>) -> bool {
     if world.setup.has_introductions() && dead.is_some() {
         // `has_introductions` is true for setups with replaced disks or new members. There, the
         // dead member may be the only one with a part of the log.
         return false;
     }
     let members = (0..world.setup.members).filter(|&member| Some(member) != dead);
-    let has_no_loss = |&member: &usize| world.member(row, member).node.core.loss().is_none();
+    let has_no_loss = |&member: &usize| world.member(state, member).node.core.loss().is_none();
     members.filter(has_no_loss).count() >= world.setup.quorum()
 }
 
 impl Cluster {
-    fn new(world: &World, row: &world::Row, dead: Option<usize>, seed: u64) -> Self {
+    fn new(world: &World, state: &world::State, dead: Option<usize>, seed: u64) -> Self {
         let members = world.setup.members;
         let nodes: Vec<Node> =
-            (0..members).map(|member| world.member(row, member).node.clone()).collect();
+            (0..members).map(|member| world.member(state, member).node.clone()).collect();
         let longest = nodes.iter().map(|node| node.readable_log().len()).max().unwrap_or(0);
         // The bounds of the search do not apply: the cluster may need more terms and entries.
         let setup = Setup {
             terms: world.setup.terms + 1_000,
             entries: longest + 1_000,
-            is_paced: true,
+            has_even_time: true,
             has_crashes: false,
             ..world.setup
         };
@@ -101,7 +105,7 @@ impl Cluster {
         let committed_before = self.nodes.iter().map(Node::commit_position).max().unwrap_or(0);
         let appended_before =
             self.nodes.iter().map(|node| node.readable_log().len()).max().unwrap_or(0);
-        for step in 0..STEPS_OF_TIMEOUT * TIMEOUTS_MAX {
+        for step in 0..STEPS_PER_TIMEOUT * TIMEOUTS_MAX {
             self.step();
             if self.is_serving(committed_before, appended_before) {
                 return Some(step);
@@ -114,7 +118,7 @@ impl Cluster {
     /// log data to recover, and each has committed more entries than any member had committed or
     /// appended at the start.
     fn is_serving(&self, committed_before: usize, appended_before: usize) -> bool {
-        let is_in_service = |member: usize| {
+        let is_active = |member: usize| {
             let core = &self.nodes[member].core;
             core.election_state() == ElectionState::Closed && core.loss().is_none()
         };
@@ -122,14 +126,14 @@ impl Cluster {
         let has_leader = self.alive().any(|member| self.nodes[member].core.is_leading());
         has_leader
             && self.alive().all(|m| {
-                is_in_service(m)
+                is_active(m)
                     && commit_position(m) > committed_before
                     && commit_position(m) > appended_before
             })
     }
 
     fn step(&mut self) {
-        let step_ns = self.timeout_ns() / STEPS_OF_TIMEOUT as i64;
+        let step_ns = self.timeout_ns() / STEPS_PER_TIMEOUT as i64;
         let messages = std::mem::take(&mut self.in_flight);
         for message in messages {
             self.deliver(message);

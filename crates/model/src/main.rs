@@ -106,13 +106,13 @@ impl Arguments {
         setup.is_coarse = !self.fine;
         setup.late_messages = self.late;
         setup.has_crashes = !self.no_crashes;
-        setup.has_closes = self.closes;
+        setup.has_image_closures = self.closes;
         setup.has_snapshots = self.snapshots;
         setup.lost_disks = self.lost_disks;
         setup.replaced_disks = self.replaced_disks;
         setup.has_growth = self.growth;
         setup.corruptions = self.corruptions;
-        setup.checks_tables = !self.loose;
+        setup.checks_term_records = !self.loose;
         setup.kept_per_fingerprint = self.check_fingerprints;
         setup.has_lower_commits = self.lower_commits;
         for name in &self.without {
@@ -202,7 +202,7 @@ fn run_mutation_test(only: &[String]) -> ExitCode {
     let missed_count = missed.len();
     println!(
         "result: {found} mutations found, {missed_count} missed{}",
-        missed.iter().map(|it| format!(" {it}")).collect::<String>()
+        missed.iter().map(|rule| format!(" {rule}")).collect::<String>()
     );
     if missed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

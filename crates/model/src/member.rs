@@ -53,17 +53,17 @@ impl MemberState {
     }
 
     /// The fingerprint of a member under a renaming (a permutation of the member ids). If
-    /// `with_waits` is false, the fingerprint does not show which timeouts of a canvass have
+    /// `with_fine_steps` is false, the fingerprint does not show which timeouts of a canvass have
     /// expired, except for the wait between forced elections (V2).
     ///
     /// Negative constants separate the parts, so that a value cannot count as part of another list.
     #[must_use]
-    pub fn hash(node: &Node, with_waits: bool, renaming: &Renaming) -> u128 {
+    pub fn hash(node: &Node, with_fine_steps: bool, renaming: &Renaming) -> u128 {
         let rename = |member: MemberId| renaming.of(member);
         let new_id = |member: usize| i64::from(renaming.of(MemberId(member as i32)).0);
         hash_words(|word| {
             word(new_id(node.id));
-            node.core.fingerprint(with_waits, &rename, word);
+            node.core.fingerprint(with_fine_steps, &rename, word);
             let disk = &node.disk;
             word(disk.candidate_term);
             // In coarse steps the core's fingerprint shows where each term begins, but not which
@@ -91,10 +91,10 @@ impl MemberState {
                 known.fingerprint(&rename, word);
             }
             let agent = &node.agent;
-            if let Some(stream) = &agent.stream {
-                word(i64::from(stream.session));
-                word(stream.base as i64);
-                stream.entries.iter().for_each(|known| word(entry(known)));
+            if let Some(publication) = &agent.publication {
+                word(i64::from(publication.session));
+                word(publication.base as i64);
+                publication.entries.iter().for_each(|known| word(entry(known)));
             }
             word(-5 - i64::from(agent.is_publication_recorded));
             // Hashes the members as a set of bits, because a renaming changes the order of the
@@ -128,7 +128,7 @@ impl MemberState {
     /// behaves differently only if it can now force another election (V2), which it could not
     /// before.
     #[must_use]
-    pub fn has_wait_effect(before: &Node, after: &Node) -> bool {
+    pub fn has_expiry_effect(before: &Node, after: &Node) -> bool {
         let canvass = consensus::ElectionState::Canvass;
         let stays =
             before.core.election_state() == canvass && after.core.election_state() == canvass;
@@ -161,8 +161,8 @@ impl MemberState {
             return (setup.lost_disks == 0).then(|| format!("stopped with an error: {halt:?}"));
         }
         if !is_disk_lost && after.disk.candidate_term < before.disk.candidate_term {
-            let (was, is) = (before.disk.candidate_term, after.disk.candidate_term);
-            return Some(format!("I-12: the candidate term on disk fell from {was} to {is}"));
+            let (old, new) = (before.disk.candidate_term, after.disk.candidate_term);
+            return Some(format!("I-12: the candidate term on disk fell from {old} to {new}"));
         }
         if !is_restarted && after.commit_position() < before.commit_position() {
             return Some(format!(
@@ -184,7 +184,7 @@ impl MemberState {
                 after.disk
             ));
         }
-        if setup.checks_tables { after.term_mismatch() } else { None }
+        if setup.checks_term_records { after.term_mismatch() } else { None }
     }
 }
 

@@ -13,7 +13,7 @@ pub struct Message {
     /// replaced disk is noticed, and lists the cluster memberships that the sender knows. `None` if
     /// members send no introductions in this model check
     /// ([`Setup::has_introductions`](crate::setup::Setup::has_introductions)), or if this kind of
-    /// message carries none ([`Message::introducer`]).
+    /// message carries none ([`Message::introduced_sender`]).
     pub introduction: Option<Introduction>,
 }
 
@@ -53,7 +53,7 @@ impl Message {
 
     /// The sender, if this kind of message carries the sender's introduction; otherwise `None`.
     #[must_use]
-    pub fn introducer(message: &PeerMessage) -> Option<MemberId> {
+    pub fn introduced_sender(message: &PeerMessage) -> Option<MemberId> {
         match message {
             PeerMessage::CanvassPosition(m) => Some(m.follower_member_id),
             PeerMessage::RequestVote(m) => Some(m.candidate_member_id),

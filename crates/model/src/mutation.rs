@@ -164,24 +164,24 @@ fn run_check(
 pub fn test_rule(rule: &str, clock: impl Fn() -> Duration) -> Option<MutantResult> {
     let mutant = mutants().into_iter().find(|mutant| mutant.rule == rule)?;
     let expects_stuck_state = mutant.expected == ExpectedFailure::StuckState;
-    let without = run_check(mutant.setup, expects_stuck_state.then_some(SAMPLES.0), LIMITS, &clock);
-    let limits = Limits { states: without.states.max(CONTROL_MIN), ..LIMITS };
+    let mutated = run_check(mutant.setup, expects_stuck_state.then_some(SAMPLES.0), LIMITS, &clock);
+    let limits = Limits { states: mutated.states.max(CONTROL_MIN), ..LIMITS };
     let all = Setup { rules: Rules::default(), ..mutant.setup };
-    let with = run_check(all, expects_stuck_state.then_some(SAMPLES.1), limits, &clock);
+    let control = run_check(all, expects_stuck_state.then_some(SAMPLES.1), limits, &clock);
     let Setup { members, terms, entries, .. } = mutant.setup;
     let seconds = clock().as_secs_f64();
     let row = format!(
         "{rule:<5} {:<9} {members}: {terms} x {entries} {:>6} {:>9} {:>9} {seconds:>7.1}  {}",
-        without.found_by,
-        without.steps,
-        without.states,
-        with.text.clone().unwrap_or_else(|| format!("{} ok", with.states)),
-        without.text.as_deref().unwrap_or("NOT FOUND"),
+        mutated.found_by,
+        mutated.steps,
+        mutated.states,
+        control.text.clone().unwrap_or_else(|| format!("{} ok", control.states)),
+        mutated.text.as_deref().unwrap_or("NOT FOUND"),
     );
     Some(MutantResult {
         rule: mutant.rule,
-        is_found: without.text.is_some() && with.text.is_none(),
+        is_found: mutated.text.is_some() && control.text.is_none(),
         row,
-        scenario: without.scenario,
+        scenario: mutated.scenario,
     })
 }

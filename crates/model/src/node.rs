@@ -58,7 +58,7 @@ pub struct Disk {
 
 /// The log publication of a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stream {
+pub struct Publication {
     /// Aeron session id. Each leadership term has its own.
     pub session: i32,
     /// Log index of the first entry of this publication.
@@ -67,7 +67,7 @@ pub struct Stream {
     pub entries: Vec<Entry>,
 }
 
-impl Stream {
+impl Publication {
     /// The entry at this log index. `None` if this publication does not have it.
     #[must_use]
     pub fn entry(&self, index: usize) -> Option<Entry> {
@@ -113,7 +113,7 @@ pub struct Replication {
 #[derive(Clone, Debug, Default)]
 pub struct Agent {
     /// The member's own log publication, if it is a leader.
-    pub stream: Option<Stream>,
+    pub publication: Option<Publication>,
     /// The member's archive records this publication.
     pub is_publication_recorded: bool,
     /// Followers to which this leader replays its recording. Not stored, and so always empty,
@@ -212,16 +212,17 @@ fn config(setup: &Setup, id: usize, is_alone: bool) -> Config {
     // The model has no services.
     config.service_count = 0;
     config.rules = setup.rules;
-    config.timeouts = timeouts(setup.is_paced);
+    config.timeouts = timeouts(setup.has_even_time);
     config
 }
 
 /// The timeouts of the core, and the intervals of its periodic messages.
 ///
 /// In a search the intervals are 1 ns, so periodic messages are due at every step. The liveness
-/// check sets `is_paced` and has 64 steps in a timeout, so the intervals have the length of a step.
-fn timeouts(is_paced: bool) -> Timeouts {
-    let interval = if is_paced { Nanos(TIMEOUT.0 / 64) } else { Nanos(1) };
+/// check sets `has_even_time` and has 64 steps in a timeout, so the intervals have the length of a
+/// step.
+fn timeouts(has_even_time: bool) -> Timeouts {
+    let interval = if has_even_time { Nanos(TIMEOUT.0 / 64) } else { Nanos(1) };
     Timeouts {
         leader_heartbeat_timeout: TIMEOUT,
         leader_heartbeat_interval: interval,
@@ -290,9 +291,9 @@ impl Node {
     #[must_use]
     pub fn readable_log(&self) -> Vec<Entry> {
         let mut log = self.disk.log.clone();
-        if let Some(stream) = &self.agent.stream {
-            let recorded_count = log.len().saturating_sub(stream.base);
-            log.extend(stream.entries.iter().skip(recorded_count));
+        if let Some(publication) = &self.agent.publication {
+            let recorded_count = log.len().saturating_sub(publication.base);
+            log.extend(publication.entries.iter().skip(recorded_count));
         }
         log
     }

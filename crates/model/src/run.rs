@@ -17,8 +17,8 @@ use wire::time::{Nanos, Now};
 
 use crate::message::{Body, Message};
 use crate::node::{
-    Agent, Disk, EPOCH, EXPIRY_NS, Entry, Event, Image, Node, Replication, Step, Steps, Stream,
-    index_of, position_of,
+    Agent, Disk, EPOCH, EXPIRY_NS, Entry, Event, Image, Node, Publication, Replication, Step,
+    Steps, index_of, position_of,
 };
 use crate::setup::Setup;
 
@@ -59,7 +59,7 @@ impl<'a> Run<'a> {
             Event::Deliver(Message { body: Body::Peer(message), introduction, .. }) => {
                 // An introduction identifies the sender's disk and lists the memberships that the
                 // sender knows (docs/membership.md).
-                let from = Message::introducer(message);
+                let from = Message::introduced_sender(message);
                 if let (Some(from), Some(introduction)) = (from, introduction) {
                     self.node.core.introduce(from, introduction);
                 }
@@ -118,7 +118,7 @@ impl<'a> Run<'a> {
         }
         // Ends a nomination at once, because a nomination is only a wait. During this wait,
         // messages have the same effect as in a canvass.
-        if !self.setup.is_paced && self.node.core.election_state() == ElectionState::Nominate {
+        if !self.setup.has_even_time && self.node.core.election_state() == ElectionState::Nominate {
             self.node.now += EXPIRY_NS;
             self.handle_and_tick(&Input::Tick);
         }
@@ -157,12 +157,12 @@ impl<'a> Run<'a> {
     fn append_message(&mut self) -> bool {
         let (leader, term) = (self.node.id as u8, self.node.core.leadership_term_id().0 as i8);
         let entries = self.setup.entries;
-        let Some(stream) = &mut self.node.agent.stream else { return false };
-        if stream.end() >= entries || !self.node.core.is_leading() {
+        let Some(publication) = &mut self.node.agent.publication else { return false };
+        if publication.end() >= entries || !self.node.core.is_leading() {
             return false;
         }
-        stream.entries.push(Entry { term, leader });
-        let position = position_of(stream.end());
+        publication.entries.push(Entry { term, leader });
+        let position = position_of(publication.end());
         self.handle_and_tick(&Input::Appended(position));
         true
     }
@@ -171,12 +171,12 @@ impl<'a> Run<'a> {
     /// entry, or the archive does not record the publication.
     fn record_own_entry(&mut self) -> bool {
         let node = &mut self.node;
-        let Some(stream) =
-            node.agent.stream.as_ref().filter(|_| node.agent.is_publication_recorded)
+        let Some(publication) =
+            node.agent.publication.as_ref().filter(|_| node.agent.is_publication_recorded)
         else {
             return false;
         };
-        let Some(entry) = stream.entry(node.disk.log.len()) else { return false };
+        let Some(entry) = publication.entry(node.disk.log.len()) else { return false };
         self.record_entry(entry);
         true
     }
@@ -239,7 +239,7 @@ impl<'a> Run<'a> {
         // The timeout of the ballot is not affected, because it begins later: once the candidate
         // term is on disk. If the rule `vote_saved` is switched off, no term is written, and the
         // timeout of the ballot has already begun. An advanced clock would end the ballot at once.
-        if is_new_candidate && self.setup.rules.vote_saved && !self.setup.is_paced {
+        if is_new_candidate && self.setup.rules.vote_saved && !self.setup.has_even_time {
             self.node.now += EXPIRY_NS;
         }
     }
@@ -263,8 +263,8 @@ impl<'a> Run<'a> {
                 PeerAction::Persist(record) => self.persist(&record),
                 PeerAction::Send { to, message } => {
                     self.check_vote(&message);
-                    let is_introducing =
-                        self.setup.has_introductions() && Message::introducer(&message).is_some();
+                    let is_introducing = self.setup.has_introductions()
+                        && Message::introduced_sender(&message).is_some();
                     let introduction = is_introducing.then(|| self.node.core.introduction());
                     let body = Body::Peer(message);
                     self.sends.push(Message { to: to.0 as usize, body, introduction });
@@ -362,7 +362,7 @@ impl<'a> Run<'a> {
             ArchiveAction::CreatePublication { position } => {
                 let session = term as i32 + 1;
                 let base = index_of(position);
-                agent.stream = Some(Stream { session, base, entries: Vec::new() });
+                agent.publication = Some(Publication { session, base, entries: Vec::new() });
                 return Some(ArchiveInput::PublicationReady { session_id: session });
             }
             ArchiveAction::RecordPublication => {
@@ -406,7 +406,7 @@ impl<'a> Run<'a> {
                 if self.setup.has_late_stop_catchup() {
                     agent.replays.insert(member.0 as usize);
                 }
-                let session = agent.stream.as_ref()?.session;
+                let session = agent.publication.as_ref()?.session;
                 let body = Body::Replay { session, from: from.0 };
                 let to = member.0 as usize;
                 self.sends.push(Message { to, body, introduction: None });
@@ -426,13 +426,13 @@ impl<'a> Run<'a> {
         let term = node.core.leadership_term_id().0 as i8;
         let now = Now { mono: Nanos(node.now), epoch: EPOCH };
         let (entries, leader) = (self.setup.entries, node.id as u8);
-        let Some(stream) = &mut node.agent.stream else { return false };
+        let Some(publication) = &mut node.agent.publication else { return false };
         let appended = node.core.drain_log(now, |_| {
-            if stream.end() >= entries {
+            if publication.end() >= entries {
                 return Outcome::BackPressured;
             }
-            stream.entries.push(Entry { term, leader });
-            Outcome::Appended(position_of(stream.end()))
+            publication.entries.push(Entry { term, leader });
+            Outcome::Appended(position_of(publication.end()))
         });
         appended > 0
     }
@@ -472,7 +472,7 @@ impl<'a> Run<'a> {
     pub(crate) fn keep_phase_messages(&mut self) {
         let state = self.node.core.election_state();
         let has_loss = self.node.core.loss().is_some();
-        let is_lasting = |message: &&Message| {
+        let may_still_arrive = |message: &&Message| {
             let Body::Peer(message) = &message.body else { return false };
             match message {
                 // A member that lost a part of its log may not become candidate (H1). But it sends
@@ -487,10 +487,10 @@ impl<'a> Run<'a> {
             }
         };
         let mut phase_messages: Vec<Message> =
-            self.sends.iter().filter(is_lasting).cloned().collect();
+            self.sends.iter().filter(may_still_arrive).cloned().collect();
         if phase_messages.is_empty() {
             phase_messages =
-                self.node.agent.phase_messages.iter().filter(is_lasting).cloned().collect();
+                self.node.agent.phase_messages.iter().filter(may_still_arrive).cloned().collect();
         }
         // A message of an earlier term belongs to an earlier ballot.
         let newest = phase_messages.iter().map(Message::term).max();

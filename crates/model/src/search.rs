@@ -8,7 +8,7 @@ use crate::hash::HashSet128;
 use crate::liveness::{self, Liveness};
 use crate::node::Node;
 use crate::setup::Setup;
-use crate::world::{EventKey, Label, Row, Successors, World};
+use crate::world::{EventKey, Label, State, Successors, World};
 
 /// Limits at which a search stops before it has seen all states.
 #[derive(Clone, Copy, Debug)]
@@ -59,14 +59,14 @@ pub struct Report {
 pub struct Search {
     /// All member states, and the results of events in them.
     pub world: World,
-    /// The rows of all cluster states, one after the other, with `stride` numbers each.
-    rows: Vec<u32>,
+    /// The slots of all cluster states, one state after the other, with `stride` slots each.
+    slots: Vec<u32>,
     /// For each cluster state, the index of the state from which it was first reached. 0 for the
     /// first state.
     parents: Vec<u32>,
     /// Fingerprints of all cluster states.
     hashes: HashSet128,
-    /// Number of used elements of a [`Row`]: one for each member, one for the history of the
+    /// Number of used slots of a [`State`]: one for each member, one for the history of the
     /// cluster, and one for each delayed message.
     stride: usize,
 }
@@ -96,7 +96,13 @@ impl Search {
     pub fn new(setup: Setup) -> Self {
         let stride = setup.members + 1 + setup.late_messages;
         let world = World::new(setup);
-        Self { world, rows: Vec::new(), parents: Vec::new(), hashes: HashSet128::default(), stride }
+        Self {
+            world,
+            slots: Vec::new(),
+            parents: Vec::new(),
+            hashes: HashSet128::default(),
+            stride,
+        }
     }
 
     /// Number of states seen.
@@ -114,21 +120,21 @@ impl Search {
     /// Approximate memory of all cluster and member states, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let rows = self.rows.capacity() + self.parents.capacity();
-        rows * 4 + self.hashes.bytes() + self.world.bytes()
+        let numbers = self.slots.capacity() + self.parents.capacity();
+        numbers * 4 + self.hashes.bytes() + self.world.bytes()
     }
 
     /// The cluster state with this index, in the order in which the states were found.
     #[must_use]
-    pub fn row(&self, index: usize) -> Row {
-        let mut row = [crate::world::UNUSED; crate::world::ROW_LENGTH];
+    pub fn state(&self, index: usize) -> State {
+        let mut state = [crate::world::UNUSED; crate::world::SLOT_COUNT];
         let begin = index * self.stride;
-        row[..self.stride].copy_from_slice(&self.rows[begin..begin + self.stride]);
-        row
+        state[..self.stride].copy_from_slice(&self.slots[begin..begin + self.stride]);
+        state
     }
 
-    fn push(&mut self, row: &Row, parent: usize) {
-        self.rows.extend_from_slice(&row[..self.stride]);
+    fn push(&mut self, state: &State, parent: usize) {
+        self.slots.extend_from_slice(&state[..self.stride]);
         self.parents.push(parent as u32);
     }
 
@@ -144,7 +150,7 @@ impl Search {
         let hash = self.world.canonical(&first);
         self.hashes.insert(hash);
         self.push(&first, 0);
-        let mut found = Successors::default();
+        let mut successors = Successors::default();
         let (mut current, mut depth, mut level_end) = (0, 0, 1);
         let mut report = Report {
             verdict: Verdict::Exhausted,
@@ -169,12 +175,12 @@ impl Search {
                 report.verdict = Verdict::Stopped;
                 break;
             }
-            let row = self.row(current);
-            self.world.expand(&row, &mut found);
-            report.transitions += found.states.len() as u64;
-            if let Some(text) = self.add_states(&found, current) {
-                let rows = self.rows_to(current);
-                let scenario = self.scenario(&rows, &text);
+            let state = self.state(current);
+            self.world.expand(&state, &mut successors);
+            report.transitions += successors.states.len() as u64;
+            if let Some(text) = self.add_states(&successors, current) {
+                let trace = self.trace_to(current);
+                let scenario = self.scenario(&trace, &text);
                 report.verdict = Verdict::Violated { text, scenario };
                 break;
             }
@@ -188,19 +194,19 @@ impl Search {
     /// spaced in the order in which they were found. From each state, the check runs once with all
     /// members alive, and once for each member with only this member dead. A run is left out if too
     /// few living members may vote, or if the dead member may be the only one with a part of the
-    /// log: see `liveness::has_voters`. The check ends at the first stuck state.
+    /// log: see `liveness::has_voting_quorum`. The check ends at the first stuck state.
     pub fn liveness(&self, count: usize) -> Liveness {
         let mut liveness = Liveness::default();
         let spacing = (self.len() / count.max(1)).max(1);
         for index in (0..self.len()).step_by(spacing) {
-            let row = self.row(index);
+            let state = self.state(index);
             let each_member = (0..self.world.setup.members).map(Some);
             for dead in std::iter::once(None).chain(each_member) {
-                if !liveness::has_voters(&self.world, &row, dead) {
+                if !liveness::has_voting_quorum(&self.world, &state, dead) {
                     continue;
                 }
                 liveness.checks += 1;
-                match liveness::serves(&self.world, &row, dead) {
+                match liveness::steps_until_serving(&self.world, &state, dead) {
                     Some(steps) => liveness.steps_max = liveness.steps_max.max(steps),
                     None => {
                         liveness.stuck = Some((index, dead));
@@ -219,19 +225,19 @@ impl Search {
     }
 
     /// Adds those of the found states that are new. Returns the first violation, if there is one.
-    fn add_states(&mut self, found: &Successors, parent: usize) -> Option<String> {
+    fn add_states(&mut self, successors: &Successors, parent: usize) -> Option<String> {
         if let Some(text) = &self.world.fingerprint_mismatch {
             return Some(text.clone());
         }
-        for next in &found.states {
+        for next in &successors.states {
             if let Some(text) = &next.violation {
                 return Some(text.clone());
             }
             if self.hashes.insert(next.hash) {
-                if let Err(text) = self.world.check(&next.row) {
+                if let Err(text) = self.world.check(&next.state) {
                     return Some(text);
                 }
-                self.push(&next.row, parent);
+                self.push(&next.state, parent);
             }
         }
         None
@@ -239,59 +245,59 @@ impl Search {
 
     /// The steps that lead to the state with the index `last`, as text: two lines for each step.
     pub fn steps_to(&mut self, last: usize) -> Vec<String> {
-        let rows = self.rows_to(last);
-        self.steps(&rows)
+        let trace = self.trace_to(last);
+        self.steps(&trace)
     }
 
     /// All states from the first one to the state `last`.
-    fn rows_to(&self, last: usize) -> Vec<Row> {
-        let mut rows = vec![self.row(last)];
+    fn trace_to(&self, last: usize) -> Vec<State> {
+        let mut trace = vec![self.state(last)];
         let mut index = last;
         while index != 0 {
             index = self.parents[index] as usize;
-            rows.push(self.row(index));
+            trace.push(self.state(index));
         }
-        rows.reverse();
-        rows
+        trace.reverse();
+        trace
     }
 
-    /// Describes the steps between successive states in `rows`, with two lines for each step.
-    fn steps(&mut self, rows: &[Row]) -> Vec<String> {
+    /// Describes the steps between successive states in `trace`, with two lines for each step.
+    fn steps(&mut self, trace: &[State]) -> Vec<String> {
         let mut lines = Vec::new();
-        let mut found = Successors { keeps_paths: true, ..Successors::default() };
-        for pair in rows.windows(2) {
-            self.world.expand(&pair[0], &mut found);
-            let step = found.states.iter().find(|next| next.row == pair[1]);
+        let mut successors = Successors { keeps_paths: true, ..Successors::default() };
+        for pair in trace.windows(2) {
+            self.world.expand(&pair[0], &mut successors);
+            let step = successors.states.iter().find(|next| next.state == pair[1]);
             let path = step.map(|next| next.path.clone()).unwrap_or_default();
             self.push_step(&mut lines, &path, &pair[1]);
         }
         lines
     }
 
-    /// Describes the steps between successive states in `rows`, then the step from the last of them
-    /// to the violation `text`.
-    pub(crate) fn scenario(&mut self, rows: &[Row], text: &str) -> Vec<String> {
-        let mut lines = self.steps(rows);
-        let mut found = Successors { keeps_paths: true, ..Successors::default() };
-        let Some(row) = rows.last() else { return lines };
-        self.world.expand(row, &mut found);
+    /// Describes the steps between successive states in `trace`, then the step from the last of
+    /// them to the violation `text`.
+    pub(crate) fn scenario(&mut self, trace: &[State], text: &str) -> Vec<String> {
+        let mut lines = self.steps(trace);
+        let mut successors = Successors { keeps_paths: true, ..Successors::default() };
+        let Some(state) = trace.last() else { return lines };
+        self.world.expand(state, &mut successors);
         let world = &self.world;
         let is_violation = |next: &&crate::world::Successor| {
-            next.violation.is_some() || world.check(&next.row).is_err()
+            next.violation.is_some() || world.check(&next.state).is_err()
         };
-        let violating = found.states.iter().find(is_violation).cloned();
+        let violating = successors.states.iter().find(is_violation).cloned();
         if let Some(violating) = violating {
-            self.push_step(&mut lines, &violating.path, &violating.row);
+            self.push_step(&mut lines, &violating.path, &violating.state);
         }
         lines.push(format!("violation: {text}"));
         lines
     }
 
     /// Adds two lines for a step: its events, and the state after it.
-    fn push_step(&self, lines: &mut Vec<String>, path: &[Label], row: &Row) {
+    fn push_step(&self, lines: &mut Vec<String>, path: &[Label], state: &State) {
         let labels: Vec<String> = path.iter().map(|label| self.describe(label)).collect();
         lines.push(format!("{:>3}. {}", lines.len() / 2 + 1, labels.join(", then ")));
-        lines.push(format!("     {}", self.describe_state(row)));
+        lines.push(format!("     {}", self.describe_state(state)));
     }
 
     fn describe(&self, label: &Label) -> String {
@@ -317,11 +323,11 @@ impl Search {
     /// section "Read a violation". Positions are numbers of log entries, each of which has 32
     /// bytes.
     #[must_use]
-    pub fn describe_state(&self, row: &Row) -> String {
+    pub fn describe_state(&self, state: &State) -> String {
         let setup = &self.world.setup;
         let mut text = String::new();
         for member in 0..setup.members {
-            let node = &self.world.member(row, member).node;
+            let node = &self.world.member(state, member).node;
             let log: Vec<String> = node.readable_log().iter().map(|e| e.term.to_string()).collect();
             let terms: Vec<String> = node
                 .disk
@@ -330,13 +336,13 @@ impl Search {
                 .map(|record| format!("{}@{}", record.term.0, record.base.0 / 32))
                 .collect();
             let core = &node.core;
-            let state = if core.election_state() == ElectionState::Closed {
-                format!("{:?} in service", core.role())
+            let status = if core.election_state() == ElectionState::Closed {
+                format!("{:?} active", core.role())
             } else {
                 format!("{:?}", core.election_state())
             };
             text += &format!(
-                "{member}: {state} t{} v{} [{}] {} rec {} com {} | ",
+                "{member}: {status} t{} v{} [{}] {} rec {} com {} | ",
                 core.leadership_term_id().0,
                 node.disk.candidate_term,
                 log.join(","),
@@ -348,10 +354,10 @@ impl Search {
                 text += &memberships(node);
             }
         }
-        let ghost = self.world.ghost(row);
+        let ghost = self.world.ghost(state);
         let committed: Vec<String> = ghost.committed.iter().map(|e| e.term.to_string()).collect();
         text += &format!("committed [{}]", committed.join(","));
-        for &late in row[setup.members + 1..].iter().filter(|&&id| id != crate::world::UNUSED) {
+        for &late in state[setup.members + 1..].iter().filter(|&&id| id != crate::world::UNUSED) {
             text += &format!(" late {}", self.world.message(late).describe());
         }
         text

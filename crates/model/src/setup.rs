@@ -5,7 +5,7 @@
 
 use consensus::Rules;
 
-use crate::world::{MEMBERS_MAX, ROW_LENGTH};
+use crate::world::{MEMBERS_MAX, SLOT_COUNT};
 
 /// Bounds, faults and rules of a search.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +25,7 @@ pub struct Setup {
     pub has_crashes: bool,
     /// The image of the leader's log may close at a follower. If this is false, a follower that
     /// loses its leader keeps the image open, and only receives no more data.
-    pub has_closes: bool,
+    pub has_image_closures: bool,
     /// Members take snapshots at their commit position, and restart from them.
     pub has_snapshots: bool,
     /// Maximum number of lost disks: the member gets an empty disk, and does not notice the change.
@@ -42,7 +42,7 @@ pub struct Setup {
     /// Aeron's leaders do.
     pub has_lower_commits: bool,
     /// The term records of each member must match its recording in every state (I-17).
-    pub checks_tables: bool,
+    pub checks_term_records: bool,
     /// States that differ only in the ids of members count as one.
     pub is_symmetric: bool,
     /// If this is not 0, the search checks that member states with equal fingerprints react alike
@@ -51,7 +51,7 @@ pub struct Setup {
     pub kept_per_fingerprint: usize,
     /// Time passes evenly for all members, which the liveness check requires. Otherwise any timeout
     /// may expire at any time.
-    pub is_paced: bool,
+    pub has_even_time: bool,
     /// The rules of consensus that all members follow.
     pub rules: Rules,
 }
@@ -67,17 +67,17 @@ impl Setup {
             is_coarse: true,
             late_messages: 0,
             has_crashes: true,
-            has_closes: false,
+            has_image_closures: false,
             has_snapshots: false,
             lost_disks: 0,
             replaced_disks: 0,
             has_growth: false,
             corruptions: 0,
             has_lower_commits: false,
-            checks_tables: true,
+            checks_term_records: true,
             is_symmetric: true,
             kept_per_fingerprint: 0,
-            is_paced: false,
+            has_even_time: false,
             rules: Rules::default(),
         }
     }
@@ -98,9 +98,9 @@ impl Setup {
         if !(1..=MEMBERS_MAX).contains(&members) {
             return Err(format!("--members {members}: expected 1 to {MEMBERS_MAX}"));
         }
-        // A cluster state is a row with one place for each member, one for the history of the
-        // cluster, and one for each late message.
-        let late_max = ROW_LENGTH - 1 - members;
+        // A cluster state has one slot for each member, one for the history of the cluster, and one
+        // for each late message.
+        let late_max = SLOT_COUNT - 1 - members;
         if late_messages > late_max {
             return Err(format!(
                 "--late {late_messages}: expected at most {late_max} with {members} members"
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn every_rule_that_is_named_is_switched_off() {
-        let setup = Setup::new(2, 1).without("p1").and_then(|it| it.without("F1")).unwrap();
+        let setup = Setup::new(2, 1).without("p1").and_then(|setup| setup.without("F1")).unwrap();
         assert!(!setup.rules.p1_persist_before_vote && !setup.rules.f1_compare_tables);
         assert!(setup.rules.p2_term_first);
         assert!(setup.without("p9").is_none());
@@ -185,7 +185,7 @@ mod tests {
     fn more_members_or_late_messages_than_a_state_has_room_for_are_refused() {
         let check =
             |members, late_messages| Setup { members, late_messages, ..Setup::new(2, 1) }.check();
-        // A state has 10 places. The history takes one of them.
+        // A state has 10 slots. The history takes one of them.
         assert_eq!(check(5, 4), Ok(()));
         assert_eq!(check(6, 0), Err("--members 6: expected 1 to 5".to_string()));
         assert!(check(0, 0).is_err() && check(5, 5).is_err() && check(3, 7).is_err());

@@ -2,7 +2,7 @@
 
 use crate::search::Search;
 use crate::setup::Setup;
-use crate::world::{Row, Successors};
+use crate::world::{State, Successors};
 
 /// Result of the walks.
 #[derive(Clone, Debug, Default)]
@@ -39,44 +39,44 @@ fn random_below(random_state: &mut u64, bound: usize) -> usize {
 }
 
 /// Takes the random walks of `range` within the bounds of `setup`. Ends early at a violation, or
-/// once `is_over` returns true before a walk.
-pub fn walk(setup: Setup, range: WalkRange, mut is_over: impl FnMut() -> bool) -> Walks {
+/// once `should_stop` returns true before a walk.
+pub fn walk(setup: Setup, range: WalkRange, mut should_stop: impl FnMut() -> bool) -> Walks {
     let mut search = Search::new(setup);
     let mut walks = Walks::default();
     let first = search.world.initial_state();
-    let mut found = Successors::default();
+    let mut successors = Successors::default();
     for seed in range.first..range.first.saturating_add(range.count) {
-        if is_over() {
+        if should_stop() {
             break;
         }
         if search.world.cache_sizes().0 > MEMBER_STATES_MAX {
-            // Empties the cache, to limit the memory. The row `first` refers to cached states by
-            // their numbers. The row stays valid, because a new search gives the initial states the
-            // same numbers.
+            // Empties the cache, to limit the memory. The state `first` refers to cached member
+            // states by their numbers. It stays valid, because a new search gives the initial
+            // states the same numbers.
             search = Search::new(setup);
             search.world.initial_state();
         }
         walks.walks += 1;
-        let mut row = first;
-        let mut rows = vec![row];
+        let mut state = first;
+        let mut trace = vec![state];
         let mut random_state = seed;
         for _ in 0..range.steps {
-            search.world.expand(&row, &mut found);
-            let violation = found.states.iter().find_map(|next| {
+            search.world.expand(&state, &mut successors);
+            let violation = successors.states.iter().find_map(|next| {
                 let text = next.violation.clone();
-                text.or_else(|| search.world.check(&next.row).err())
+                text.or_else(|| search.world.check(&next.state).err())
             });
             if let Some(text) = violation {
-                walks.steps_max = walks.steps_max.max(rows.len());
-                walks.violation = Some((seed, search.scenario(&rows, &text), text));
+                walks.steps_max = walks.steps_max.max(trace.len());
+                walks.violation = Some((seed, search.scenario(&trace, &text), text));
                 return walks;
             }
-            let Some(next) = choose(&found, &row, &mut random_state) else { break };
-            row = next;
-            rows.push(row);
+            let Some(next) = choose(&successors, &state, &mut random_state) else { break };
+            state = next;
+            trace.push(state);
             walks.steps += 1;
         }
-        walks.steps_max = walks.steps_max.max(rows.len() - 1);
+        walks.steps_max = walks.steps_max.max(trace.len() - 1);
     }
     walks
 }
@@ -85,24 +85,25 @@ pub fn walk(setup: Setup, range: WalkRange, mut is_over: impl FnMut() -> bool) -
 /// take about 1.6 GB of memory.
 const MEMBER_STATES_MAX: usize = 400_000;
 
-/// Chooses the next state at random: first an event, then one of its results. Returns `row` if the
-/// event has changed nothing, and `None` if no event is possible.
+/// Chooses the next state at random: first an event, then one of its results. Returns `state` if
+/// the event has changed nothing, and `None` if no event is possible.
 ///
 /// A uniform choice among all next states would mostly pick states after failed ballots, because
 /// there are so many of them. These ballots would soon use up the terms that the bounds allow.
-fn choose(found: &Successors, row: &Row, random_state: &mut u64) -> Option<Row> {
-    let mut event_numbers: Vec<usize> = found.states.iter().map(|next| next.event_number).collect();
+fn choose(successors: &Successors, state: &State, random_state: &mut u64) -> Option<State> {
+    let mut event_numbers: Vec<usize> =
+        successors.states.iter().map(|next| next.event_number).collect();
     event_numbers.sort_unstable();
     event_numbers.dedup();
     let event_number = *event_numbers.get(random_below(random_state, event_numbers.len()))?;
-    let next: Vec<&Row> = found
+    let next: Vec<&State> = successors
         .states
         .iter()
-        .filter(|next| next.event_number == event_number && next.row != *row)
-        .map(|next| &next.row)
+        .filter(|next| next.event_number == event_number && next.state != *state)
+        .map(|next| &next.state)
         .collect();
     if next.is_empty() {
-        return Some(*row);
+        return Some(*state);
     }
     Some(*next[random_below(random_state, next.len())])
 }

@@ -1,6 +1,6 @@
 //! The states of the cluster: which events are possible in a state, and which states follow.
 //!
-//! A cluster state is a row of numbers: one for the state of each member, one for the history of
+//! A cluster state is an array of numbers: one for the state of each member, one for the history of
 //! the cluster, and one for each late message. Each number is an index into a table of `World`. The
 //! history is called the ghost, because no member knows it. A late message may still arrive after
 //! its sender has changed state.
@@ -26,12 +26,12 @@ use crate::setup::Setup;
 
 /// Maximum number of members.
 pub const MEMBERS_MAX: usize = 5;
-/// Length of a row: 5 members, the history, 4 late messages.
-pub const ROW_LENGTH: usize = 10;
+/// Number of slots in a cluster state: 5 members, the history, 4 late messages.
+pub const SLOT_COUNT: usize = 10;
 /// A cluster state: the index of each member's state, then the index of the history, then the index
-/// of each late message. Unused places have the value [`UNUSED`].
-pub type Row = [u32; ROW_LENGTH];
-/// Value of an unused place in a row.
+/// of each late message. Unused slots have the value [`UNUSED`].
+pub type State = [u32; SLOT_COUNT];
+/// Value of an unused slot in a cluster state.
 pub const UNUSED: u32 = u32::MAX;
 
 /// Approximate memory of a member state with its fingerprints, in bytes, as measured.
@@ -98,7 +98,7 @@ struct Effect {
 #[derive(Clone, Debug)]
 pub struct Successor {
     /// The cluster state.
-    pub row: Row,
+    pub state: State,
     /// The fingerprint of the state. If [`Setup::is_symmetric`] is set, renaming the members does
     /// not change it.
     pub hash: u128,
@@ -118,8 +118,8 @@ pub struct Successors {
     pub states: Vec<Successor>,
     /// Whether [`Successor::path`] is set. It is needed only to describe the steps to a state.
     pub keeps_paths: bool,
-    /// The rows of the states without a violation, so that each is added only once.
-    pub(crate) rows: FxHashSet<Row>,
+    /// The states without a violation, so that each is added only once.
+    pub(crate) seen: FxHashSet<State>,
     /// [`Successor::event_number`] of the states that are added next.
     pub(crate) event_number: usize,
     /// The events since the state whose successors are being found.
@@ -144,7 +144,7 @@ pub struct World {
     ghosts: Vec<(Ghost, Vec<u128>)>,
     ghost_ids: FxHashMap<u128, u32>,
     /// Cached results: the range of `effects` for a member state and an event.
-    memo: FxHashMap<(u32, EventKey), (u32, u32)>,
+    cache: FxHashMap<(u32, EventKey), (u32, u32)>,
     effects: Vec<Effect>,
     sent_once: Vec<u32>,
     /// Descriptions of violations, by index of the effect.
@@ -172,7 +172,7 @@ impl World {
             message_ids: FxHashMap::default(),
             ghosts: Vec::new(),
             ghost_ids: FxHashMap::default(),
-            memo: FxHashMap::default(),
+            cache: FxHashMap::default(),
             effects: Vec::new(),
             sent_once: Vec::new(),
             violations: FxHashMap::default(),
@@ -184,27 +184,27 @@ impl World {
     }
 
     /// The cluster state in which all members start for the first time.
-    pub fn initial_state(&mut self) -> Row {
-        let mut row = [UNUSED; ROW_LENGTH];
-        for (id, place) in (0..self.setup.members).zip(&mut row) {
-            *place = self.intern(Node::with_empty_disk(&self.setup, id));
+    pub fn initial_state(&mut self) -> State {
+        let mut state = [UNUSED; SLOT_COUNT];
+        for (id, slot) in (0..self.setup.members).zip(&mut state) {
+            *slot = self.intern(Node::with_empty_disk(&self.setup, id));
         }
-        row[self.setup.members] = self.intern_ghost(Ghost::new(&self.setup));
+        state[self.setup.members] = self.intern_ghost(Ghost::new(&self.setup));
         let messages =
-            (0..self.setup.members).map(|member| self.member(&row, member).deliverable.clone());
+            (0..self.setup.members).map(|member| self.member(&state, member).deliverable.clone());
         self.startup_messages = messages.flatten().collect();
-        row
+        state
     }
 
     /// Numbers of the messages that the other members sent to `member` at their first start.
     ///
     /// If members send introductions ([`Setup::has_introductions`]), each message gets the
-    /// introduction that its sender would send in `row`. An introduction identifies the sender's
+    /// introduction that its sender would send in `state`. An introduction identifies the sender's
     /// disk, and lists the memberships that the sender knows. If `with_introductions` is false, the
     /// messages have no introductions, and `member` keeps what it knew about the senders.
     pub(crate) fn startup_messages(
         &mut self,
-        row: &Row,
+        state: &State,
         member: usize,
         with_introductions: bool,
     ) -> Vec<u32> {
@@ -216,8 +216,9 @@ impl World {
         let add_introduction = |id: u32| {
             let startup_message = self.message(id).clone();
             let Body::Peer(message) = &startup_message.body else { return startup_message };
-            let from = Message::introducer(message).and_then(|id| usize::try_from(id.0).ok());
-            let introduction_of = |from| self.member(row, from).node.core.introduction();
+            let from =
+                Message::introduced_sender(message).and_then(|id| usize::try_from(id.0).ok());
+            let introduction_of = |from| self.member(state, from).node.core.introduction();
             Message {
                 introduction: from.filter(|_| with_introductions).map(introduction_of),
                 ..startup_message
@@ -244,28 +245,28 @@ impl World {
         &self.members[id as usize]
     }
 
-    /// Finds all states that follow from `row` in one step.
-    pub fn expand(&mut self, row: &Row, found: &mut Successors) {
-        found.states.clear();
-        found.rows.clear();
-        found.event_number = 0;
+    /// Finds all states that follow from `state` in one step.
+    pub fn expand(&mut self, state: &State, out: &mut Successors) {
+        out.states.clear();
+        out.seen.clear();
+        out.event_number = 0;
         if self.setup.is_coarse {
-            self.expand_coarsely(row, found);
+            self.expand_coarsely(state, out);
         } else {
-            self.expand_finely(row, found);
+            self.expand_finely(state, out);
         }
     }
 
     /// The state of a member.
     #[must_use]
-    pub fn member(&self, row: &Row, member: usize) -> &MemberState {
-        &self.members[row[member] as usize]
+    pub fn member(&self, state: &State, member: usize) -> &MemberState {
+        &self.members[state[member] as usize]
     }
 
     /// The history of the cluster.
     #[must_use]
-    pub fn ghost(&self, row: &Row) -> &Ghost {
-        &self.ghosts[row[self.setup.members] as usize].0
+    pub fn ghost(&self, state: &State) -> &Ghost {
+        &self.ghosts[state[self.setup.members] as usize].0
     }
 
     /// Number of member states, and number of effects, seen so far.
@@ -285,7 +286,7 @@ impl World {
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.members.len() * BYTES_PER_MEMBER_STATE
-            + self.memo.capacity() * 32
+            + self.cache.capacity() * 32
             + self.effects.len() * 20
     }
 
@@ -303,15 +304,15 @@ impl World {
     /// Returns the number of a member state, and adds the state if it is new.
     fn intern(&mut self, node: Node) -> u32 {
         // Whether members that differ only in their expired timeouts have different fingerprints.
-        let with_waits = !self.setup.is_coarse;
-        let hash = MemberState::hash(&node, with_waits, &self.renamings[0]);
+        let with_fine_steps = !self.setup.is_coarse;
+        let hash = MemberState::hash(&node, with_fine_steps, &self.renamings[0]);
         if let Some(&id) = self.member_ids.get(&hash) {
             self.fingerprint_check.keep(self.setup.kept_per_fingerprint, id, node);
             return id;
         }
         let kept = if self.keeps_all_hashes() { self.renamings.as_slice() } else { &[] };
-        let hashes =
-            kept.iter().map(|renaming| MemberState::hash(&node, with_waits, renaming)).collect();
+        let hash_under = |renaming: &Renaming| MemberState::hash(&node, with_fine_steps, renaming);
+        let hashes = kept.iter().map(hash_under).collect();
         let messages = node.deliverable_messages(&self.setup);
         let mut deliverable: Vec<u32> =
             messages.into_iter().map(|m| self.intern_message(m)).collect();
@@ -377,7 +378,7 @@ impl World {
     /// The results of an event in a member state, as a range of effects. Computes them the first
     /// time.
     pub(crate) fn effects(&mut self, from: u32, key: EventKey) -> (u32, u32) {
-        if let Some(&known) = self.memo.get(&(from, key)) {
+        if let Some(&known) = self.cache.get(&(from, key)) {
             return known;
         }
         let event = self.event(key);
@@ -390,7 +391,7 @@ impl World {
         for (crash_point, step) in (0..).zip(steps) {
             let is_wait = crash_point == 0 && key == EventKey::Expire && !self.setup.is_coarse;
             // A timeout whose expiry changes nothing is left out.
-            if is_wait && !MemberState::has_wait_effect(&before, &step.node) {
+            if is_wait && !MemberState::has_expiry_effect(&before, &step.node) {
                 continue;
             }
             let is_disk_lost = matches!(key, EventKey::LoseDisk | EventKey::ReplaceDisk);
@@ -424,7 +425,7 @@ impl World {
             self.effects.push(Effect { to, sent_once, crash_point, is_violation });
         }
         let known = (begin, self.effects.len() as u32);
-        self.memo.insert((from, key), known);
+        self.cache.insert((from, key), known);
         let mut fingerprint_check = std::mem::take(&mut self.fingerprint_check);
         let mismatch = fingerprint_check.compare(self, from, key);
         self.fingerprint_check = fingerprint_check;
@@ -436,8 +437,8 @@ impl World {
 
     /// The event with which this member gets further data from another member's log, if there is
     /// one.
-    pub(crate) fn next_log_event(&self, row: &Row, member: usize) -> Option<EventKey> {
-        next_log_event(|member| &self.member(row, member).node, member)
+    pub(crate) fn next_log_event(&self, state: &State, member: usize) -> Option<EventKey> {
+        next_log_event(|member| &self.member(state, member).node, member)
     }
 
     /// Whether the disk of a member may be replaced now. The first replacement may come at any time
@@ -445,15 +446,15 @@ impl World {
     /// recovered: each one that has stored a membership must have all committed entries, and its
     /// settled (committed) membership must list it with its current disk. Without this wait, too
     /// few members might still have the committed entries.
-    pub(crate) fn may_replace_disk(&self, row: &Row, member: usize) -> bool {
-        let ghost = self.ghost(row);
+    pub(crate) fn may_replace_disk(&self, state: &State, member: usize) -> bool {
+        let ghost = self.ghost(state);
         let is_recovered = |other: usize| {
-            let node = &self.member(row, other).node;
+            let node = &self.member(state, other).node;
             let Some(known) = &node.disk.memberships else { return true };
             let settled = known.settled.as_ref();
             let incarnation = Incarnation(Incarnation::FIRST.0 + i64::from(node.disk.replacements));
-            let is_settled = settled
-                .is_some_and(|it| it.incarnation_of(MemberId(other as i32)) == Some(incarnation));
+            let id = MemberId(other as i32);
+            let is_settled = settled.is_some_and(|own| own.incarnation_of(id) == Some(incarnation));
             other == member || is_settled && node.disk.log.starts_with(&ghost.committed)
         };
         let is_first = ghost.replaced_disks == 0 && !self.setup.has_growth;
@@ -464,11 +465,11 @@ impl World {
     /// Events that make the recording of a member corrupt, one for each entry.
     pub(crate) fn corruption_events(
         &self,
-        row: &Row,
+        state: &State,
         member: usize,
     ) -> impl Iterator<Item = EventKey> + use<> {
-        let may_corrupt = self.ghost(row).corruptions < self.setup.corruptions;
-        let entries = if may_corrupt { self.member(row, member).node.disk.log.len() } else { 0 };
+        let may_corrupt = self.ghost(state).corruptions < self.setup.corruptions;
+        let entries = if may_corrupt { self.member(state, member).node.disk.log.len() } else { 0 };
         (0..entries as u8).map(EventKey::Corrupt)
     }
 
@@ -476,8 +477,8 @@ impl World {
     /// of the violation, if there is one.
     pub(crate) fn apply(
         &mut self,
-        before: &Row,
-        after: &mut Row,
+        before: &State,
+        after: &mut State,
         member: usize,
         effect: u32,
         key: EventKey,
@@ -495,50 +496,50 @@ impl World {
         }
     }
 
-    /// The places for late messages in a [`Row`].
-    pub(crate) fn late_places(&self) -> std::ops::Range<usize> {
+    /// The slots for late messages in a [`State`].
+    pub(crate) fn late_slots(&self) -> std::ops::Range<usize> {
         let first = self.setup.members + 1;
         first..first + self.setup.late_messages
     }
 
     /// The same state with `message` as a late message. `None` if the state has it already, or has
     /// no room.
-    pub(crate) fn with_late(&self, row: &Row, message: u32) -> Option<Row> {
-        let places = self.late_places();
-        if row[places.clone()].contains(&message) {
+    pub(crate) fn with_late(&self, state: &State, message: u32) -> Option<State> {
+        let slots = self.late_slots();
+        if state[slots.clone()].contains(&message) {
             return None;
         }
-        let place = places.clone().find(|&place| row[place] == UNUSED)?;
-        let mut next = *row;
-        next[place] = message;
-        next[places].sort_unstable();
+        let slot = slots.clone().find(|&slot| state[slot] == UNUSED)?;
+        let mut next = *state;
+        next[slot] = message;
+        next[slots].sort_unstable();
         Some(next)
     }
 
     /// Adds a state that follows from the present event.
     pub(crate) fn add_successor(
         &mut self,
-        found: &mut Successors,
-        row: &Row,
+        out: &mut Successors,
+        state: &State,
         violation: Option<String>,
     ) {
         // Many paths lead to one state: only the first is kept.
-        if violation.is_none() && !found.rows.insert(*row) {
+        if violation.is_none() && !out.seen.insert(*state) {
             return;
         }
         let is_symmetric = self.setup.is_symmetric;
-        let hash = if is_symmetric { self.canonical(row) } else { self.renamed_hash(row, 0) };
-        let path = if found.keeps_paths { found.path.clone() } else { Vec::new() };
-        let event_number = found.event_number;
-        found.states.push(Successor { row: *row, hash, event_number, path, violation });
+        let hash = if is_symmetric { self.canonical(state) } else { self.renamed_hash(state, 0) };
+        let path = if out.keeps_paths { out.path.clone() } else { Vec::new() };
+        let event_number = out.event_number;
+        out.states.push(Successor { state: *state, hash, event_number, path, violation });
     }
 
     /// Adds a step of `member` to the history, and checks the step. Returns the number of the new
     /// history, or the description of the violation.
     fn extend_ghost(
         &mut self,
-        before: &Row,
-        after: &Row,
+        before: &State,
+        after: &State,
         member: usize,
         key: EventKey,
     ) -> Result<u32, String> {
@@ -562,10 +563,10 @@ impl World {
     }
 
     /// Checks the invariants of a state. The error describes the violation.
-    pub fn check(&self, row: &Row) -> Result<(), String> {
+    pub fn check(&self, state: &State) -> Result<(), String> {
         let cluster: Vec<&MemberState> =
-            (0..self.setup.members).map(|member| self.member(row, member)).collect();
-        self.ghost(row).check(&self.setup, &cluster)
+            (0..self.setup.members).map(|member| self.member(state, member)).collect();
+        self.ghost(state).check(&self.setup, &cluster)
     }
 }
 
@@ -583,15 +584,16 @@ pub fn next_log_event<'a>(nodes: impl Fn(usize) -> &'a Node, member: usize) -> O
     }
     let image = own.agent.image.as_ref()?;
     let source = nodes(image.leader);
-    let stream = source.agent.stream.as_ref().filter(|s| s.session == image.session)?;
+    let publication = source.agent.publication.as_ref().filter(|s| s.session == image.session)?;
     if !image.is_joined {
-        let has_caught_up = stream.end() as i64 * crate::node::ENTRY == own.core.log_position().0;
+        let has_caught_up =
+            publication.end() as i64 * crate::node::ENTRY == own.core.log_position().0;
         return (image.is_live && has_caught_up).then_some(EventKey::Join);
     }
     if !image.is_recorded {
         return None;
     }
-    let live = stream.entry(next).filter(|_| image.is_live);
+    let live = publication.entry(next).filter(|_| image.is_live);
     let replayed = source.disk.log.get(next).copied().filter(|_| image.is_replayed);
     live.or(replayed).map(EventKey::RecordRemote)
 }

@@ -48,9 +48,9 @@ fn a_search_of_two_terms_and_one_entry_finds_no_violation_and_no_stuck_state() {
 fn a_search_without_symmetry_finds_the_same_states() {
     let count = run(Setup::new(1, 2)).1.states;
     let (mut search, report) = run(Setup { is_symmetric: false, ..Setup::new(1, 2) });
-    let rows: Vec<_> = (0..search.len()).map(|index| search.row(index)).collect();
+    let states: Vec<_> = (0..search.len()).map(|index| search.state(index)).collect();
     let canonical_hashes: std::collections::BTreeSet<u128> =
-        rows.iter().map(|row| search.world.canonical(row)).collect();
+        states.iter().map(|state| search.world.canonical(state)).collect();
     // Three members can be renamed in six ways. This gives fewer than six times as many states,
     // because some renamings do not change a state.
     assert!(report.states > 3 * count, "{} of {count}", report.states);

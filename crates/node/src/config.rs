@@ -42,11 +42,11 @@ pub struct Config {
 
 /// Properties that cannot be set here: they follow from the settings of the node, or differ between
 /// its services.
-const DERIVED: [&str; 3] =
+const DERIVED_PROPERTIES: [&str; 3] =
     ["aeron.cluster.service.id", "aeron.cluster.member.id", "aeron.cluster.id"];
 /// Properties of the archive that are not set in the consensus module's archive client, because
 /// that client uses the local channel of the archive.
-const ARCHIVE_ONLY: [&str; 3] = [
+const ARCHIVE_ONLY_PROPERTIES: [&str; 3] = [
     "aeron.archive.control.channel",
     "aeron.archive.control.stream.id",
     "aeron.archive.control.response.channel",
@@ -54,10 +54,10 @@ const ARCHIVE_ONLY: [&str; 3] = [
 
 /// The value of this property is an offset: each part that is a client of the archive adds it to a
 /// base to get its response stream id.
-const RESPONSE_STREAM: &str = "aeron.archive.control.response.stream.id";
+const RESPONSE_STREAM_PROPERTY: &str = "aeron.archive.control.response.stream.id";
 
 /// Options that were renamed: the present name, then the former one. Both are accepted.
-const RENAMED: [(&str, &str); 2] = [
+const RENAMED_PROPERTIES: [(&str, &str); 2] = [
     ("coracle.archive.wal", "coracle.archive.guards"),
     ("coracle.cluster.wal", "coracle.cluster.guards"),
 ];
@@ -65,7 +65,7 @@ const RENAMED: [(&str, &str); 2] = [
 /// The present name of an option. Differs from `name` only if that is a former name.
 #[must_use]
 pub fn present_name(name: &str) -> &str {
-    let renamed = RENAMED.iter().find(|(_, former)| *former == name);
+    let renamed = RENAMED_PROPERTIES.iter().find(|(_, former)| *former == name);
     renamed.map_or(name, |row| row.0)
 }
 
@@ -79,11 +79,12 @@ pub fn check_renamed(properties: &[(String, String)]) -> Result<(), SettingError
         let last = properties.iter().rev().find(|(name, _)| name == option);
         last.map(|(_, text)| text.trim())
     };
-    for (property, former) in RENAMED {
-        if let (Some(text), Some(other)) = (value_of(property), value_of(former))
-            && text != other
+    for (property, former) in RENAMED_PROPERTIES {
+        if let (Some(text), Some(former_text)) = (value_of(property), value_of(former))
+            && text != former_text
         {
-            let cause = format!("{former}={other} sets the same option: give only one of them");
+            let cause =
+                format!("{former}={former_text} sets the same option: give only one of them");
             return Err(SettingError::Invalid { property, text: text.to_string(), cause });
         }
     }
@@ -100,7 +101,7 @@ impl Config {
     /// No part has an option with this name, or the value is invalid. If only some parts refuse the
     /// value, the other parts still use it.
     pub fn set(&mut self, property: &str, text: &str) -> Result<(), SettingError> {
-        if DERIVED.contains(&property) {
+        if DERIVED_PROPERTIES.contains(&property) {
             return Err(SettingError::Unknown(property.to_string()));
         }
         let mut results = vec![
@@ -111,12 +112,12 @@ impl Config {
             self.cluster_access.set(property, text),
             self.events.set(property, text),
         ];
-        if !ARCHIVE_ONLY.contains(&property) && property != RESPONSE_STREAM {
+        if !ARCHIVE_ONLY_PROPERTIES.contains(&property) && property != RESPONSE_STREAM_PROPERTY {
             results.push(self.archive_client.set(property, text));
         }
         results.extend(self.services.iter_mut().map(|service| service.set(property, text)));
         if self.services.is_empty() {
-            results.push(self.set_for_other_processes(property, text));
+            results.push(self.set_external_service_option(property, text));
         }
         let is_unknown = |result: &Result<(), _>| matches!(result, Err(SettingError::Unknown(_)));
         if results.iter().all(is_unknown) {
@@ -130,21 +131,25 @@ impl Config {
     /// Checks an option of services that run in processes of their own, so that the node and these
     /// services can share one configuration file. The node itself needs only the version of the
     /// application, and the stream of the archive's responses.
-    fn set_for_other_processes(&mut self, property: &str, text: &str) -> Result<(), SettingError> {
+    fn set_external_service_option(
+        &mut self,
+        property: &str,
+        text: &str,
+    ) -> Result<(), SettingError> {
         let mut service = cluster_service::Config {
             app_version: self.cluster.app_version.0,
             ..cluster_service::Config::default()
         };
         service.set(property, text)?;
         self.cluster.app_version = SemanticVersion(service.app_version);
-        if property == RESPONSE_STREAM {
+        if property == RESPONSE_STREAM_PROPERTY {
             self.set_response_stream(service.archive_response_stream_id);
         }
         Ok(())
     }
 
     /// Sets the stream on which the archive responds to the consensus module. `option` is the value
-    /// of [`RESPONSE_STREAM`]. As in Aeron, each cluster on a driver has 100 such streams.
+    /// of [`RESPONSE_STREAM_PROPERTY`]. As in Aeron, each cluster on a driver has 100 such streams.
     pub(crate) fn set_response_stream(&mut self, option: i32) {
         let first = self.cluster.member.cluster_id.saturating_mul(100).saturating_add(100);
         self.archive_client.response_stream_id = first.saturating_add(option);
@@ -186,7 +191,8 @@ impl Config {
             cluster_service::Config::options(),
             EventOptions::options(),
         ];
-        let rows = parts.into_iter().flatten().filter(|row| !DERIVED.contains(&row.property));
+        let rows =
+            parts.into_iter().flatten().filter(|row| !DERIVED_PROPERTIES.contains(&row.property));
         let mut by_name = BTreeMap::new();
         for row in rows {
             by_name.entry(row.property).or_insert(row);
@@ -272,7 +278,7 @@ impl Config {
         if keep == 0 || levels.iter().all(|level| level.kind().is_some()) {
             return Ok(());
         }
-        let cause = "without syncs a power cut after a purge could lose the whole state: use the \
+        let cause = "without syncs, a power cut after a purge could lose the whole state: use the \
                      profile safe, or set aeron.archive.file.sync.level and \
                      aeron.archive.catalog.file.sync.level to 1";
         let property = cluster::retention::config::KEEP;

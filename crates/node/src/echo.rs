@@ -89,14 +89,14 @@ impl ClusteredService for EchoService {
         let is_marked = Marked::<RequestHeader>::decode(message).is_some()
             || OpenEpoch::decode(message).is_some();
         // A message without a mark may be a numbered message of the first version, or look like one
-        // by chance: see `answer_of`.
+        // by chance: see `unmarked_answer`.
         let unmarked = if is_marked { None } else { RequestHeader::decode_unmarked(message) };
         match deduplication.admit(message) {
             Admission::Execute { header, payload } => {
                 self.count(cluster);
                 let _ = cluster.send(session, deduplication.answer(header, payload));
             }
-            Admission::Reply(answer) if is_marked || is_answer(answer, message) => {
+            Admission::Reply(answer) if is_marked || is_answer_to(answer, message) => {
                 let _ = cluster.send(session, answer);
             }
             // The client has already acknowledged the answer to this message.
@@ -111,7 +111,7 @@ impl ClusteredService for EchoService {
                 let is_known = |client| deduplication.is_known(client);
                 match unmarked.filter(|(header, _)| is_known(header.client)) {
                     Some((header, payload)) => {
-                        let _ = cluster.send(session, &answer_of(header, payload));
+                        let _ = cluster.send(session, &unmarked_answer(header, payload));
                     }
                     None => drop(cluster.send(session, message)),
                 }
@@ -154,7 +154,7 @@ impl ClusteredService for EchoService {
 /// client expects it back unchanged. The answer differs from the message only in the third field of
 /// the header: in place of `acknowledged`, it has the status `Executed`, which is encoded as 0. So
 /// the message comes back unchanged if `acknowledged` is 0.
-fn answer_of(header: RequestHeader, payload: &[u8]) -> Vec<u8> {
+fn unmarked_answer(header: RequestHeader, payload: &[u8]) -> Vec<u8> {
     let RequestHeader { client, number, .. } = header;
     let answer = AnswerHeader { client, number, status: AnswerStatus::Executed };
     [&answer.encode()[..], payload].concat()
@@ -162,9 +162,9 @@ fn answer_of(header: RequestHeader, payload: &[u8]) -> Vec<u8> {
 
 /// Whether a stored answer belongs to this message, whose header is of the first version. A message
 /// that only looks numbered may have the client and number of an earlier one, but another payload.
-fn is_answer(answer: &[u8], message: &[u8]) -> bool {
+fn is_answer_to(answer: &[u8], message: &[u8]) -> bool {
     let unmarked = RequestHeader::decode_unmarked(message);
-    unmarked.is_some_and(|(header, payload)| answer == answer_of(header, payload))
+    unmarked.is_some_and(|(header, payload)| answer == unmarked_answer(header, payload))
 }
 
 #[cfg(test)]
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_come_back_and_numbered_ones_are_counted_once() {
+    fn messages_are_echoed_and_a_repeated_numbered_message_is_counted_once() {
         let mut cluster = TestCluster::new(EchoService::default());
         cluster.open(1);
         cluster.message(1, b"plain");
@@ -192,7 +192,7 @@ mod tests {
 
     /// Some of the random messages look like numbered messages of the first version.
     #[test]
-    fn messages_that_are_not_numbered_come_back_as_they_are() {
+    fn messages_that_are_not_numbered_are_echoed_unchanged() {
         let mut cluster = TestCluster::new(EchoService::default());
         cluster.open(1);
         let mut rng = Rng::new(1, "echo");
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_of_the_first_version_are_answered_as_before() {
+    fn numbered_messages_with_the_first_header_version_are_answered() {
         let mut cluster = TestCluster::new(EchoService::default());
         cluster.open(1);
         // Each of the last four messages acknowledges all numbers below its own.
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_service_knows_what_it_has_answered() {
+    fn a_service_restored_from_a_snapshot_still_detects_duplicates() {
         let mut cluster = TestCluster::new(EchoService::default());
         cluster.open(1);
         for number in 1..=3 {
@@ -264,12 +264,12 @@ mod tests {
         }
         let snapshot = cluster.snapshot();
         let position = cluster.position();
-        let mut again = TestCluster::restore(EchoService::default(), &snapshot, position);
-        assert_eq!(again.gauge(GAUGE), Some(3));
-        assert_eq!(again.snapshot(), snapshot);
+        let mut restored = TestCluster::restore(EchoService::default(), &snapshot, position);
+        assert_eq!(restored.gauge(GAUGE), Some(3));
+        assert_eq!(restored.snapshot(), snapshot);
         let header = RequestHeader { client: 9, number: 3, acknowledged: 0 }.encode();
-        again.open(2);
-        again.message(2, &[&header[..], b"numbered"].concat());
-        assert_eq!((again.gauge(GAUGE), again.sent.len()), (Some(3), 1));
+        restored.open(2);
+        restored.message(2, &[&header[..], b"numbered"].concat());
+        assert_eq!((restored.gauge(GAUGE), restored.sent.len()), (Some(3), 1));
     }
 }

@@ -26,7 +26,7 @@ use driver::DriverAgents;
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 
 use crate::config::Config;
-use crate::relief::{Relief, Shared};
+use crate::relief::{Relief, SharedState};
 use crate::restarting_module::{ModuleLauncher, RestartingModule, SharedAuthenticator};
 
 /// Maximum number of passes of the driver after the other parts are closed. The driver sends their
@@ -181,12 +181,12 @@ impl NodeAgents {
     #[must_use]
     pub fn together(self) -> Node {
         let DriverAgents { sender, receiver, conductor } = self.driver;
-        // The sender must be the first part: see `Node::send`.
+        // The sender must be the first part: see `Node::step_sender_again`.
         let driver = [sender, receiver, conductor].map(|agent| Part::new(PartKind::Driver, agent));
         let archive = Part::new(PartKind::Archive, Box::new(self.archive));
         let module = module_part(self.module, self.launcher, &self.containers);
         let vital = driver.into_iter().chain([archive, module]).collect();
-        let shared = Shared::new(vital, clients(&self.containers));
+        let shared = SharedState::new(vital, clients(&self.containers));
         Node::new("node", shared, containers(self.containers), self.termination_timeout)
     }
 
@@ -195,7 +195,7 @@ impl NodeAgents {
     #[must_use]
     pub fn apart(self) -> Apart {
         let vital = vec![module_part(self.module, self.launcher, &self.containers)];
-        let shared = Shared::new(vital, clients(&self.containers));
+        let shared = SharedState::new(vital, clients(&self.containers));
         let cluster =
             Node::new("cluster", shared, containers(self.containers), self.termination_timeout);
         Apart { cluster, archive: self.archive, driver: self.driver }
@@ -225,7 +225,10 @@ fn clients(containers: &[Container]) -> Vec<ServiceClient> {
 }
 
 fn containers(containers: Vec<Container>) -> Vec<Part> {
-    containers.into_iter().map(|it| Part::new(PartKind::Container, Box::new(it))).collect()
+    containers
+        .into_iter()
+        .map(|container| Part::new(PartKind::Container, Box::new(container)))
+        .collect()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -242,23 +245,22 @@ enum PartKind {
 pub(crate) struct Part {
     kind: PartKind,
     pub(crate) agent: Box<dyn Agent>,
-    /// Whether the agent is closed.
-    pub(crate) is_over: bool,
+    pub(crate) is_closed: bool,
 }
 
 impl Part {
     fn new(kind: PartKind, agent: Box<dyn Agent>) -> Self {
-        Self { kind, agent, is_over: false }
+        Self { kind, agent, is_closed: false }
     }
 
     fn close(&mut self, now: Now) {
-        if !self.is_over {
+        if !self.is_closed {
             self.agent.on_close(now);
-            self.is_over = true;
+            self.is_closed = true;
         }
     }
 
-    fn title(&self) -> String {
+    fn display_name(&self) -> String {
         match self.kind {
             PartKind::Driver => "driver".to_string(),
             PartKind::Archive => "archive".to_string(),
@@ -277,13 +279,13 @@ pub struct Node {
     name: &'static str,
     /// The vital parts, which this agent steps before the services: driver, archive and module, or
     /// only the module.
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     services: Vec<Part>,
     /// Number of clients of the driver, including those of the node's own parts. `None` before the
     /// first pass, and if this agent does not step the driver.
     clients: Option<usize>,
     /// How long the module may take to end after a container has ended.
-    ending_timeout: Nanos,
+    module_end_timeout: Nanos,
     /// The time by which the module has to end; [`Nanos::MAX`] until a container has ended.
     deadline: Nanos,
 }
@@ -291,13 +293,13 @@ pub struct Node {
 impl Node {
     fn new(
         name: &'static str,
-        shared: Shared,
+        shared: SharedState,
         services: Vec<Part>,
         termination_timeout: Nanos,
     ) -> Self {
-        let ending_timeout = termination_timeout + MODULE_CLOSING_TIME;
+        let module_end_timeout = termination_timeout + MODULE_CLOSING_TIME;
         let (shared, clients, deadline) = (Arc::new(shared), None, Nanos::MAX);
-        Self { name, shared, services, clients, ending_timeout, deadline }
+        Self { name, shared, services, clients, module_end_timeout, deadline }
     }
 
     /// A [standby](crate::standby) as one agent.
@@ -312,7 +314,12 @@ impl Node {
             Part::new(PartKind::Archive, Box::new(archive)),
             Part::new(PartKind::Standby, Box::new(copier)),
         ];
-        Self::new("standby", Shared::new(vital, clients(&services)), containers(services), Nanos(0))
+        Self::new(
+            "standby",
+            SharedState::new(vital, clients(&services)),
+            containers(services),
+            Nanos(0),
+        )
     }
 
     /// Returns a handle with which a second thread steps the vital parts while a service keeps the
@@ -330,14 +337,14 @@ impl Node {
             return Err(node_halt(part, halt));
         }
         part.agent.on_close(now);
-        part.is_over = true;
-        self.deadline = self.deadline.min(now.mono + self.ending_timeout);
+        part.is_closed = true;
+        self.deadline = self.deadline.min(now.mono + self.module_end_timeout);
         Ok(())
     }
 
     /// Steps the driver's sender again, so that the messages of this pass do not wait for the next
     /// pass.
-    fn send(&self, now: Now) -> Result<Work, Halt> {
+    fn step_sender_again(&self, now: Now) -> Result<Work, Halt> {
         match self.shared.lock().parts.first_mut() {
             Some(sender) if sender.kind == PartKind::Driver => {
                 sender.agent.do_work(now).map_err(|halt| node_halt(sender, halt))
@@ -348,12 +355,12 @@ impl Node {
 
     /// Fails if a container has ended and the module has not ended in time.
     fn check_deadline(&self, now: Now) -> Result<(), Halt> {
-        let ended = self.services.iter().find(|part| part.is_over);
+        let ended = self.services.iter().find(|part| part.is_closed);
         match ended {
             Some(part) if now.mono >= self.deadline => {
-                let title = part.title();
+                let display_name = part.display_name();
                 Err(Halt::Failed(format!(
-                    "{title} ended, but the consensus module is still running"
+                    "{display_name} ended, but the consensus module is still running"
                 )))
             }
             _ => Ok(()),
@@ -365,8 +372,10 @@ impl Node {
 fn node_halt(part: &Part, halt: Halt) -> Halt {
     match (part.kind, halt) {
         (PartKind::Module | PartKind::Standby, Halt::Terminated) => Halt::Terminated,
-        (_, Halt::Terminated) => Halt::Failed(format!("{} ended before the node", part.title())),
-        (_, Halt::Failed(cause)) => Halt::Failed(format!("{}: {cause}", part.title())),
+        (_, Halt::Terminated) => {
+            Halt::Failed(format!("{} ended before the node", part.display_name()))
+        }
+        (_, Halt::Failed(cause)) => Halt::Failed(format!("{}: {cause}", part.display_name())),
     }
 }
 
@@ -401,7 +410,7 @@ impl Agent for Node {
         drop(vital);
         for index in 0..self.services.len() {
             let part = &mut self.services[index];
-            if part.is_over {
+            if part.is_closed {
                 continue;
             }
             match part.agent.do_work(now) {
@@ -410,7 +419,7 @@ impl Agent for Node {
             }
         }
         if work.done > 0 {
-            work = work.and(self.send(now)?);
+            work = work.and(self.step_sender_again(now)?);
         }
         self.check_deadline(now)?;
         Ok(work.due(self.deadline))
@@ -439,7 +448,7 @@ impl Agent for Node {
         others.into_iter().rev().for_each(|part| part.close(now));
         // The driver still has to send the last messages of the other parts.
         for _ in 0..FINAL_PASSES_MAX {
-            let running = driver.iter_mut().filter(|part| !part.is_over);
+            let running = driver.iter_mut().filter(|part| !part.is_closed);
             let results = running.map(|part| part.agent.do_work(now));
             if results.fold(0, |done, work| done + work.map_or(0, |work| work.done)) == 0 {
                 break;
@@ -460,13 +469,13 @@ mod tests {
     /// An agent that halts in its first pass if `halt` is set, and logs its name when it is closed.
     /// The agent with the name `busy` logs each pass, and always has work. The agent with the name
     /// `conductor` reports 4 clients of the driver.
-    struct Scripted {
+    struct ScriptedAgent {
         name: &'static str,
         halt: Option<Halt>,
         log: Log,
     }
 
-    impl Agent for Scripted {
+    impl Agent for ScriptedAgent {
         fn name(&self) -> &str {
             self.name
         }
@@ -494,7 +503,7 @@ mod tests {
         let log = Log::default();
         let part = |kind, name| {
             let halt = (name == halting).then(|| halt.clone());
-            Part::new(kind, Box::new(Scripted { name, halt, log: Arc::clone(&log) }))
+            Part::new(kind, Box::new(ScriptedAgent { name, halt, log: Arc::clone(&log) }))
         };
         let vital = vec![
             part(PartKind::Driver, "driver"),
@@ -502,7 +511,7 @@ mod tests {
             part(PartKind::Module, "module"),
         ];
         let services = vec![part(PartKind::Container, "one"), part(PartKind::Container, "two")];
-        (Node::new("node", Shared::new(vital, Vec::new()), services, Nanos(100)), log)
+        (Node::new("node", SharedState::new(vital, Vec::new()), services, Nanos(100)), log)
     }
 
     fn at(nanos: i64) -> Now {
@@ -543,23 +552,23 @@ mod tests {
     #[test]
     fn messages_of_a_pass_are_sent_in_the_same_pass() {
         let log = Log::default();
-        let sender = Scripted { name: "busy", halt: None, log: Arc::clone(&log) };
+        let sender = ScriptedAgent { name: "busy", halt: None, log: Arc::clone(&log) };
         let vital = vec![Part::new(PartKind::Driver, Box::new(sender))];
-        let shared = Shared::new(vital, Vec::new());
+        let shared = SharedState::new(vital, Vec::new());
         let mut node = Node::new("node", shared, Vec::new(), Nanos(100));
         assert_eq!(node.do_work(at(0)), Ok(Work::done(2)));
         assert_eq!(*log.lock().unwrap(), ["works", "works"]);
     }
 
     #[test]
-    fn clients_does_not_count_the_parts_of_the_node() {
+    fn the_client_count_excludes_the_parts_of_the_node() {
         let clients = |names: &[&'static str], services| {
             let part = |&name| -> Box<dyn Agent> {
-                Box::new(Scripted { name, halt: None, log: Log::default() })
+                Box::new(ScriptedAgent { name, halt: None, log: Log::default() })
             };
             let vital = names.iter().map(|name| Part::new(PartKind::Driver, part(name))).collect();
             let services = (0..services).map(|_| Part::new(PartKind::Container, part(&"service")));
-            let shared = Shared::new(vital, Vec::new());
+            let shared = SharedState::new(vital, Vec::new());
             let mut node = Node::new("node", shared, services.collect(), Nanos(100));
             assert_eq!(node.do_work(at(0)), Ok(Work::NONE));
             node.clients()
@@ -576,7 +585,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_fails_is_named_with_its_cause() {
+    fn the_error_of_a_node_names_the_failed_part_and_the_cause() {
         let failed = Halt::Failed("disk full".to_string());
         for (name, expected) in [
             ("driver", "driver: disk full"),

@@ -9,8 +9,9 @@ use driver::config::AddressList;
 /// The addresses that a member's driver reserves: the member's endpoints, except those with port 0,
 /// for which the system chooses a port. If an endpoint has a host name instead of an IP address,
 /// its port is reserved on all IPv4 addresses.
-pub(crate) fn reserved_ports(own: &ClusterMember) -> AddressList {
-    let endpoints = [&own.ingress, &own.consensus, &own.log, &own.catchup, &own.archive];
+pub(crate) fn reserved_ports(member: &ClusterMember) -> AddressList {
+    let endpoints =
+        [&member.ingress, &member.consensus, &member.log, &member.catchup, &member.archive];
     let address = |endpoint: &String| {
         let by_address = endpoint.parse().ok();
         by_address.or_else(|| {
@@ -30,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_ports_of_endpoints_except_0_are_reserved() {
+    fn all_endpoint_ports_except_port_0_are_reserved() {
         let members = "0,10.0.0.1:9002,node-0:9003,[::1]:9004,10.0.0.1:0,10.0.0.1:9001";
         let member = cluster::members::parse(members).unwrap().remove(0);
         let reserved = "10.0.0.1:9002 0.0.0.0:9003 [::1]:9004 10.0.0.1:9001";

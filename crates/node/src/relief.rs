@@ -20,15 +20,15 @@ use crate::node::Part;
 
 /// The parts that must not wait for a service: driver, archive and consensus module. If the driver
 /// and the archive have threads of their own, `parts` contains only the consensus module.
-pub(crate) struct Vital {
+pub(crate) struct VitalParts {
     pub(crate) parts: Vec<Part>,
     /// Set if a part halted while [`Relief`] stepped it: index of the part, and its result.
     pub(crate) halted: Option<(usize, Halt)>,
 }
 
 /// State that the node's thread shares with the thread of its [`Relief`].
-pub(crate) struct Shared {
-    vital: Mutex<Vital>,
+pub(crate) struct SharedState {
+    vital: Mutex<VitalParts>,
     /// The clients through which the services use the driver. The driver removes a client that is
     /// not stepped for too long, and the node would then end.
     clients: Vec<ServiceClient>,
@@ -36,22 +36,22 @@ pub(crate) struct Shared {
     passes: AtomicU64,
 }
 
-impl Shared {
+impl SharedState {
     pub(crate) const fn new(parts: Vec<Part>, clients: Vec<ServiceClient>) -> Self {
-        let vital = Mutex::new(Vital { parts, halted: None });
+        let vital = Mutex::new(VitalParts { parts, halted: None });
         Self { vital, clients, passes: AtomicU64::new(0) }
     }
 
     /// Called by the node's thread at the start of each pass. If [`Relief`] is stepping a part,
     /// waits until that part returns.
-    pub(crate) fn begin_pass(&self) -> MutexGuard<'_, Vital> {
+    pub(crate) fn begin_pass(&self) -> MutexGuard<'_, VitalParts> {
         // Only this thread writes the counter, so an atomic addition is not needed.
         let passes = self.passes.load(Ordering::Relaxed);
         self.passes.store(passes + 1, Ordering::Relaxed);
         self.lock()
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Vital> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, VitalParts> {
         self.vital.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -60,11 +60,11 @@ impl Shared {
 /// node's thread busy. Also steps the clients through which the services use the driver. If driver
 /// and archive have threads of their own, steps only the module and these clients.
 pub struct Relief {
-    shared: Weak<Shared>,
+    shared: Weak<SharedState>,
 }
 
 impl Relief {
-    pub(crate) fn new(shared: &Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: &Arc<SharedState>) -> Self {
         Self { shared: Arc::downgrade(shared) }
     }
 
@@ -89,7 +89,7 @@ impl Relief {
                 return None;
             }
             let Some(part) = vital.parts.get_mut(index) else { break };
-            if part.is_over {
+            if part.is_closed {
                 return None;
             }
             match part.agent.do_work(now) {

@@ -104,7 +104,7 @@ impl Idle {
 
 /// Implements `FromStr` for enums whose values are words in a configuration. Each entry consists of
 /// the type, the list of valid words to show in error messages, and the words for each variant.
-macro_rules! words {
+macro_rules! impl_from_str {
     ($($Type:ident: $expected:literal { $($($word:literal)|+ => $variant:ident),* $(,)? })*) => {$(
         impl FromStr for $Type {
             type Err = String;
@@ -120,7 +120,7 @@ macro_rules! words {
 }
 
 // `reference` and `rest` are the earlier names of `aeron-defaults` and `eager-wait`.
-words! {
+impl_from_str! {
     Profile: "safe, aeron-defaults" {
         "safe" => Safe, "aeron-defaults" | "reference" => Reference
     }
@@ -250,15 +250,15 @@ impl Settings {
     /// See [`SettingsError`].
     pub fn config(&self) -> Result<Config, SettingsError> {
         let members = self.members()?;
-        let own = members.iter().find(|member| member.id.0 == self.member_id);
-        let own = own.ok_or(SettingsError::Stranger(self.member_id))?;
+        let this_member = members.iter().find(|member| member.id.0 == self.member_id);
+        let this_member = this_member.ok_or(SettingsError::Stranger(self.member_id))?;
         let mut config = Config { threads: self.threads, idle: self.idle, ..Config::default() };
         self.set_profile(&mut config);
         self.set_terms(&mut config)?;
         self.set_directories(&mut config);
         self.set_services(&mut config);
-        set_channels(&mut config, own)?;
-        config.driver.sockets.reserved_ports = reserved_ports(own);
+        set_channels(&mut config, this_member)?;
+        config.driver.sockets.reserved_ports = reserved_ports(this_member);
         config.cluster.member.member_id = self.member_id;
         config.cluster.member.members = members::to_text(&members);
         config.set_response_stream(config.archive_client.response_stream_id);
@@ -331,9 +331,9 @@ impl Settings {
     }
 }
 
-fn set_channels(config: &mut Config, own: &ClusterMember) -> Result<(), SettingsError> {
-    let any_port = format!("aeron:udp?endpoint={}:0", host_of(&own.archive)?);
-    config.archive.control.channel = format!("aeron:udp?endpoint={}", own.archive);
+fn set_channels(config: &mut Config, this_member: &ClusterMember) -> Result<(), SettingsError> {
+    let any_port = format!("aeron:udp?endpoint={}:0", host_of(&this_member.archive)?);
+    config.archive.control.channel = format!("aeron:udp?endpoint={}", this_member.archive);
     config.archive.control.replication_channel.clone_from(&any_port);
     config.cluster.channels.ingress_channel = "aeron:udp".to_string();
     config.cluster.channels.replication_channel = any_port;

@@ -58,8 +58,11 @@ pub fn launch(
     if given != config.services.len() || usize::try_from(configured) != Ok(given) {
         return Err(StandbyLaunchError::Services { given, configured });
     }
-    let has_port = |it: &str| it.rsplit_once(':').is_some_and(|it| it.1.parse::<u16>().is_ok());
-    if let Some(invalid) = endpoints.split(',').map(str::trim).find(|it| !has_port(it)) {
+    let has_port = |endpoint: &str| {
+        endpoint.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
+    };
+    if let Some(invalid) = endpoints.split(',').map(str::trim).find(|endpoint| !has_port(endpoint))
+    {
         return Err(StandbyLaunchError::Endpoint(invalid.to_string()));
     }
     let channels = &config.cluster.channels;

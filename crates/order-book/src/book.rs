@@ -69,9 +69,9 @@ pub enum Rejection {
 #[derive(Clone, Debug, Default)]
 pub struct OrderBook {
     /// Resting orders that buy.
-    bids: Ladder,
+    bids: RestingOrders,
     /// Resting orders that sell.
-    asks: Ladder,
+    asks: RestingOrders,
     /// Side and priority of each resting order, by order id.
     by_id: FxHashMap<u64, (Side, Priority)>,
     /// How many orders have arrived, resting or not.
@@ -84,7 +84,7 @@ pub struct OrderBook {
 /// Priority of an order on its side: the price, negated for bids, then the arrival. The lowest
 /// value trades first.
 type Priority = (i64, u64);
-type Ladder = BTreeMap<Priority, Order>;
+type RestingOrders = BTreeMap<Priority, Order>;
 
 impl OrderBook {
     /// An empty book.
@@ -129,7 +129,8 @@ impl OrderBook {
     /// The order is not in the book: it was never placed, has traded in full, or was cancelled.
     pub fn cancel(&mut self, id: u64) -> Result<i64, Rejection> {
         let (side, priority) = self.by_id.remove(&id).ok_or(Rejection::UnknownOrder(id))?;
-        let order = self.ladder(side).remove(&priority).expect("every indexed order is resting");
+        let order =
+            self.resting_orders(side).remove(&priority).expect("every indexed order is resting");
         self.resting_hash = self.resting_hash.wrapping_sub(hash_of(&order));
         Ok(order.remaining)
     }
@@ -150,7 +151,7 @@ impl OrderBook {
         if self.by_id.contains_key(&order.id) {
             return Err(Rejection::DuplicateOrder(order.id));
         }
-        if let Some(resting) = self.ladder(order.side).get(&priority_of(&order)) {
+        if let Some(resting) = self.resting_orders(order.side).get(&priority_of(&order)) {
             return Err(Rejection::DuplicateOrder(resting.id));
         }
         self.arrivals = self.arrivals.max(order.arrival);
@@ -201,8 +202,8 @@ impl OrderBook {
     /// `None` if there are none.
     #[must_use]
     pub fn best(&self, side: Side) -> Option<i64> {
-        let ladder = if side == Side::Buy { &self.bids } else { &self.asks };
-        ladder.first_key_value().map(|(_, order)| order.price)
+        let resting_orders = if side == Side::Buy { &self.bids } else { &self.asks };
+        resting_orders.first_key_value().map(|(_, order)| order.price)
     }
 
     /// A hash over every resting order and the count of arrivals.
@@ -225,8 +226,8 @@ impl OrderBook {
     ) -> i64 {
         let mut remaining = amount;
         while remaining > 0 {
-            let other = if side == Side::Buy { &mut self.asks } else { &mut self.bids };
-            let Some(mut best) = other.first_entry() else { break };
+            let opposite = if side == Side::Buy { &mut self.asks } else { &mut self.bids };
+            let Some(mut best) = opposite.first_entry() else { break };
             let order = best.get_mut();
             let crosses = match side {
                 Side::Buy => order.price <= price,
@@ -255,10 +256,10 @@ impl OrderBook {
         let priority = priority_of(&order);
         self.resting_hash = self.resting_hash.wrapping_add(hash_of(&order));
         self.by_id.insert(order.id, (order.side, priority));
-        self.ladder(order.side).insert(priority, order);
+        self.resting_orders(order.side).insert(priority, order);
     }
 
-    fn ladder(&mut self, side: Side) -> &mut Ladder {
+    fn resting_orders(&mut self, side: Side) -> &mut RestingOrders {
         match side {
             Side::Buy => &mut self.bids,
             Side::Sell => &mut self.asks,

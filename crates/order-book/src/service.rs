@@ -39,10 +39,10 @@ pub struct OrderBookService {
     totals: Totals,
     /// For each client that `deduplication` remembers: the highest number of the client's executed
     /// commands. Each new command must have a higher number. If not, deduplication has failed: see
-    /// [`Totals::doubled`].
+    /// [`Totals::executed_twice`].
     last_executed: BTreeMap<i64, i64>,
     gauges: Vec<GaugeId>,
-    /// Trades of the present command. Stored here only to reuse the memory.
+    /// Trades of the current command. Stored here only to reuse the memory.
     trades: Vec<Trade>,
 }
 
@@ -52,7 +52,7 @@ struct Totals {
     /// Commands that were executed, including the rejected ones.
     executed: u64,
     /// Commands that were executed twice. Stays 0 as long as deduplication works.
-    doubled: u64,
+    executed_twice: u64,
     rejected: u64,
     trades: u64,
     volume: i64,
@@ -65,7 +65,7 @@ const TOTALS: u8 = 1;
 /// A client, and its highest number in `last_executed`.
 const CLIENT: u8 = 2;
 /// A record of [`Deduplication`], such as a stored answer.
-const ANSWER: u8 = 3;
+const DEDUPLICATION: u8 = 3;
 /// A resting order.
 const ORDER: u8 = 4;
 
@@ -79,12 +79,12 @@ impl OrderBookService {
     /// A hash over the whole state. At the same log position, all members must have the same hash.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
-        let Totals { executed, doubled, rejected, trades, volume } = self.totals;
+        let Totals { executed, executed_twice, rejected, trades, volume } = self.totals;
         let numbers = self.last_executed.iter().flat_map(|(&client, &number)| [client, number]);
         let numbers = numbers.map(i64::cast_unsigned);
         [self.book.state_hash(), self.deduplication.state_hash()]
             .into_iter()
-            .chain([executed, doubled, rejected, trades, volume.cast_unsigned()])
+            .chain([executed, executed_twice, rejected, trades, volume.cast_unsigned()])
             .chain(numbers)
             .fold(0, |hash, word| mix(hash ^ word))
     }
@@ -92,7 +92,7 @@ impl OrderBookService {
     /// Executes the client's command with this number, and updates the totals.
     fn execute(&mut self, client: i64, number: i64, payload: &[u8]) -> Report {
         let last = self.last_executed.entry(client).or_insert(0);
-        self.totals.doubled += u64::from(number <= *last);
+        self.totals.executed_twice += u64::from(number <= *last);
         *last = number.max(*last);
         self.totals.executed += 1;
         let report = self.apply(payload);
@@ -127,8 +127,8 @@ impl OrderBookService {
 
     /// Sets the gauges to the current state.
     fn update_gauges(&self, cluster: &mut Cluster<'_>) {
-        let Totals { executed, doubled, rejected, trades, volume } = self.totals;
-        let counts = [executed, doubled, rejected, trades].map(u64::cast_signed);
+        let Totals { executed, executed_twice, rejected, trades, volume } = self.totals;
+        let counts = [executed, executed_twice, rejected, trades].map(u64::cast_signed);
         let hash = self.state_hash().cast_signed();
         let resting = i64::try_from(self.book.len()).unwrap_or(i64::MAX);
         let position = cluster.position().0;
@@ -139,14 +139,14 @@ impl OrderBookService {
     }
 
     fn restore(&mut self, message: &[u8]) -> Result<(), String> {
-        let (&kind, record) = message.split_first().ok_or("an empty record")?;
+        let (&kind, record) = message.split_first().ok_or("a record is empty")?;
         match kind {
             TOTALS => {
-                let [arrivals, executed, doubled, rejected, trades, volume] =
+                let [arrivals, executed, executed_twice, rejected, trades, volume] =
                     read_words::<6>(record).ok_or("the record of totals is too short")?;
                 let volume = volume.cast_signed();
                 self.book.restore_arrivals(arrivals);
-                self.totals = Totals { executed, doubled, rejected, trades, volume };
+                self.totals = Totals { executed, executed_twice, rejected, trades, volume };
                 Ok(())
             }
             CLIENT => {
@@ -155,21 +155,21 @@ impl OrderBookService {
                 self.last_executed.insert(client.cast_signed(), number.cast_signed());
                 Ok(())
             }
-            ANSWER => self.deduplication.restore(record).map_err(|error| error.to_string()),
+            DEDUPLICATION => self.deduplication.restore(record).map_err(|error| error.to_string()),
             ORDER => {
                 let order = decode_order(record).ok_or("the record of an order is too short")?;
                 self.book.restore(order).map_err(|error| error.to_string())
             }
-            kind => Err(format!("a record of unknown kind {kind}")),
+            kind => Err(format!("a record has the unknown kind {kind}")),
         }
     }
 
     fn totals_record(&self) -> Vec<u8> {
-        let Totals { executed, doubled, rejected, trades, volume } = self.totals;
+        let Totals { executed, executed_twice, rejected, trades, volume } = self.totals;
         let mut record = [0; 48];
         let arrivals = self.book.arrivals();
         let volume = volume.cast_unsigned();
-        write_words(&mut record, &[arrivals, executed, doubled, rejected, trades, volume]);
+        write_words(&mut record, &[arrivals, executed, executed_twice, rejected, trades, volume]);
         [&[TOTALS][..], &record].concat()
     }
 }
@@ -181,7 +181,7 @@ impl ClusteredService for OrderBookService {
 
     fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, message: &[u8]) {
         if let Err(cause) = self.restore(message) {
-            cluster.fail(format!("the snapshot of the order book is damaged: {cause}"));
+            cluster.fail(format!("the snapshot of the order book is corrupt: {cause}"));
         }
     }
 
@@ -234,18 +234,19 @@ impl ClusteredService for OrderBookService {
             writer.write(&self.totals_record());
             return Step::More;
         };
-        // Continues after the last written record. Totals come first, then clients, answers and
-        // orders, so the kind of this record shows which kinds are complete.
+        // Continues after the last written record. Totals come first, then clients, deduplication
+        // records and orders, so the kind of this record shows which kinds are complete.
         let (client, order) = match kind {
             CLIENT => (read_words::<1>(record).map(|[client]| client.cast_signed()), None),
             ORDER => (None, decode_order(record)),
             _ => (None, None),
         };
-        let answer = if kind == ANSWER { record.to_vec() } else { Vec::new() };
+        let last_record = if kind == DEDUPLICATION { record.to_vec() } else { Vec::new() };
         // Each `write_` function returns false if the writer is full. The following ones then do
         // not run.
-        let is_complete = (matches!(kind, ANSWER | ORDER) || self.write_clients(client, writer))
-            && (kind == ORDER || self.write_answers(&answer, writer))
+        let is_complete = (matches!(kind, DEDUPLICATION | ORDER)
+            || self.write_clients(client, writer))
+            && (kind == ORDER || self.write_deduplication(&last_record, writer))
             && self.write_orders(order.as_ref(), writer);
         if is_complete { Step::Done } else { Step::More }
     }
@@ -267,7 +268,7 @@ impl ClusteredService for OrderBookService {
                 let [client, number] = read_words::<2>(record)?.map(u64::cast_signed);
                 Some(format!("client {client}: executed up to request {number}"))
             }
-            Payload::SnapshotRecord([ANSWER, record @ ..]) => {
+            Payload::SnapshotRecord([DEDUPLICATION, record @ ..]) => {
                 Some(format!("a record of Deduplication, {} bytes", record.len()))
             }
             Payload::SnapshotRecord([ORDER, record @ ..]) => {
@@ -296,12 +297,12 @@ impl OrderBookService {
 
     /// Writes the deduplication records after `last`, or all if it is empty. Returns false if the
     /// writer was full before the last record.
-    fn write_answers(&self, last: &[u8], writer: &mut SnapshotWriter<'_>) -> bool {
+    fn write_deduplication(&self, last: &[u8], writer: &mut SnapshotWriter<'_>) -> bool {
         for record in self.deduplication.records_after(last) {
             if writer.is_full() {
                 return false;
             }
-            writer.write(&[&[ANSWER][..], &record].concat());
+            writer.write(&[&[DEDUPLICATION][..], &record].concat());
         }
         true
     }
@@ -480,13 +481,13 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_snapshot_fails_the_service_with_the_cause() {
+    fn a_corrupt_snapshot_fails_the_service_with_the_cause() {
         for record in [&b""[..], b"\x09", b"\x01short", b"\x02short", b"\x03short", b"\x04short"] {
             let service = OrderBookService::default();
             let position = wire::position::Position(0);
             let restored = TestCluster::restore(service, &[record.to_vec()], position);
             let failure = restored.failure.unwrap();
-            assert!(failure.starts_with("the snapshot of the order book is damaged"), "{failure}");
+            assert!(failure.starts_with("the snapshot of the order book is corrupt"), "{failure}");
         }
     }
 }

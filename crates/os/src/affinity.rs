@@ -22,7 +22,7 @@ pub fn pin(cpu: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks that [`pin`] would succeed, by pinning a temporary thread. A look at [`allowed_cpus`] is
+/// Checks that [`pin`] would succeed, by pinning a temporary thread. Checking [`allowed_cpus`] is
 /// not enough: isolated CPUs (`isolcpus`) are missing there, although threads can be pinned to
 /// them.
 ///
@@ -30,7 +30,9 @@ pub fn pin(cpu: usize) -> io::Result<()> {
 /// As [`pin`], or the system refuses to create a thread.
 pub fn check(cpu: usize) -> io::Result<()> {
     let thread = thread::Builder::new().spawn(move || set_cpus(&[cpu]))?;
-    thread.join().unwrap_or_else(|_| Err(io::Error::other("the check has panicked")))
+    thread
+        .join()
+        .unwrap_or_else(|_| Err(io::Error::other("the thread that checks the CPU panicked")))
 }
 
 /// Returns a function that undoes inherited pinning. A parent thread calls `unpinner`, and its new
@@ -112,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_refuses_a_missing_cpu_and_leaves_the_caller_unpinned() {
+    fn check_fails_for_a_nonexistent_cpu_and_does_not_pin_the_caller() {
         let all = allowed_cpus().unwrap();
         check(all[0]).unwrap();
         assert!(check(1023).is_err() && check(usize::MAX).is_err());

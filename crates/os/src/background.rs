@@ -23,7 +23,7 @@ const PAGE_LENGTH: usize = 4_096;
 /// many times the segment's length. With less free space, other files may need the blocks sooner.
 const FREE_SPACE_FACTOR: u64 = 16;
 /// Length of the blocks in which zeros are written, in bytes.
-const ZEROS_LENGTH: usize = 1 << 21;
+const ZERO_BLOCK_LENGTH: usize = 1 << 21;
 
 /// Creates queues whose jobs work on the given files.
 pub struct OsWorkers {
@@ -51,7 +51,7 @@ impl Workers for OsWorkers {
     fn open(&self) -> Box<dyn Background> {
         let (outcome_sender, outcomes) = channel();
         let (files, network) = (Arc::clone(&self.files), self.network.clone());
-        let (jobs, next_ticket, unpolled) = (None, 1, 0);
+        let (jobs, next_ticket, unpolled_count) = (None, 1, 0);
         Box::new(OsBackground {
             files,
             network,
@@ -59,12 +59,12 @@ impl Workers for OsWorkers {
             outcome_sender,
             outcomes,
             next_ticket,
-            unpolled,
+            unpolled_count,
         })
     }
 
     fn event_log(&self) -> EventLog {
-        event_log::of_process()
+        event_log::process_event_log()
     }
 }
 
@@ -78,7 +78,7 @@ struct OsBackground {
     outcomes: Receiver<(Ticket, Outcome)>,
     next_ticket: u64,
     /// Number of jobs whose outcomes have not been polled.
-    unpolled: usize,
+    unpolled_count: usize,
 }
 
 impl OsBackground {
@@ -115,7 +115,7 @@ impl Background for OsBackground {
     fn submit(&mut self, job: Job) -> Ticket {
         let ticket = Ticket(self.next_ticket);
         self.next_ticket += 1;
-        self.unpolled += 1;
+        self.unpolled_count += 1;
         if let Err(error) = self.send_job(ticket, job) {
             // `self` holds the receiver of the outcomes, so sending an outcome cannot fail.
             let _ = self.outcome_sender.send((ticket, Outcome::Failed(error)));
@@ -125,10 +125,10 @@ impl Background for OsBackground {
 
     fn poll(&mut self, on: &mut dyn FnMut(Ticket, Outcome)) -> usize {
         let mut count = 0;
-        while self.unpolled > 0
+        while self.unpolled_count > 0
             && let Ok((ticket, outcome)) = self.outcomes.try_recv()
         {
-            self.unpolled -= 1;
+            self.unpolled_count -= 1;
             on(ticket, outcome);
             count += 1;
         }
@@ -262,11 +262,11 @@ fn touch_pages(mapping: &Mapping, offset: usize, length: usize) {
 /// Writes zeros in parts, and syncs each part. Otherwise a sync of another file could wait until
 /// the disk has written all zeros.
 fn write_zeros(file: &dyn File, length: u64) -> io::Result<()> {
-    let zeros = vec![0; ZEROS_LENGTH];
+    let zeros = vec![0; ZERO_BLOCK_LENGTH];
     let mut offset = 0;
     while offset < length {
-        let count = (length - offset).min(ZEROS_LENGTH as u64);
-        let block = &zeros[..usize::try_from(count).unwrap_or(ZEROS_LENGTH)];
+        let count = (length - offset).min(ZERO_BLOCK_LENGTH as u64);
+        let block = &zeros[..usize::try_from(count).unwrap_or(ZERO_BLOCK_LENGTH)];
         write_all_at(file, block, offset)?;
         file.sync(SyncKind::Data)?;
         offset += count;

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_clock_follows_both_clocks_and_measures_their_difference_again() {
+    fn a_pass_clock_updates_its_epoch_offset_only_when_a_measurement_is_due() {
         let mut clock = PassClock::default();
         let (before, first) = (now(), clock.now());
         let second = clock.now();
@@ -97,7 +97,7 @@ mod tests {
         clock.epoch_offset = 0;
         clock.next_measurement = Nanos::MAX;
         let now = clock.now();
-        assert_eq!(now.epoch.0, now.mono.0, "the difference is measured again too early");
+        assert_eq!(now.epoch.0, now.mono.0, "the offset must not change before it is due");
         clock.next_measurement = Nanos(0);
         assert!(clock.now().epoch_millis() > 1_700_000_000_000);
     }

@@ -20,17 +20,17 @@ use crate::signal;
 /// Maximum number of lines that wait to be written. Further lines are dropped, and counted.
 const CAPACITY: usize = 16_384;
 /// How often the thread checks for a signal while no events arrive.
-const INTERVAL: Duration = Duration::from_millis(100);
+const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the process waits for the last lines when it ends. They may never be written, for
 /// example if the reader of a pipe has stopped.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log that [`start`] has created last.
-static OF_PROCESS: Mutex<Option<EventLog>> = Mutex::new(None);
+static PROCESS_EVENT_LOG: Mutex<Option<EventLog>> = Mutex::new(None);
 
 /// The event log of this process. It is always off unless [`start`] was called before.
-pub(crate) fn of_process() -> EventLog {
-    OF_PROCESS.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default()
+pub(crate) fn process_event_log() -> EventLog {
+    PROCESS_EVENT_LOG.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default()
 }
 
 /// Keeps the event log of the process running. When it is dropped, the last lines are written.
@@ -71,13 +71,13 @@ pub fn start(options: &EventOptions) -> io::Result<EventLogWriter> {
     let unknown = options.unknown();
     if !unknown.is_empty() {
         let names = printable(&unknown.join(", "));
-        report(&format!("aeron.event.*: these are no events, and have no effect: {names}"));
+        report(&format!("aeron.event.*: unknown event names are ignored: {names}"));
     }
     let (lines, queue) = sync_channel(CAPACITY);
     let dropped = Arc::new(AtomicU64::new(0));
-    let log = EventLog::new(options.on_demand(), write_to(lines, Arc::clone(&dropped)));
+    let log = EventLog::new(options.on_demand(), queue_writer(lines, Arc::clone(&dropped)));
     log.switch(!options.chosen().is_empty());
-    *OF_PROCESS.lock().unwrap_or_else(PoisonError::into_inner) = Some(log.clone());
+    *PROCESS_EVENT_LOG.lock().unwrap_or_else(PoisonError::into_inner) = Some(log.clone());
     let must_end = Arc::new(AtomicBool::new(false));
     let (end_sender, end) = sync_channel(0);
     let writer = Writer {
@@ -103,7 +103,7 @@ impl Drop for EventLogWriter {
 }
 
 /// Puts lines into the queue. Counts those that do not fit.
-fn write_to(lines: SyncSender<String>, dropped: Arc<AtomicU64>) -> WriteLine {
+fn queue_writer(lines: SyncSender<String>, dropped: Arc<AtomicU64>) -> WriteLine {
     Box::new(move |line| {
         if lines.try_send(line).is_err() {
             dropped.fetch_add(1, Ordering::Relaxed);
@@ -127,7 +127,7 @@ impl Writer {
     fn run(mut self) {
         // Acquire: pairs with the store in `EventLogWriter::drop`.
         while !self.must_end.load(Ordering::Acquire) {
-            self.run_once(INTERVAL);
+            self.run_once(SIGNAL_CHECK_INTERVAL);
         }
         while let Ok(line) = self.queue.try_recv() {
             self.write(line);
@@ -176,9 +176,9 @@ mod tests {
 
     /// Keeps what was written.
     #[derive(Clone, Default)]
-    struct Memory(Arc<Mutex<Vec<u8>>>);
+    struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Memory {
+    impl Write for SharedBuffer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().unwrap().extend_from_slice(bytes);
             Ok(bytes.len())
@@ -190,10 +190,10 @@ mod tests {
     }
 
     /// A writer whose queue has room for one line.
-    fn writer(target: Memory) -> Writer {
+    fn writer(target: SharedBuffer) -> Writer {
         let (lines, queue) = sync_channel(1);
         let dropped = Arc::new(AtomicU64::new(0));
-        let write = write_to(lines, Arc::clone(&dropped));
+        let write = queue_writer(lines, Arc::clone(&dropped));
         Writer {
             log: EventLog::new(EventOptions::default().on_demand(), write),
             queue,
@@ -206,8 +206,8 @@ mod tests {
     }
 
     #[test]
-    fn each_signal_switches_the_log() {
-        let mut writer = writer(Memory::default());
+    fn each_signal_toggles_the_event_log() {
+        let mut writer = writer(SharedBuffer::default());
         for is_on in [true, false, true] {
             writer.is_signalled.store(true, Ordering::Relaxed);
             writer.run_once(Duration::ZERO);
@@ -218,26 +218,27 @@ mod tests {
     }
 
     #[test]
-    fn each_node_that_a_process_launches_has_a_log_that_can_be_switched_on() {
-        assert!(!of_process().is_on());
+    fn the_event_log_can_be_started_several_times_in_one_process() {
+        assert!(!process_event_log().is_on());
         for _ in 0..2 {
-            let options = EventOptions { cluster: EventSet::of(&[ROLE_CHANGE]), ..quiet() };
+            let options =
+                EventOptions { cluster: EventSet::of(&[ROLE_CHANGE]), ..silent_options() };
             let writer = start(&options).unwrap();
-            assert!(of_process().is_on());
+            assert!(process_event_log().is_on());
             drop(writer);
-            drop(start(&quiet()).unwrap());
-            assert!(!of_process().is_on());
+            drop(start(&silent_options()).unwrap());
+            assert!(!process_event_log().is_on());
         }
     }
 
     /// Options with which no event is logged, and the lines would go nowhere.
-    fn quiet() -> EventOptions {
+    fn silent_options() -> EventOptions {
         EventOptions { file: Some("/dev/null".into()), ..EventOptions::default() }
     }
 
     #[test]
     fn events_that_do_not_fit_into_the_queue_are_counted() {
-        let written = Memory::default();
+        let written = SharedBuffer::default();
         let mut writer = writer(written.clone());
         writer.log.switch(true);
         for role in ["FOLLOWER", "CANDIDATE", "LEADER"] {

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_and_its_directory_have_the_same_type() {
+    fn a_file_and_its_directory_have_the_same_file_system_type() {
         let directory = std::env::temp_dir();
         let path = directory.join(format!("coracle-file-system-{}", std::process::id()));
         let file = fs::File::create_new(&path).unwrap();

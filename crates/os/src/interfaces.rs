@@ -108,7 +108,8 @@ mod tests {
     #[test]
     fn the_loopback_interface_is_listed_with_its_prefix() {
         let list = interfaces().unwrap();
-        let loopback = list.iter().find(|one| one.address == Ipv4Addr::LOCALHOST).unwrap();
+        let loopback =
+            list.iter().find(|interface| interface.address == Ipv4Addr::LOCALHOST).unwrap();
         assert!(loopback.is_loopback && loopback.is_multicast);
         assert_eq!(loopback.prefix_length, 8);
     }

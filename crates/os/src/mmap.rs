@@ -13,20 +13,20 @@ use runtime::files::{Backing, Mapping};
 /// Maps a whole file. No process may shorten the file later: accesses beyond its new end would end
 /// this process with SIGBUS.
 pub(crate) fn map(file: &File) -> io::Result<Mapping> {
-    expect_content(file)?;
+    check_not_empty(file)?;
     mapping(MmapRaw::map_raw(file)?)
 }
 
 /// Maps a whole file that is open for reading only. The mapping shows what other processes write to
 /// the file. A store to the mapping changes a private copy of the page, never the file.
 pub(crate) fn map_read_only(file: &File) -> io::Result<Mapping> {
-    expect_content(file)?;
+    check_not_empty(file)?;
     // SAFETY: the bytes are accessed only through the pointers of the region, with atomics or
     // copies, so other processes may change the file at the same time.
     mapping(MmapRaw::from(unsafe { MmapOptions::new().map_copy(file) }?))
 }
 
-fn expect_content(file: &File) -> io::Result<()> {
+fn check_not_empty(file: &File) -> io::Result<()> {
     if file.metadata()?.len() == 0 {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "an empty file cannot be mapped"));
     }

@@ -19,7 +19,7 @@ pub fn die_with_parent(parent: u32) -> io::Result<()> {
     // SAFETY: the option takes one number; the call accesses no memory of this process.
     let result = unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
     crate::check(result)?;
-    expect_parent(parent)
+    check_parent_is_alive(parent)
 }
 
 /// Checks only whether the parent is still alive. This system cannot watch the parent; Linux can.
@@ -28,7 +28,7 @@ pub fn die_with_parent(parent: u32) -> io::Result<()> {
 /// The parent has died already.
 #[cfg(not(target_os = "linux"))]
 pub fn die_with_parent(parent: u32) -> io::Result<()> {
-    expect_parent(parent)
+    check_parent_is_alive(parent)
 }
 
 /// Makes the kernel kill the child of this command when this process ends, even if this process is
@@ -58,7 +58,7 @@ pub fn terminate(child: &mut Child) -> io::Result<()> {
     Ok(())
 }
 
-fn expect_parent(parent: u32) -> io::Result<()> {
+fn check_parent_is_alive(parent: u32) -> io::Result<()> {
     if std::os::unix::process::parent_id() == parent {
         Ok(())
     } else {

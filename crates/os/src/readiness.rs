@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_sockets_only_the_readable_ones_are_read_unless_one_call_cannot_report_them() {
+    fn only_readable_sockets_are_read_unless_there_are_too_many_for_one_epoll_call() {
         let readiness = Arc::new(Readiness::new().unwrap());
         let mut all: Vec<_> = (0..200).map(|_| watched(&readiness)).collect();
         assert!(all.iter_mut().all(|(_, watch)| !watch.should_read()));

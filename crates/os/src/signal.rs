@@ -37,7 +37,7 @@ pub fn termination() -> io::Result<Arc<AtomicBool>> {
     let is_requested = Arc::new(AtomicBool::new(false));
     let request = Arc::new(ShutdownRequest {
         is_requested: Arc::clone(&is_requested),
-        first: AtomicI64::new(NO_SIGNAL),
+        first_signal_ns: AtomicI64::new(NO_SIGNAL),
     });
     for signal in [SIGINT, SIGTERM, SIGHUP] {
         if signal == SIGHUP && is_ignored(signal)? {
@@ -46,7 +46,7 @@ pub fn termination() -> io::Result<Arc<AtomicBool>> {
         let request = Arc::clone(&request);
         let handler = move || match request.on_signal(signal, now_mono()) {
             SignalResponse::ShutDown => {}
-            SignalResponse::ExplainForce => write_error(HOW_TO_FORCE_TEXT),
+            SignalResponse::PrintHowToForceExit => write_error(HOW_TO_FORCE_TEXT),
             SignalResponse::Exit => {
                 write_error(FORCED_EXIT_TEXT);
                 low_level::exit(FORCED_EXIT_CODE);
@@ -66,14 +66,14 @@ pub(crate) fn event_log_request() -> io::Result<Arc<AtomicBool>> {
     Ok(is_requested)
 }
 
-/// Value of [`ShutdownRequest::first`] before a signal has arrived.
+/// Value of [`ShutdownRequest::first_signal_ns`] before a signal has arrived.
 const NO_SIGNAL: i64 = i64::MIN;
 
 /// The shutdown request, which the handlers of all signals share.
 struct ShutdownRequest {
     is_requested: Arc<AtomicBool>,
     /// Monotonic time of the first signal in nanoseconds, or [`NO_SIGNAL`].
-    first: AtomicI64,
+    first_signal_ns: AtomicI64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,16 +81,20 @@ enum SignalResponse {
     /// Start an orderly shutdown, or continue it.
     ShutDown,
     /// The shutdown is in progress, and it is too early to force an exit.
-    ExplainForce,
+    PrintHowToForceExit,
     /// Exit at once.
     Exit,
 }
 
 impl ShutdownRequest {
     fn on_signal(&self, signal: i32, now: Nanos) -> SignalResponse {
-        let first =
-            self.first.compare_exchange(NO_SIGNAL, now.0, Ordering::AcqRel, Ordering::Acquire);
-        match first {
+        let first_signal_ns = self.first_signal_ns.compare_exchange(
+            NO_SIGNAL,
+            now.0,
+            Ordering::AcqRel,
+            Ordering::Acquire,
+        );
+        match first_signal_ns {
             Ok(_) => {
                 // Release: pairs with the acquire loads of threads that check the flag.
                 self.is_requested.store(true, Ordering::Release);
@@ -98,7 +102,9 @@ impl ShutdownRequest {
             }
             // The terminal was closed during the shutdown. That does not force the exit.
             Err(_) if signal == SIGHUP => SignalResponse::ShutDown,
-            Err(first) if now - Nanos(first) < FORCE_DELAY => SignalResponse::ExplainForce,
+            Err(first_signal_ns) if now - Nanos(first_signal_ns) < FORCE_DELAY => {
+                SignalResponse::PrintHowToForceExit
+            }
             Err(_) => SignalResponse::Exit,
         }
     }
@@ -131,13 +137,15 @@ mod tests {
 
     #[test]
     fn only_a_second_signal_after_the_delay_forces_the_exit() {
-        let request =
-            ShutdownRequest { is_requested: Arc::default(), first: AtomicI64::new(NO_SIGNAL) };
+        let request = ShutdownRequest {
+            is_requested: Arc::default(),
+            first_signal_ns: AtomicI64::new(NO_SIGNAL),
+        };
         let at = Nanos::from_millis;
         assert_eq!(request.on_signal(SIGINT, at(10)), SignalResponse::ShutDown);
         assert!(request.is_requested.load(Ordering::Acquire));
-        assert_eq!(request.on_signal(SIGTERM, at(10)), SignalResponse::ExplainForce);
-        assert_eq!(request.on_signal(SIGINT, at(3_009)), SignalResponse::ExplainForce);
+        assert_eq!(request.on_signal(SIGTERM, at(10)), SignalResponse::PrintHowToForceExit);
+        assert_eq!(request.on_signal(SIGINT, at(3_009)), SignalResponse::PrintHowToForceExit);
         assert_eq!(request.on_signal(SIGHUP, at(3_010)), SignalResponse::ShutDown);
         assert_eq!(request.on_signal(SIGINT, at(3_010)), SignalResponse::Exit);
     }

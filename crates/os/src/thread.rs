@@ -183,12 +183,12 @@ mod tests {
     use std::sync::Mutex;
 
     /// Each pass of this agent counts `left` down. At 0 the pass fails, and at 13 it panics.
-    struct Counting {
+    struct CountdownAgent {
         left: u32,
         log: Arc<Mutex<Vec<&'static str>>>,
     }
 
-    impl Agent for Counting {
+    impl Agent for CountdownAgent {
         fn name(&self) -> &str {
             "counting"
         }
@@ -201,8 +201,8 @@ mod tests {
         fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
             assert_eq!(thread::current().name(), Some("counting"));
             assert!(self.left != 13, "13 left");
-            let counted = || Halt::Failed("counted".to_owned());
-            self.left = self.left.checked_sub(1).ok_or_else(counted)?;
+            let reached_zero = || Halt::Failed("counted".to_owned());
+            self.left = self.left.checked_sub(1).ok_or_else(reached_zero)?;
             Ok(Work::NONE.due(now.mono + Nanos::from_micros(50)))
         }
 
@@ -213,7 +213,7 @@ mod tests {
 
     fn spawn(left: u32, strategy: IdleStrategy) -> (AgentThread, Arc<Mutex<Vec<&'static str>>>) {
         let log = Arc::default();
-        let agent = Box::new(Counting { left, log: Arc::clone(&log) });
+        let agent = Box::new(CountdownAgent { left, log: Arc::clone(&log) });
         let network = Arc::new(OsNetwork::new().unwrap());
         (AgentThread::spawn(agent, strategy, network).unwrap(), log)
     }
@@ -247,7 +247,7 @@ mod tests {
     #[test]
     fn an_agent_that_is_stopped_before_its_first_pass_is_closed_too() {
         let log = Arc::default();
-        let agent = Box::new(Counting { left: 1, log: Arc::clone(&log) });
+        let agent = Box::new(CountdownAgent { left: 1, log: Arc::clone(&log) });
         let is_stopped = AtomicBool::new(true);
         let body = move || run(agent, IdleStrategy::Yield, &OsNetwork::new().unwrap(), &is_stopped);
         let thread = thread::Builder::new().name("counting".to_owned()).spawn(body).unwrap();

@@ -317,7 +317,7 @@ impl<T: Default> ObjectPool<T> {
 
 /// Classes of errors of the system calls that send and receive. Each is handled differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FaultClass {
+pub(crate) enum SocketErrorKind {
     /// No datagram to receive, or no buffer space: try later.
     RetryLater,
     /// Try again at once.
@@ -327,25 +327,25 @@ pub(crate) enum FaultClass {
     /// This datagram cannot reach its destination; datagrams to other destinations may.
     Unreachable,
     /// The kernel does not accept the datagram in this form, for example as a segmented message.
-    Unsuitable,
+    InvalidMessage,
     /// Anything else.
     Fatal,
 }
 
 /// Two errors have a special meaning for UDP on Linux. `EPERM`: a firewall rule has dropped the
 /// datagram. `EIO`: the network device cannot compute the checksums of a segmented message.
-pub(crate) fn fault_class(error: &io::Error) -> FaultClass {
+pub(crate) fn classify_error(error: &io::Error) -> SocketErrorKind {
     match error.raw_os_error() {
-        Some(libc::EAGAIN | libc::ENOBUFS | libc::ENOMEM) => FaultClass::RetryLater,
-        Some(libc::EINTR) => FaultClass::RetryNow,
-        Some(libc::ECONNREFUSED | libc::ECONNRESET) => FaultClass::Refused,
+        Some(libc::EAGAIN | libc::ENOBUFS | libc::ENOMEM) => SocketErrorKind::RetryLater,
+        Some(libc::EINTR) => SocketErrorKind::RetryNow,
+        Some(libc::ECONNREFUSED | libc::ECONNRESET) => SocketErrorKind::Refused,
         Some(
             libc::ENETUNREACH | libc::EHOSTUNREACH | libc::ENETDOWN | libc::EHOSTDOWN | libc::EPERM,
-        ) => FaultClass::Unreachable,
+        ) => SocketErrorKind::Unreachable,
         Some(libc::EIO | libc::EINVAL | libc::EMSGSIZE | libc::EOPNOTSUPP | libc::ENOPROTOOPT) => {
-            FaultClass::Unsuitable
+            SocketErrorKind::InvalidMessage
         }
-        _ => FaultClass::Fatal,
+        _ => SocketErrorKind::Fatal,
     }
 }
 

@@ -9,17 +9,17 @@ use runtime::EpochNanos;
 /// whole is padded to the alignment of the header.
 #[repr(C)]
 #[derive(Clone, Copy)]
-pub(crate) struct Control<T> {
+pub(crate) struct ControlMessage<T> {
     pub(crate) header: libc::cmsghdr,
     pub(crate) value: T,
     _padding: [u32; 1],
 }
 
-impl<T> Control<T> {
+impl<T> ControlMessage<T> {
     pub(crate) const LENGTH: usize = mem::offset_of!(Self, value) + size_of::<T>();
 }
 
-impl Control<libc::c_int> {
+impl ControlMessage<libc::c_int> {
     /// If the kernel joined several datagrams into the message (UDP_GRO), returns the length of one
     /// datagram. Before each call that receives, the caller must set `cmsg_len` to 0, because the
     /// kernel sets it only if it joins datagrams.
@@ -43,11 +43,11 @@ const ALIGNMENT: usize = size_of::<usize>();
 /// arrive. There is room for the time (32 bytes) and for the length of joined datagrams (24 bytes).
 #[repr(C, align(8))]
 #[derive(Clone, Copy)]
-pub(crate) struct TimedControls([u8; 56]);
+pub(crate) struct TimestampControls([u8; 56]);
 
-impl TimedControls {
+impl TimestampControls {
     /// Contains no control message. Set this value before each call that receives:
-    /// [`TimedControls::values`] reads control messages until it finds zeros.
+    /// [`TimestampControls::values`] reads control messages until it finds zeros.
     pub(crate) const EMPTY: Self = Self([0; 56]);
 
     /// Returns two values. The first is the length of one datagram, if the kernel joined several
@@ -103,8 +103,8 @@ mod tests {
     const JOINED: Kind = (libc::IPPROTO_UDP, libc::UDP_GRO);
 
     /// What the kernel writes for these control messages.
-    fn controls(messages: &[(Kind, &[u8])]) -> TimedControls {
-        let mut controls = TimedControls::EMPTY;
+    fn controls(messages: &[(Kind, &[u8])]) -> TimestampControls {
+        let mut controls = TimestampControls::EMPTY;
         let mut begin = 0;
         for ((level, kind), value) in messages {
             let length = HEADER_LENGTH + value.len();
@@ -129,7 +129,7 @@ mod tests {
         assert_eq!(controls(&[length, time]).values(), (Some(1_408), received));
         assert_eq!(controls(&[time]).values(), (None, received));
         assert_eq!(controls(&[length]).values(), (Some(1_408), None));
-        assert_eq!(TimedControls::EMPTY.values(), (None, None));
+        assert_eq!(TimestampControls::EMPTY.values(), (None, None));
     }
 
     #[test]
@@ -138,6 +138,6 @@ mod tests {
         assert_eq!(controls(&[unknown, (JOINED, &[1; 2])]).values(), (None, None));
         assert_eq!(controls(&[(TIME, &[1; 12])]).values(), (None, None));
         // The length in the header is beyond the end of the memory.
-        assert_eq!(TimedControls([1; 56]).values(), (None, None));
+        assert_eq!(TimestampControls([1; 56]).values(), (None, None));
     }
 }

@@ -27,8 +27,8 @@ use runtime::network::{BufferLengths, Datagram, Outgoing, Socket};
 use socket2::SockAddr;
 
 use crate::readiness::Watch;
-use crate::udp::{FaultClass, ScratchPools, change_peer, fault_class, set_option};
-use crate::udp_control::{Control, TimedControls};
+use crate::udp::{ScratchPools, SocketErrorKind, change_peer, classify_error, set_option};
+use crate::udp_control::{ControlMessage, TimestampControls};
 use crate::udp_plain::{DATAGRAM_LENGTH_MAX, SocketInfo};
 
 /// Maximum number of messages received by one call.
@@ -40,9 +40,9 @@ const RECEIVE_BATCH_LONG: usize = 2;
 const LONG_MESSAGE_LENGTH: usize = 16 << 10;
 /// Maximum number of messages sent by one call.
 const SEND_BATCH: usize = 64;
-/// Maximum number of pieces (`iovec`) in all messages of one call. The kernel accepts this number
+/// Maximum number of `iovec`s in all messages of one call. The kernel accepts this number
 /// in each single message, so this limit only saves memory.
-const PIECES_MAX: usize = 1_024;
+const IOVECS_MAX: usize = 1_024;
 /// Maximum number of datagrams in one segmented message. Every kernel that has UDP_SEGMENT
 /// accepts this number.
 const SEGMENTS_MAX: usize = 64;
@@ -90,10 +90,10 @@ pub(crate) struct BatchSocket {
     /// Whether messages may be left in the socket. True if the last call requested several messages
     /// and got all of them. A successful request for only one message does not set it, because that
     /// message mostly comes alone. It is also true if an error other than
-    /// [`FaultClass::RetryLater`] ended the read after some messages.
+    /// [`SocketErrorKind::RetryLater`] ended the read after some messages.
     has_more: bool,
     /// Whether the kernel returns the time at which it received each message.
-    is_timed: bool,
+    has_timestamps: bool,
     pool: Arc<ScratchPools>,
     watch: Option<Watch>,
 }
@@ -123,7 +123,7 @@ impl BatchSocket {
             refused_datagrams: 0,
             batch: 1,
             has_more: false,
-            is_timed: false,
+            has_timestamps: false,
             pool,
             watch: None,
         }
@@ -141,7 +141,7 @@ impl BatchSocket {
         limit: usize,
         on: &mut dyn FnMut(Datagram<'_>),
     ) -> io::Result<usize> {
-        scratch.is_timed = self.is_timed;
+        scratch.has_timestamps = self.has_timestamps;
         let mut count = 0;
         while count < limit {
             let requested = (limit - count).min(self.batch);
@@ -156,19 +156,19 @@ impl BatchSocket {
                         break;
                     }
                 }
-                Err(error) => match fault_class(&error) {
-                    FaultClass::RetryLater => {
+                Err(error) => match classify_error(&error) {
+                    SocketErrorKind::RetryLater => {
                         self.has_more = false;
                         break;
                     }
-                    FaultClass::Refused => self.refused_datagrams += 1,
-                    FaultClass::RetryNow | FaultClass::Unreachable => {}
+                    SocketErrorKind::Refused => self.refused_datagrams += 1,
+                    SocketErrorKind::RetryNow | SocketErrorKind::Unreachable => {}
                     // Returns what was received. If the error persists, the next call returns it.
                     _ if count > 0 => {
                         self.has_more = true;
                         break;
                     }
-                    FaultClass::Unsuitable | FaultClass::Fatal => return Err(error),
+                    SocketErrorKind::InvalidMessage | SocketErrorKind::Fatal => return Err(error),
                 },
             }
         }
@@ -204,24 +204,24 @@ impl BatchSocket {
             };
             // The kernel returns an error only if it has sent none of the messages. So the error is
             // about the first message.
-            let class = fault_class(&error);
-            self.refused_datagrams += u64::from(class == FaultClass::Refused);
+            let class = classify_error(&error);
+            self.refused_datagrams += u64::from(class == SocketErrorKind::Refused);
             match class {
-                FaultClass::RetryNow => {}
+                SocketErrorKind::RetryNow => {}
                 // The kernel reports an ICMP error for an earlier datagram once, instead of sending
                 // this one: try again. A second failure ends the batch.
-                FaultClass::Refused if !has_retried => has_retried = true,
-                FaultClass::RetryLater | FaultClass::Refused => return Ok(accepted),
-                FaultClass::Unreachable => {
+                SocketErrorKind::Refused if !has_retried => has_retried = true,
+                SocketErrorKind::RetryLater | SocketErrorKind::Refused => return Ok(accepted),
+                SocketErrorKind::Unreachable => {
                     accepted += first_count;
                     unreachable = unreachable.or(Some(error));
                 }
-                FaultClass::Unsuitable if first_count > 1 => {
+                SocketErrorKind::InvalidMessage if first_count > 1 => {
                     self.segmentation.on_refused();
                     segmented = false;
                 }
                 _ if accepted > 0 => return Ok(accepted),
-                FaultClass::Unsuitable | FaultClass::Fatal => return Err(error),
+                SocketErrorKind::InvalidMessage | SocketErrorKind::Fatal => return Err(error),
             }
         }
     }
@@ -273,7 +273,7 @@ impl Socket for BatchSocket {
 
     fn record_receive_times(&mut self) -> io::Result<()> {
         set_option(&self.socket, libc::SOL_SOCKET, libc::SO_TIMESTAMPNS, 1)?;
-        self.is_timed = true;
+        self.has_timestamps = true;
         Ok(())
     }
 
@@ -296,19 +296,19 @@ fn zeroed<T: Zeroable>() -> T {
 trait Zeroable: Copy {}
 impl Zeroable for libc::mmsghdr {}
 impl Zeroable for libc::sockaddr_storage {}
-impl Zeroable for Control<libc::c_int> {}
-impl Zeroable for Control<u16> {}
+impl Zeroable for ControlMessage<libc::c_int> {}
+impl Zeroable for ControlMessage<u16> {}
 
 /// Memory for the arguments of a system call that receives.
 pub(crate) struct ReceiveScratch {
     bytes: AlignedBytes,
     sources: Box<[libc::sockaddr_storage; RECEIVE_BATCH]>,
-    controls: Box<[Control<libc::c_int>; RECEIVE_BATCH]>,
-    /// Used instead of `controls` if `is_timed` is set.
-    timed_controls: Box<[TimedControls; RECEIVE_BATCH]>,
+    controls: Box<[ControlMessage<libc::c_int>; RECEIVE_BATCH]>,
+    /// Used instead of `controls` if `has_timestamps` is set.
+    timestamp_controls: Box<[TimestampControls; RECEIVE_BATCH]>,
     /// Whether the socket of the current call records when datagrams arrive.
-    is_timed: bool,
-    pieces: Box<[libc::iovec; RECEIVE_BATCH]>,
+    has_timestamps: bool,
+    iovecs: Box<[libc::iovec; RECEIVE_BATCH]>,
     messages: Box<[libc::mmsghdr; RECEIVE_BATCH]>,
 }
 
@@ -317,14 +317,14 @@ unsafe impl Send for ReceiveScratch {}
 
 impl Default for ReceiveScratch {
     fn default() -> Self {
-        let nothing = libc::iovec { iov_base: ptr::null_mut(), iov_len: 0 };
+        let empty = libc::iovec { iov_base: ptr::null_mut(), iov_len: 0 };
         Self {
             bytes: AlignedBytes::zeroed(RECEIVE_BATCH * DATAGRAM_LENGTH_MAX),
             sources: Box::new([zeroed(); RECEIVE_BATCH]),
             controls: Box::new([zeroed(); RECEIVE_BATCH]),
-            timed_controls: Box::new([TimedControls::EMPTY; RECEIVE_BATCH]),
-            is_timed: false,
-            pieces: Box::new([nothing; RECEIVE_BATCH]),
+            timestamp_controls: Box::new([TimestampControls::EMPTY; RECEIVE_BATCH]),
+            has_timestamps: false,
+            iovecs: Box::new([empty; RECEIVE_BATCH]),
             messages: Box::new([zeroed(); RECEIVE_BATCH]),
         }
     }
@@ -336,7 +336,7 @@ impl ReceiveScratch {
         let requested = requested.min(RECEIVE_BATCH);
         let buffers = self.bytes.chunks_exact_mut(DATAGRAM_LENGTH_MAX);
         for (index, buffer) in buffers.take(requested).enumerate() {
-            self.pieces[index] =
+            self.iovecs[index] =
                 libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
             // Removes the segment length of an earlier message. The kernel writes a new one only if
             // it joins datagrams.
@@ -344,14 +344,14 @@ impl ReceiveScratch {
             let message = &mut self.messages[index].msg_hdr;
             message.msg_name = (&raw mut self.sources[index]).cast();
             message.msg_namelen = size_of::<libc::sockaddr_storage>() as libc::socklen_t;
-            message.msg_iov = &raw mut self.pieces[index];
+            message.msg_iov = &raw mut self.iovecs[index];
             message.msg_iovlen = 1;
             message.msg_control = (&raw mut self.controls[index]).cast();
-            message.msg_controllen = size_of::<Control<libc::c_int>>() as _;
-            if self.is_timed {
-                self.timed_controls[index] = TimedControls::EMPTY;
-                message.msg_control = (&raw mut self.timed_controls[index]).cast();
-                message.msg_controllen = size_of::<TimedControls>() as _;
+            message.msg_controllen = size_of::<ControlMessage<libc::c_int>>() as _;
+            if self.has_timestamps {
+                self.timestamp_controls[index] = TimestampControls::EMPTY;
+                message.msg_control = (&raw mut self.timestamp_controls[index]).cast();
+                message.msg_controllen = size_of::<TimestampControls>() as _;
             }
             message.msg_flags = 0;
         }
@@ -382,8 +382,8 @@ impl ReceiveScratch {
         let length = usize::try_from(message.msg_len).unwrap_or_default().min(DATAGRAM_LENGTH_MAX);
         let bytes = &self.bytes[begin..begin + length];
         let Some(source) = address_of(&self.sources[index]) else { return 0 };
-        let (segment, received) = if self.is_timed {
-            self.timed_controls[index].values()
+        let (segment, received) = if self.has_timestamps {
+            self.timestamp_controls[index].values()
         } else {
             (self.controls[index].segment_length(), None)
         };
@@ -436,9 +436,9 @@ fn address_of(storage: &libc::sockaddr_storage) -> Option<SocketAddr> {
 /// Memory for the arguments of a system call that sends.
 pub(crate) struct SendScratch {
     destinations: Vec<SockAddr>,
-    pieces: Vec<libc::iovec>,
+    iovecs: Vec<libc::iovec>,
     runs: Vec<Run>,
-    controls: Box<[Control<u16>; SEND_BATCH]>,
+    controls: Box<[ControlMessage<u16>; SEND_BATCH]>,
     messages: Box<[libc::mmsghdr; SEND_BATCH]>,
 }
 
@@ -446,10 +446,10 @@ pub(crate) struct SendScratch {
 struct Run {
     /// Index in `destinations`; `None` on a connected socket.
     destination: Option<usize>,
-    /// Index in `pieces` of the first piece of memory.
-    first_piece: usize,
-    /// Number of pieces of memory. Datagrams that are adjacent in memory share one piece.
-    pieces: usize,
+    /// Index of the run's first entry in `SendScratch::iovecs`.
+    first_iovec: usize,
+    /// Number of `iovec`s. Datagrams that are adjacent in memory share one.
+    iovec_count: usize,
     /// Number of datagrams.
     count: usize,
     /// Length in bytes of each datagram except the last, which may be shorter.
@@ -464,7 +464,7 @@ impl Default for SendScratch {
     fn default() -> Self {
         Self {
             destinations: Vec::with_capacity(SEND_BATCH),
-            pieces: Vec::with_capacity(PIECES_MAX),
+            iovecs: Vec::with_capacity(IOVECS_MAX),
             runs: Vec::with_capacity(SEND_BATCH),
             controls: Box::new([zeroed(); SEND_BATCH]),
             messages: Box::new([zeroed(); SEND_BATCH]),
@@ -479,7 +479,7 @@ impl SendScratch {
     /// The messages point into `batch`, so they must be sent before the borrow ends.
     fn fill(&mut self, batch: &[Outgoing<'_>], mut skip: usize, segmented: bool) -> usize {
         self.destinations.clear();
-        self.pieces.clear();
+        self.iovecs.clear();
         self.runs.clear();
         for outgoing in batch {
             let skipped = skip.min(outgoing.datagrams.len());
@@ -501,35 +501,36 @@ impl SendScratch {
         let mut destination = None;
         while let Some(first) = datagrams.first() {
             let count = if segmented { run_length(datagrams) } else { 1 };
-            if self.runs.len() == SEND_BATCH || self.pieces.len() + count > PIECES_MAX {
+            if self.runs.len() == SEND_BATCH || self.iovecs.len() + count > IOVECS_MAX {
                 return false;
             }
             if let (Some(to), None) = (to, destination) {
                 destination = Some(self.destinations.len());
                 self.destinations.push(to.into());
             }
-            let first_piece = self.pieces.len();
+            let first_iovec = self.iovecs.len();
             let (run, rest) = datagrams.split_at(count);
             for bytes in run {
-                self.add_piece(first_piece, bytes);
+                self.add_iovec(first_iovec, bytes);
             }
-            let pieces = self.pieces.len() - first_piece;
-            self.runs.push(Run { destination, first_piece, pieces, count, length: first.len() });
+            let iovec_count = self.iovecs.len() - first_iovec;
+            let length = first.len();
+            self.runs.push(Run { destination, first_iovec, iovec_count, count, length });
             datagrams = rest;
         }
         true
     }
 
-    /// Adds bytes to the run that begins at `first_piece`.
-    fn add_piece(&mut self, first_piece: usize, bytes: &[u8]) {
+    /// Adds bytes to the run that begins at `first_iovec`.
+    fn add_iovec(&mut self, first_iovec: usize, bytes: &[u8]) {
         let (iov_base, iov_len) = (bytes.as_ptr().cast_mut().cast::<libc::c_void>(), bytes.len());
-        if let Some(last) = self.pieces[first_piece..].last_mut()
+        if let Some(last) = self.iovecs[first_iovec..].last_mut()
             && last.iov_base.addr() + last.iov_len == iov_base.addr()
         {
             last.iov_len += iov_len;
             return;
         }
-        self.pieces.push(libc::iovec { iov_base, iov_len });
+        self.iovecs.push(libc::iovec { iov_base, iov_len });
     }
 
     /// Sends the prepared messages; returns the number of accepted datagrams, at least one.
@@ -543,17 +544,17 @@ impl SendScratch {
                 }
                 None => (ptr::null_mut(), 0),
             };
-            message.msg_iov = self.pieces[run.first_piece..].as_mut_ptr();
-            message.msg_iovlen = run.pieces as _;
+            message.msg_iov = self.iovecs[run.first_iovec..].as_mut_ptr();
+            message.msg_iovlen = run.iovec_count as _;
             (message.msg_control, message.msg_controllen) = (ptr::null_mut(), 0);
             if run.count > 1 {
                 let control = &mut self.controls[index];
-                control.header.cmsg_len = Control::<u16>::LENGTH as _;
+                control.header.cmsg_len = ControlMessage::<u16>::LENGTH as _;
                 control.header.cmsg_level = libc::IPPROTO_UDP;
                 control.header.cmsg_type = libc::UDP_SEGMENT;
                 control.value = u16::try_from(run.length).unwrap_or(u16::MAX);
                 message.msg_control = (&raw mut *control).cast();
-                message.msg_controllen = size_of::<Control<u16>>() as _;
+                message.msg_controllen = size_of::<ControlMessage<u16>>() as _;
             }
         }
         if let [run] = &*self.runs {
@@ -565,9 +566,9 @@ impl SendScratch {
         }
         let (messages, count) = (self.messages.as_mut_ptr(), self.runs.len() as libc::c_uint);
         // SAFETY: the first `count` messages were just set: names and controls belong to this
-        // scratch, pieces are datagrams of the batch that `fill` borrowed and its caller still
-        // borrows. The kernel only reads through them. The system call is made directly, because
-        // the `sendmmsg` of musl makes a system call for each message.
+        // scratch, the `iovec`s point to datagrams of the batch that `fill` borrowed and its caller
+        // still borrows. The kernel only reads through them. The system call is made directly,
+        // because the `sendmmsg` of musl makes a system call for each message.
         let sent =
             unsafe { libc::syscall(libc::SYS_sendmmsg, socket.as_raw_fd(), messages, count, 0) };
         let sent = usize::try_from(sent).map_err(|_| io::Error::last_os_error())?;
@@ -605,7 +606,7 @@ mod tests {
     use socket2::{Domain, Protocol, Type};
 
     /// A socket at a free port on loopback.
-    fn bound() -> socket2::Socket {
+    fn bound_socket() -> socket2::Socket {
         let socket = socket2::Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP)).unwrap();
         socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         socket
@@ -633,7 +634,7 @@ mod tests {
 
     #[test]
     fn a_run_is_sent_as_one_segmented_message() {
-        let mut sender = batch_socket(bound());
+        let mut sender = batch_socket(bound_socket());
         assert!(sender.segmentation.is_on(), "this kernel cannot segment");
         send_run(&mut sender);
         assert!(sender.segmentation.is_on());
@@ -650,8 +651,8 @@ mod tests {
 
     /// The test switches off the socket's checksums, so that the kernel refuses segmented messages.
     #[test]
-    fn a_socket_whose_segments_are_refused_sends_without_them_until_the_pause_ends() {
-        let socket = bound();
+    fn segmentation_is_paused_after_the_kernel_refuses_a_segmented_message() {
+        let socket = bound_socket();
         set_option(&socket, libc::SOL_SOCKET, libc::SO_NO_CHECK, 1).unwrap();
         let mut sender = batch_socket(socket);
         assert!(sender.segmentation.is_on());
@@ -712,7 +713,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_has_equal_lengths_except_for_a_shorter_last_datagram() {
+    fn datagrams_of_a_run_have_equal_lengths_except_for_a_shorter_last_one() {
         let run_length_of = |lengths: &[usize]| {
             let bytes = vec![0; 70_000];
             let datagrams: Vec<&[u8]> = lengths.iter().map(|length| &bytes[..*length]).collect();

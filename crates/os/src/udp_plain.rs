@@ -8,7 +8,7 @@ use std::sync::Arc;
 use runtime::network::{BufferLengths, Datagram, Outgoing, Socket};
 use socket2::SockRef;
 
-use crate::udp::{FaultClass, ScratchPools, buffer_lengths, change_peer, fault_class};
+use crate::udp::{ScratchPools, SocketErrorKind, buffer_lengths, change_peer, classify_error};
 
 /// Length of a receive buffer in bytes. No UDP datagram is longer.
 pub(crate) const DATAGRAM_LENGTH_MAX: usize = 1 << 16;
@@ -63,13 +63,13 @@ impl PlainSocket {
                     on(Datagram { source, bytes: &buffer.0[..length], received: None });
                     count += 1;
                 }
-                Err(error) => match fault_class(&error) {
-                    FaultClass::RetryLater => break,
-                    FaultClass::Refused => self.refused_datagrams += 1,
-                    FaultClass::RetryNow | FaultClass::Unreachable => {}
+                Err(error) => match classify_error(&error) {
+                    SocketErrorKind::RetryLater => break,
+                    SocketErrorKind::Refused => self.refused_datagrams += 1,
+                    SocketErrorKind::RetryNow | SocketErrorKind::Unreachable => {}
                     // Returns what was received. If the error persists, the next call returns it.
                     _ if count > 0 => break,
-                    FaultClass::Unsuitable | FaultClass::Fatal => return Err(error),
+                    SocketErrorKind::InvalidMessage | SocketErrorKind::Fatal => return Err(error),
                 },
             }
         }
@@ -110,22 +110,26 @@ impl Socket for PlainSocket {
                 // The kernel reports an ICMP error for an earlier datagram once, instead of sending
                 // this one: try again. A second such error ends the batch.
                 let is_retried =
-                    |class| matches!(class, FaultClass::RetryNow | FaultClass::Refused);
-                let class = result.as_ref().err().map(fault_class);
-                self.refused_datagrams += u64::from(class == Some(FaultClass::Refused));
+                    |class| matches!(class, SocketErrorKind::RetryNow | SocketErrorKind::Refused);
+                let class = result.as_ref().err().map(classify_error);
+                self.refused_datagrams += u64::from(class == Some(SocketErrorKind::Refused));
                 if class.is_some_and(is_retried) {
                     result = self.send_one(outgoing.to, bytes);
                 }
                 match result {
                     Ok(_) => sent = true,
-                    Err(error) => match fault_class(&error) {
+                    Err(error) => match classify_error(&error) {
                         // Counts as accepted, so that the other destinations get their datagrams.
-                        FaultClass::Unreachable => unreachable = unreachable.or(Some(error)),
-                        FaultClass::RetryLater | FaultClass::RetryNow | FaultClass::Refused => {
+                        SocketErrorKind::Unreachable => unreachable = unreachable.or(Some(error)),
+                        SocketErrorKind::RetryLater
+                        | SocketErrorKind::RetryNow
+                        | SocketErrorKind::Refused => {
                             return Ok(accepted);
                         }
                         _ if accepted > 0 => return Ok(accepted),
-                        FaultClass::Unsuitable | FaultClass::Fatal => return Err(error),
+                        SocketErrorKind::InvalidMessage | SocketErrorKind::Fatal => {
+                            return Err(error);
+                        }
                     },
                 }
                 accepted += 1;

@@ -59,12 +59,12 @@ impl Connection {
     ) -> PyResult<Vec<u8>> {
         let (cluster, waited) = (self.cluster()?, self.timeout(timeout)?);
         let mut is_accepted = false;
-        let answering = async {
+        let answer = async {
             let pending = cluster.start_request_async(&message).await?;
             is_accepted = true;
             pending.await
         };
-        wait(py, answering, waited)?.ok_or_else(|| {
+        wait(py, answer, waited)?.ok_or_else(|| {
             if is_accepted { self.answer_timeout(waited) } else { self.send_timeout(waited) }
         })
     }
@@ -78,8 +78,8 @@ impl Connection {
         timeout: Option<f64>,
     ) -> PyResult<Vec<u8>> {
         let waited = self.timeout(timeout)?;
-        let impatient = self.cluster()?.with_timeout(Duration::ZERO);
-        let mut pending = impatient.start_query(&query).map_err(to_exception)?;
+        let non_blocking = self.cluster()?.with_timeout(Duration::ZERO);
+        let mut pending = non_blocking.start_query(&query).map_err(to_exception)?;
         if let Some(answer) = wait(py, &mut pending, waited)? {
             return Ok(answer);
         }

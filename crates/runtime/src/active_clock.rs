@@ -27,7 +27,7 @@ pub struct ActiveClock {
     /// its first `step_max`. Written before `last`.
     paused: AtomicI64,
     /// Held while `last` and `paused` change.
-    change: Mutex<()>,
+    update_lock: Mutex<()>,
 }
 
 impl ActiveClock {
@@ -35,7 +35,7 @@ impl ActiveClock {
     #[must_use]
     pub const fn new(step_max: Nanos, now: Now) -> Self {
         let (last, paused) = (AtomicI64::new(now.mono.0), AtomicI64::new(0));
-        Self { step_max, last, paused, change: Mutex::new(()) }
+        Self { step_max, last, paused, update_lock: Mutex::new(()) }
     }
 
     /// Returns the time of this clock when the host's clock shows `now`, and how far the host's
@@ -43,8 +43,8 @@ impl ActiveClock {
     pub fn read(&self, now: Now) -> (Now, Nanos) {
         // Acquire: pairs with the release in `advance`. A thread that sees a new `last` also sees
         // the pause before it.
-        let since = now.mono.0 - self.last.load(Ordering::Acquire);
-        if since >= self.step_max.0 / 16 {
+        let elapsed = now.mono.0 - self.last.load(Ordering::Acquire);
+        if elapsed >= self.step_max.0 / 16 {
             self.advance(now);
         }
         let paused = Nanos(self.paused.load(Ordering::Relaxed));
@@ -54,12 +54,12 @@ impl ActiveClock {
     /// Updates `last`. If the span since the last update was a pause, adds it to `paused`.
     #[cold]
     fn advance(&self, now: Now) {
-        let _change = self.change.lock().unwrap_or_else(PoisonError::into_inner);
-        let since = now.mono.0 - self.last.load(Ordering::Relaxed);
-        if since > self.step_max.0 {
-            self.paused.fetch_add(since - self.step_max.0, Ordering::Relaxed);
+        let _guard = self.update_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let elapsed = now.mono.0 - self.last.load(Ordering::Relaxed);
+        if elapsed > self.step_max.0 {
+            self.paused.fetch_add(elapsed - self.step_max.0, Ordering::Relaxed);
         }
-        if since > 0 {
+        if elapsed > 0 {
             // Release: pairs with the acquire load in `read`.
             self.last.store(now.mono.0, Ordering::Release);
         }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_counts_as_one_step_however_long_it_was() {
+    fn a_pause_of_any_length_advances_the_clock_by_step_max() {
         let clock = ActiveClock::new(STEP_MAX, at(1_000));
         assert_eq!(read(&clock, 1_010), 1_010);
         assert_eq!(read(&clock, 1_110), 1_110, "a single step must not count as a pause");
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn time_passes_for_all_while_one_thread_runs() {
+    fn the_clock_advances_normally_while_at_least_one_thread_reads_it() {
         let clock = ActiveClock::new(STEP_MAX, at(0));
         for millis in (0..1_000).step_by(50) {
             assert_eq!(read(&clock, millis), millis);

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn together_adds_work_takes_the_earliest_deadline_and_closes_in_reverse() {
+    fn combined_agents_sum_their_work_use_the_earliest_deadline_and_close_in_reverse_order() {
         let log = Arc::new(Mutex::new(Vec::new()));
         let agent = |name, results| Box::new(Scripted { name, results, log: log.clone() });
         let mut both = Together::new(

@@ -180,10 +180,10 @@ fn parse_in_any_case<T: Setting>(text: &str) -> Result<T, String> {
 }
 
 macro_rules! settings_from_str {
-    ($($type:ty: $what:literal),*) => {$(
+    ($($type:ty: $expected:literal),*) => {$(
         impl Setting for $type {
             fn parse(text: &str) -> Result<Self, String> {
-                text.parse().map_err(|_| concat!("expected ", $what).to_string())
+                text.parse().map_err(|_| concat!("expected ", $expected).to_string())
             }
 
             fn show(&self) -> String {
@@ -215,7 +215,7 @@ macro_rules! settings_with_size {
         /// A whole number, in hexadecimal after `0x`; `k`, `m` and `g` multiply by powers of 1024.
         impl Setting for $type {
             fn parse(text: &str) -> Result<Self, String> {
-                size(text).and_then(|value| value.try_into().ok()).ok_or_else(|| {
+                parse_size(text).and_then(|value| value.try_into().ok()).ok_or_else(|| {
                     format!("expected a whole number from {} to {}", Self::MIN, Self::MAX)
                 })
             }
@@ -229,7 +229,7 @@ macro_rules! settings_with_size {
 
 settings_with_size!(i32, i64, u32, u64, usize);
 
-fn size(text: &str) -> Option<i128> {
+fn parse_size(text: &str) -> Option<i128> {
     let (digits, factor) = match text.char_indices().last()? {
         (at, 'k' | 'K') => (&text[..at], 1 << 10),
         (at, 'm' | 'M') => (&text[..at], 1 << 20),
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn every_value_of_a_type_is_read_as_it_was_shown() {
+    fn the_whole_range_of_u64_can_be_formatted_and_parsed_again() {
         for value in [0, i64::MAX.unsigned_abs() + 1, u64::MAX] {
             assert_eq!(parse::<u64>("sample", &value.show()), Ok(value));
         }

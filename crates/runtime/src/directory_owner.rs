@@ -21,20 +21,20 @@ use wire::bytes::SemanticVersion;
 use wire::message::MessageHeader;
 use wire::time::{Nanos, Now};
 
-use crate::files::{FileLock, Files, create_durable_directory, lock_patiently, write_all_at};
+use crate::files::{FileLock, Files, create_durable_directory, lock_with_retries, write_all_at};
 use crate::lock_owners::{LOCK_HOLDER, LockOwners, Mark};
-use crate::mark_file::{Layout, MarkFileWriter, expect_room};
+use crate::mark_file::{Layout, MarkFileWriter, check_writable};
 use crate::ports::Ports;
 
 /// How often an owner writes its heartbeat.
 pub const HEARTBEAT_INTERVAL: Nanos = Nanos::from_secs(1);
 /// A process counts as alive while its heartbeat is younger than this, in milliseconds.
-const LIVENESS_MS: i64 = 10_000;
+const LIVENESS_TIMEOUT_MS: i64 = 10_000;
 /// Distance in bytes from the offset of the timestamp to that of the process id, in all kinds of
 /// mark files.
 const PROCESS_ID_AFTER_TIMESTAMP: usize = 16;
 /// A liveness timeout with which every heartbeat counts as expired, in milliseconds.
-const DEAD_MS: i64 = i64::MIN;
+const EXPIRED_TIMEOUT_MS: i64 = i64::MIN;
 
 /// A kind of mark file: how to recognize it, and where its fields are.
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +68,7 @@ pub struct DirectoryOwner<'a> {
     paths: OwnerFiles<'a>,
     lock: Box<dyn FileLock>,
     /// The processes that held the lock before.
-    earlier: LockOwners,
+    earlier_owners: LockOwners,
 }
 
 impl<'a> DirectoryOwner<'a> {
@@ -81,10 +81,10 @@ impl<'a> DirectoryOwner<'a> {
         let files = &*ports.files;
         create_durable_directory(files, paths.directory)?;
         let lock_path = paths.directory.join(paths.lock);
-        let Some(lock) = lock_patiently(files, &lock_path)? else { return Ok(None) };
+        let Some(lock) = lock_with_retries(files, &lock_path)? else { return Ok(None) };
         create_durable_directory(files, paths.mark_directory)?;
-        let earlier = LockOwners::replace(files, &*lock, &lock_path, ports.process_id, now)?;
-        Ok(Some(Self { files, paths, lock, earlier }))
+        let earlier_owners = LockOwners::replace(files, &*lock, &lock_path, ports.process_id, now)?;
+        Ok(Some(Self { files, paths, lock, earlier_owners }))
     }
 
     /// Path of the mark file.
@@ -101,7 +101,7 @@ impl<'a> DirectoryOwner<'a> {
         let path = &self.mark_path();
         let timestamp_offset = kind.layout.timestamp;
         let mark = Mark { path, timestamp_offset, process_id, start_ms };
-        self.earlier.is_creator_dead(self.files, mark, now)
+        self.earlier_owners.is_creator_dead(self.files, mark, now)
     }
 
     /// Completes the change of owner, once the new mark file exists. Returns the lock: the
@@ -160,8 +160,9 @@ impl EarlierMark {
         let buffer = AtomicBuffer::new(files.map(path)?.region().clone());
         let mut header = vec![0; error_log];
         buffer.copy_out(0, &mut header);
-        let is_of_kind = MessageHeader::decode(&header)
-            .is_ok_and(|it| (it.schema_id, it.template_id) == (kind.schema_id, kind.template_id));
+        let is_of_kind = MessageHeader::decode(&header).is_ok_and(|sbe| {
+            (sbe.schema_id, sbe.template_id) == (kind.schema_id, kind.template_id)
+        });
         let activity = MarkFile::new(buffer, version, timestamp);
         let is_complete = is_of_kind && activity.version() != 0;
         let path = path.to_path_buf();
@@ -204,8 +205,8 @@ impl EarlierMark {
         now: Now,
     ) -> io::Result<Result<(), TakeOverError>> {
         // On a full disk, a store to the mapped file could end this process with SIGBUS.
-        expect_room(files, &self.path)?;
-        let timeout_ms = if is_dead { DEAD_MS } else { LIVENESS_MS };
+        check_writable(files, &self.path)?;
+        let timeout_ms = if is_dead { EXPIRED_TIMEOUT_MS } else { LIVENESS_TIMEOUT_MS };
         let result = self.activity.take_over_briefly(now.epoch_millis(), timeout_ms);
         if result.is_ok() {
             // Replaces the process id by a special value that means "the holder of the lock". If

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn text_of_users_cannot_begin_a_new_line() {
+    fn control_characters_in_user_supplied_text_are_escaped() {
         let values = "label a\n2001-01-01 b\u{1b}[2J\u{85}";
         let line = line(EpochNanos(0), codes::driver::CMD_IN_ADD_COUNTER, values);
         let expected = "1970-01-01T00:00:00.000Z driver CMD_IN_ADD_COUNTER: label a\\n2001-01-01 \

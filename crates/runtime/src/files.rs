@@ -261,8 +261,8 @@ pub trait File: Send + Sync {
     fn sync(&self, sync: SyncKind) -> io::Result<()>;
 }
 
-/// Maximum number of times that [`lock_patiently`] tries again to lock a file.
-const LOCK_ATTEMPTS: usize = 10;
+/// Maximum number of times that [`lock_with_retries`] tries again to lock a file.
+const LOCK_RETRIES_MAX: usize = 10;
 
 /// Like [`Files::lock`], but tries again for a few milliseconds if the file is locked. The holder
 /// may be a tool: tools take the lock of a directory for a moment, to find out whether a process
@@ -270,14 +270,24 @@ const LOCK_ATTEMPTS: usize = 10;
 ///
 /// # Errors
 /// Any I/O error.
-pub fn lock_patiently(files: &dyn Files, path: &Path) -> io::Result<Option<Box<dyn FileLock>>> {
-    for _ in 0..LOCK_ATTEMPTS {
+pub fn lock_with_retries(files: &dyn Files, path: &Path) -> io::Result<Option<Box<dyn FileLock>>> {
+    for _ in 0..LOCK_RETRIES_MAX {
         let lock = files.lock(path)?;
         if lock.is_some() || !files.pause(Nanos::from_millis(1)) {
             return Ok(lock);
         }
     }
     files.lock(path)
+}
+
+/// The earlier name of [`lock_with_retries`].
+///
+/// # Errors
+/// Any I/O error.
+#[deprecated(note = "use `lock_with_retries`")]
+#[doc(hidden)]
+pub fn lock_patiently(files: &dyn Files, path: &Path) -> io::Result<Option<Box<dyn FileLock>>> {
+    lock_with_retries(files, path)
 }
 
 /// Reads until `target` is full.
@@ -388,9 +398,9 @@ pub fn create_durable_directory(files: &dyn Files, path: &Path) -> io::Result<()
             continue;
         }
         // The parent of a relative path with one component is the working directory.
-        let parent = directory.parent().filter(|it| !it.as_os_str().is_empty());
+        let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty());
         match files.sync_directory(parent.unwrap_or_else(|| Path::new("."))) {
-            Err(error) if existed && cannot_have_changed(&error) => {}
+            Err(error) if existed && is_ignorable_sync_error(&error) => {}
             synced => synced?,
         }
         files.note_durable(directory);
@@ -405,7 +415,7 @@ pub fn create_durable_directory(files: &dyn Files, path: &Path) -> io::Result<()
 /// rarely create directories there, so most likely no other process of the user has just created
 /// this one. The other errors come from read-only file systems, where nothing is created. Squashfs,
 /// for example, returns `EINVAL` (`InvalidInput`), because it cannot sync directories.
-fn cannot_have_changed(error: &io::Error) -> bool {
+fn is_ignorable_sync_error(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
     matches!(error.kind(), PermissionDenied | InvalidInput | ReadOnlyFilesystem)
 }

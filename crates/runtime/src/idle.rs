@@ -100,7 +100,7 @@ impl IdleStrategy {
 
 /// Per strategy: its name in options, and the name of Aeron's class. `wait` and `eager-wait` have
 /// no class, because Aeron does not have these strategies.
-const WORDS: [(&str, &str, IdleStrategy); 8] = [
+const NAMED_STRATEGIES: [(&str, &str, IdleStrategy); 8] = [
     ("wait", "", IdleStrategy::WAIT),
     ("eager-wait", "", IdleStrategy::EAGER_WAIT),
     ("backoff", "org.agrona.concurrent.BackoffIdleStrategy", IdleStrategy::BACKOFF),
@@ -139,8 +139,8 @@ impl Setting for IdleStrategy {
             other => other,
         };
         // An empty text is invalid: it must not match a strategy without a class.
-        let mut words = WORDS.iter().filter(|_| !text.is_empty());
-        let entry = words.find(|(word, class, _)| *word == text || *class == text);
+        let mut strategies = NAMED_STRATEGIES.iter().filter(|_| !text.is_empty());
+        let entry = strategies.find(|(name, class, _)| *name == text || *class == text);
         entry.map(|(.., strategy)| *strategy).ok_or_else(|| {
             "expected wait, eager-wait, backoff, yield, spin, noop, sleep-ns, sleep-ms or \
              controllable"
@@ -152,12 +152,12 @@ impl Setting for IdleStrategy {
         if *self == Self::GiveWay {
             return Self::Yield.show();
         }
-        let entry = WORDS.iter().find(|(.., strategy)| strategy == self);
-        let word = entry.map_or_else(
+        let entry = NAMED_STRATEGIES.iter().find(|(.., strategy)| strategy == self);
+        let name = entry.map_or_else(
             || if matches!(self, Self::Wait { .. }) { "wait" } else { "backoff" },
-            |(word, ..)| word,
+            |(name, ..)| name,
         );
-        word.to_string()
+        name.to_string()
     }
 }
 
@@ -349,9 +349,9 @@ mod tests {
 
     #[test]
     fn strategies_are_parsed_from_their_names_and_from_aeron_class_names() {
-        for (word, class, strategy) in WORDS {
-            assert_eq!(IdleStrategy::parse(word), Ok(strategy));
-            assert_eq!(strategy.show(), word);
+        for (name, class, strategy) in NAMED_STRATEGIES {
+            assert_eq!(IdleStrategy::parse(name), Ok(strategy));
+            assert_eq!(strategy.show(), name);
             assert!(class.is_empty() || IdleStrategy::parse(class) == Ok(strategy));
         }
         for name in ["noop", "spinning", "aeron_idle_strategy_busy_spinning"] {
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_thread_yields_longer_before_it_sleeps_than_one_with_a_heartbeat_to_send() {
+    fn more_passes_with_work_allow_more_yields_before_the_thread_sleeps() {
         let yields_after = |busy_passes: usize| {
             let mut idle = Idle::new(IdleStrategy::Wait { yields: 50, span_max: Nanos(100) });
             (0..busy_passes)

@@ -24,7 +24,7 @@ const LENGTH_MAX: u64 = 512;
 
 /// Aeron's limit in milliseconds: a mark file is old if its timestamp is at least this old. Its
 /// process then counts as dead.
-const LIVENESS_MS: i64 = 10_000;
+const LIVENESS_TIMEOUT_MS: i64 = 10_000;
 
 /// In a mark file, this process id stands for the owner of the lock. A new owner writes this id
 /// into the old mark file, and then replaces that file. If the new owner crashes in between, the
@@ -33,9 +33,9 @@ pub(crate) const LOCK_HOLDER: i64 = -1;
 
 /// How long to watch a mark file for a change. A living process writes the timestamp once a
 /// second.
-const WATCH: Nanos = Nanos::from_secs(3);
+const WATCH_DURATION: Nanos = Nanos::from_secs(3);
 /// Time between two reads of the timestamp.
-const WATCH_STEP: Nanos = Nanos::from_millis(250);
+const WATCH_INTERVAL: Nanos = Nanos::from_millis(250);
 
 /// A process that owned a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,15 +187,15 @@ impl LockOwners {
 /// Returns true if the file cannot be watched, as in a simulation.
 fn is_stale(files: &dyn Files, mark: Mark<'_>, now: Now) -> io::Result<bool> {
     let first = timestamp_ms(files, mark)?;
-    if now.epoch_millis().saturating_sub(first) >= LIVENESS_MS {
+    if now.epoch_millis().saturating_sub(first) >= LIVENESS_TIMEOUT_MS {
         return Ok(true);
     }
     let mut watched = Nanos(0);
-    while watched < WATCH && files.pause(WATCH_STEP) {
+    while watched < WATCH_DURATION && files.pause(WATCH_INTERVAL) {
         if timestamp_ms(files, mark)? != first {
             return Ok(false);
         }
-        watched = watched + WATCH_STEP;
+        watched = watched + WATCH_INTERVAL;
     }
     Ok(true)
 }
@@ -220,15 +220,15 @@ fn encode<'a>(owners: impl Iterator<Item = &'a LockOwner> + Clone) -> String {
             None => write!(line, "boot:? "),
         };
     }
-    let sum = crc32c::crc32c(line.as_bytes());
-    let _ = writeln!(line, "{sum:08x}");
+    let checksum = crc32c::crc32c(line.as_bytes());
+    let _ = writeln!(line, "{checksum:08x}");
     line
 }
 
 /// Decodes a line that [`encode`] wrote; `None` if the checksum is wrong.
 fn decode(line: &str) -> Option<Vec<LockOwner>> {
-    let (text, sum) = line.split_at_checked(line.rfind(' ')? + 1)?;
-    if u32::from_str_radix(sum, 16).ok()? != crc32c::crc32c(text.as_bytes()) {
+    let (text, checksum) = line.split_at_checked(line.rfind(' ')? + 1)?;
+    if u32::from_str_radix(checksum, 16).ok()? != crc32c::crc32c(text.as_bytes()) {
         return None;
     }
     let words: Vec<i64> = text.split_whitespace().map_while(|word| word.parse().ok()).collect();

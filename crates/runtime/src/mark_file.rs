@@ -19,7 +19,7 @@ use crate::files::{File, Files, read_exact_at, write_all_at};
 /// uses the whole page.
 const PAGE_LENGTH: usize = 4_096;
 /// Length in bytes of the SBE message header at the start of the file, which never changes.
-const CONSTANT_LENGTH: usize = 8;
+const SBE_HEADER_LENGTH: usize = 8;
 
 /// Offsets in bytes of the fields in one kind of mark file.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ pub struct MarkFileWriter {
     /// The intended content of the error log in the file.
     error_bytes: AtomicBuffer,
     /// Whether a write failed, so that errors may be missing from the error log in the file.
-    is_behind: bool,
+    has_unwritten_errors: bool,
 }
 
 impl MarkFileWriter {
@@ -68,7 +68,7 @@ impl MarkFileWriter {
         let error_bytes = AtomicBuffer::new(Region::heap(length - layout.error_log));
         let errors = ErrorLog::new(error_bytes.clone());
         let path = path.to_path_buf();
-        Ok(Self { path, file, layout, errors, error_bytes, is_behind: false })
+        Ok(Self { path, file, layout, errors, error_bytes, has_unwritten_errors: false })
     }
 
     /// Writes the version, which makes the file valid for readers.
@@ -101,9 +101,9 @@ impl MarkFileWriter {
     pub fn beat(&mut self, now_ms: i64) {
         if let Err(error) = self.set_i64(self.layout.timestamp, now_ms) {
             self.record_error(now_ms, &format!("cannot write {}: {error}", self.path.display()));
-            self.is_behind = true;
-        } else if self.is_behind {
-            self.is_behind = self.write_errors(0, self.errors.end()).is_err();
+            self.has_unwritten_errors = true;
+        } else if self.has_unwritten_errors {
+            self.has_unwritten_errors = self.write_errors(0, self.errors.end()).is_err();
         }
     }
 
@@ -125,7 +125,7 @@ impl MarkFileWriter {
         self.errors.record(now_ms, text);
         // A full log has no room for a new error, so there may be no record to write.
         if let Some(range) = self.errors.find(text) {
-            self.is_behind |= self.write_errors(range.start, range.end).is_err();
+            self.has_unwritten_errors |= self.write_errors(range.start, range.end).is_err();
         }
     }
 
@@ -148,9 +148,19 @@ impl MarkFileWriter {
 ///
 /// # Errors
 /// The file cannot be read or written.
-pub fn expect_room(files: &dyn Files, path: &Path) -> io::Result<()> {
+pub fn check_writable(files: &dyn Files, path: &Path) -> io::Result<()> {
     let file = files.open(path)?;
-    let mut bytes = [0; CONSTANT_LENGTH];
+    let mut bytes = [0; SBE_HEADER_LENGTH];
     read_exact_at(&*file, &mut bytes, 0)?;
     write_all_at(&*file, &bytes, 0)
+}
+
+/// The earlier name of [`check_writable`].
+///
+/// # Errors
+/// The file cannot be read or written.
+#[deprecated(note = "use `check_writable`")]
+#[doc(hidden)]
+pub fn expect_room(files: &dyn Files, path: &Path) -> io::Result<()> {
+    check_writable(files, path)
 }

@@ -63,14 +63,23 @@ pub const ARE_BUILT_IN: bool = cfg!(feature = "points");
 /// Whether to inject the fault of this point now. Always false without the feature `points`.
 #[inline]
 #[must_use]
-pub fn strikes(point: Point) -> bool {
+pub fn should_inject(point: Point) -> bool {
     #[cfg(feature = "points")]
-    return armed::strikes(point);
+    return armed::should_inject(point);
     #[cfg(not(feature = "points"))]
     {
         let _ = point;
         false
     }
+}
+
+/// The earlier name of [`should_inject`].
+#[deprecated(note = "use `should_inject`")]
+#[doc(hidden)]
+#[inline]
+#[must_use]
+pub fn strikes(point: Point) -> bool {
+    should_inject(point)
 }
 
 #[cfg(feature = "points")]
@@ -113,7 +122,7 @@ mod armed {
             };
         }
 
-        fn strikes(&mut self) -> bool {
+        fn should_inject(&mut self) -> bool {
             if self.checks_until_fault > 0 {
                 self.checks_until_fault -= 1;
                 return false;
@@ -141,9 +150,10 @@ mod armed {
         Point::ALL.into_iter().zip(armed.into_iter().map(|point| point.fault_count)).collect()
     }
 
-    pub(super) fn strikes(point: Point) -> bool {
-        ARMED
-            .with_borrow_mut(|armed| armed.get_mut(point as usize).is_some_and(ArmedPoint::strikes))
+    pub(super) fn should_inject(point: Point) -> bool {
+        ARMED.with_borrow_mut(|armed| {
+            armed.get_mut(point as usize).is_some_and(ArmedPoint::should_inject)
+        })
     }
 
     #[cfg(test)]
@@ -154,16 +164,16 @@ mod armed {
         fn an_armed_point_injects_the_same_faults_again_from_the_same_seed() {
             let run = || {
                 arm(7, |point| if point == Point::PollOne { 0.3 } else { 0.0 });
-                let faults: Vec<_> = (0..100).map(|_| strikes(Point::PollOne)).collect();
-                assert!(!strikes(Point::SendLeft));
+                let faults: Vec<_> = (0..100).map(|_| should_inject(Point::PollOne)).collect();
+                assert!(!should_inject(Point::SendLeft));
                 (faults, disarm())
             };
-            let (faults, hits) = run();
-            let count = faults.iter().filter(|it| **it).count() as u64;
+            let (faults, fault_counts) = run();
+            let count = faults.iter().filter(|is_fault| **is_fault).count() as u64;
             assert!((10..60).contains(&count));
-            assert_eq!(hits[Point::PollOne as usize], (Point::PollOne, count));
-            assert_eq!(run(), (faults, hits));
-            assert!(!strikes(Point::PollOne));
+            assert_eq!(fault_counts[Point::PollOne as usize], (Point::PollOne, count));
+            assert_eq!(run(), (faults, fault_counts));
+            assert!(!should_inject(Point::PollOne));
         }
     }
 }

@@ -314,10 +314,14 @@ impl WalFile {
         }
         let count = replayed.content.len().max(content.len()).div_ceil(SECTOR);
         let mut differing: Vec<usize> = (0..count).collect();
-        differing.retain(|&it| sector_bytes(&replayed.content, it) != sector_bytes(content, it));
+        differing.retain(|&index| {
+            sector_bytes(&replayed.content, index) != sector_bytes(content, index)
+        });
         // If the last change was completed, a torn write cannot be the cause.
         let is_torn = replayed.applied.is_none()
-            && differing.iter().all(|&it| replayed.may_be_torn(it, sector_bytes(content, it)));
+            && differing
+                .iter()
+                .all(|&index| replayed.may_be_torn(index, sector_bytes(content, index)));
         let is_foreign_change = match replayed.applied {
             Some(applied) => modified > applied,
             // If a record is corrupt, the old bytes may be unknown. `is_torn` may then also be true
@@ -468,7 +472,7 @@ impl WalFile {
     /// # Errors
     /// Any I/O error. The writes since the last call may be lost.
     pub fn log(&mut self) -> io::Result<Option<PendingSync>> {
-        let Some(wal) = self.wal.as_mut().filter(|it| !it.pending.is_empty()) else {
+        let Some(wal) = self.wal.as_mut().filter(|wal| !wal.pending.is_empty()) else {
             return Ok(None);
         };
         let mut change = std::mem::take(&mut wal.pending);
@@ -476,7 +480,7 @@ impl WalFile {
         // A long log is replaced by a new one, which begins with the present content of the file.
         // This must wait until the file has all changes of the old log.
         let mut old_content = None;
-        if wal.logged.is_none() && wal.log.is_long(wal.content.len()) {
+        if wal.logged.is_none() && wal.log.is_too_long(wal.content.len()) {
             let mut bytes = vec![0; usize::try_from(self.file.length()?).unwrap_or(0)];
             read_exact_at(&*self.file, &mut bytes, 0)?;
             old_content = Some(bytes);

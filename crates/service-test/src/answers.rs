@@ -82,7 +82,7 @@ pub(crate) fn check(
         let outputs = &observation.outputs;
         let expected = panics::catch(|| model.as_mut().map(|model| model(&request)));
         let expected = expected
-            .map_err(|panic| Problem::setup(format!("the model {panic}")).at(entry, service))?
+            .map_err(|panic| Problem::setup(format!("the model {panic}")).at_event(entry, service))?
             .filter(|answer| !answer.is_empty());
         let sent = answers(outputs, &request, setup.is_exactly_once);
         let is_expected = |answer: &&&[u8]| expected.as_deref().is_none_or(|it| it == **answer);
@@ -96,7 +96,7 @@ pub(crate) fn check(
             _ => continue,
         };
         let mut problem = Problem::new(FailureKind::WrongAnswer, headline)
-            .at(entry, service)
+            .at_event(entry, service)
             .with_lines("the service", output_lines(outputs, 0, service));
         if let Some(expected) = &expected {
             let line = format!("expects {}", Payload::Answer(expected).text(service));

@@ -12,20 +12,20 @@ use runtime::{EpochNanos, Nanos, Now};
 use crate::answers;
 use crate::history::Entry;
 use crate::instance::{Instance, Observation};
-use crate::offline::{Comparer, Conditions, Offline};
+use crate::offline::{Comparer, Conditions, OfflineInstance};
 use crate::problem::{FailureKind, Problem};
 
-/// [`Experiment::Again`] is repeated until it has executed about this many events. So a short log
-/// is executed many times, and a difference that occurs only by chance is found reliably.
+/// [`Experiment::Unchanged`] is repeated until it has executed about this many events. So a short
+/// log is executed many times, and a difference that occurs only by chance is found reliably.
 const REPEATED_EVENTS: usize = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Experiment {
     /// Nothing is changed.
-    Again,
+    Unchanged,
     /// Nothing is changed, but the instance runs in a later second of the wall clock than the
     /// baseline.
-    Later,
+    LaterWallClock,
     /// The instance takes no snapshots, not even to read its state.
     NoSnapshots,
     /// The instance takes a snapshot after every event, in addition to those that read its state.
@@ -53,24 +53,24 @@ impl<'a> Baseline<'a> {
             let mut offline = comparer.start(Conditions::LEADER, first)?;
             for entry in log {
                 let observed = observe(&mut offline, entry, true);
-                observations.push(observed.map_err(|it| it.at(entry, comparer.describer()))?);
+                observations.push(observed.map_err(|it| it.at_event(entry, comparer.formatter()))?);
             }
         }
         Ok(Self { log, observations })
     }
 
-    /// Runs all experiments except [`Experiment::Later`].
+    /// Runs all experiments except [`Experiment::LaterWallClock`].
     pub(crate) fn run_all(
         &self,
         comparer: &mut Comparer,
         is_exactly_once: bool,
     ) -> Result<(), Problem> {
         use Experiment::{
-            Again, BackgroundWork, FailedSends, Follower, NoSnapshots, OtherMember,
-            RepeatedMessages, Restore, TakeSnapshots,
+            BackgroundWork, FailedSends, Follower, NoSnapshots, OtherMember, RepeatedMessages,
+            Restore, TakeSnapshots, Unchanged,
         };
         let repetitions = (REPEATED_EVENTS / self.log.len().max(1)).clamp(1, 30);
-        (0..repetitions).try_for_each(|_| self.run(Again, comparer))?;
+        (0..repetitions).try_for_each(|_| self.run(Unchanged, comparer))?;
         let changed = [
             NoSnapshots,
             TakeSnapshots,
@@ -84,7 +84,7 @@ impl<'a> Baseline<'a> {
             if let Err(problem) = self.run(experiment, comparer) {
                 // Runs the log again under unchanged conditions. If that shows a difference too,
                 // the changed condition is not the cause.
-                (0..30).try_for_each(|_| self.run(Again, comparer))?;
+                (0..30).try_for_each(|_| self.run(Unchanged, comparer))?;
                 return Err(problem);
             }
         }
@@ -110,24 +110,24 @@ impl<'a> Baseline<'a> {
             }
             let lines = match observed {
                 Ok(observation) => comparer.difference(entry, expected, &observation),
-                Err(problem) => Some([vec!["continues".to_string()], lines_of(problem)]),
+                Err(problem) => Some([vec!["continues".to_string()], problem_lines(problem)]),
             };
             let result = match lines {
                 Some(lines) => Err(experiment.problem(lines)),
                 None => experiment.after_event(&mut offline, entry, comparer),
             };
-            result.map_err(|problem| problem.at(entry, comparer.describer()))?;
+            result.map_err(|problem| problem.at_event(entry, comparer.formatter()))?;
         }
         Ok(())
     }
 }
 
 fn observe(
-    offline: &mut Offline,
+    offline: &mut OfflineInstance,
     entry: &Entry,
     reads_state: bool,
 ) -> Result<Observation, Problem> {
-    offline.at(entry, |instance, cluster| {
+    offline.with_cluster(entry, |instance, cluster| {
         let mut observation = instance.on_event(cluster, &entry.event)?;
         observation.state = reads_state.then(|| instance.state(cluster)).transpose()?;
         Ok(observation)
@@ -137,7 +137,7 @@ fn observe(
 /// Delivers a request a second time. Returns `first`, the observation of the first delivery, unless
 /// the service has given another answer now.
 fn repeat(
-    offline: &mut Offline,
+    offline: &mut OfflineInstance,
     entry: &Entry,
     first: Observation,
 ) -> Result<Observation, Problem> {
@@ -146,7 +146,7 @@ fn repeat(
     Ok(if one.is_some() && two.is_some() && one != two { second } else { first })
 }
 
-fn lines_of(problem: Problem) -> Vec<String> {
+fn problem_lines(problem: Problem) -> Vec<String> {
     let lines: Vec<_> = problem.evidence.into_iter().flat_map(|(_, lines)| lines).collect();
     if lines.is_empty() { vec![problem.headline] } else { lines }
 }
@@ -166,17 +166,17 @@ impl Experiment {
 
     fn after_event(
         self,
-        offline: &mut Offline,
+        offline: &mut OfflineInstance,
         entry: &Entry,
         comparer: &Comparer,
     ) -> Result<(), Problem> {
         match self {
-            Self::TakeSnapshots => drop(offline.at(entry, Instance::snapshot)?),
+            Self::TakeSnapshots => drop(offline.with_cluster(entry, Instance::snapshot)?),
             Self::Restore => {
-                let records = offline.at(entry, Instance::snapshot)?;
+                let records = offline.with_cluster(entry, Instance::snapshot)?;
                 *offline = comparer.restore(Conditions::LEADER, entry, &records)?;
             }
-            Self::BackgroundWork => offline.at(entry, |instance, cluster| {
+            Self::BackgroundWork => offline.with_cluster(entry, |instance, cluster| {
                 // The clock advances one second for each 32 bytes of the log, so that all periodic
                 // work is due.
                 let mono = Nanos::from_secs(cluster.position().0 / 32);
@@ -195,9 +195,9 @@ impl Experiment {
     /// The problem to report if this experiment shows a difference. `lines[0]` describes what the
     /// baseline did, and `lines[1]` what the instance of this experiment did.
     fn problem(self, lines: [Vec<String>; 2]) -> Problem {
-        let (kind, headline, subjects) = self.finding();
+        let (kind, headline, subjects) = self.description();
         let advice = match self {
-            Self::Again if is_reordered(&lines) => {
+            Self::Unchanged if is_reordered(&lines) => {
                 "The same things come in another order. The usual cause is a loop over a HashMap \
                  or HashSet, whose order is random: use BTreeMap or BTreeSet. Results of threads \
                  come in a random order too."
@@ -205,21 +205,24 @@ impl Experiment {
             _ => self.advice(),
         };
         let [one, two] = lines;
-        Problem { needs_later_clock: self == Self::Later, ..Problem::new(kind, headline) }
-            .with_lines(subjects[0], one)
-            .with_lines(subjects[1], two)
-            .with_advice(advice)
+        Problem {
+            needs_later_wall_clock: self == Self::LaterWallClock,
+            ..Problem::new(kind, headline)
+        }
+        .with_lines(subjects[0], one)
+        .with_lines(subjects[1], two)
+        .with_advice(advice)
     }
 
     /// Kind and headline of a difference, and names for the baseline and the other instance.
-    const fn finding(self) -> (FailureKind, &'static str, [&'static str; 2]) {
+    const fn description(self) -> (FailureKind, &'static str, [&'static str; 2]) {
         match self {
-            Self::Again => (
+            Self::Unchanged => (
                 FailureKind::Nondeterministic,
                 "the service is not deterministic: two members differ after the same log",
                 ["one member", "another member"],
             ),
-            Self::Later => (
+            Self::LaterWallClock => (
                 FailureKind::Nondeterministic,
                 "the service depends on when it executes the log",
                 ["one member", "a member that runs a second later"],
@@ -269,12 +272,12 @@ impl Experiment {
 
     const fn advice(self) -> &'static str {
         match self {
-            Self::Again => {
+            Self::Unchanged => {
                 "The state must follow from the log alone. Look for a clock (use Cluster::time), \
                  random numbers (keep a seeded generator in the state), a loop over a HashMap or \
                  HashSet (use BTreeMap or BTreeSet), threads, and static variables."
             }
-            Self::Later => {
+            Self::LaterWallClock => {
                 "Use Cluster::time instead of the machine's clock: it comes from the log, so it is \
                  the same on all members and after a restart."
             }

@@ -52,7 +52,7 @@ pub(crate) struct Progress {
 pub(crate) struct History {
     pub(crate) log: Vec<Entry>,
     /// For each entry: the member that executed it first, and what that member did.
-    first: Vec<(usize, Observation)>,
+    first_observations: Vec<(usize, Observation)>,
     /// `None` while the member's service has not started.
     pub(crate) members: [Option<Progress>; MEMBERS],
     /// The leader of the newest leadership term in the log.
@@ -61,22 +61,22 @@ pub(crate) struct History {
     /// The first problem. It ends the run.
     pub(crate) problem: Option<Problem>,
     /// How often a member has started from a snapshot.
-    pub(crate) restores: u64,
+    pub(crate) restore_count: u64,
     /// The error for the last message that was too long for its client.
-    pub(crate) too_long: Option<SendError>,
+    pub(crate) last_too_long_error: Option<SendError>,
 }
 
 impl History {
     pub(crate) fn new(setup: &Arc<Setup>) -> Self {
         Self {
             log: Vec::new(),
-            first: Vec::new(),
+            first_observations: Vec::new(),
             members: [None; MEMBERS],
             leader: None,
             comparer: Comparer::new(setup),
             problem: None,
-            restores: 0,
-            too_long: None,
+            restore_count: 0,
+            last_too_long_error: None,
         }
     }
 
@@ -89,7 +89,7 @@ impl History {
     pub(crate) fn on_start(&mut self, member: usize, position: Position, aeron: Option<&Handle>) {
         let executed = self.log.partition_point(|entry| entry.context.position <= position);
         self.members[member] = Some(Progress { executed, is_leader: false });
-        self.restores += u64::from(position.0 > 0);
+        self.restore_count += u64::from(position.0 > 0);
         self.comparer.aeron = aeron.cloned();
     }
 
@@ -107,31 +107,31 @@ impl History {
         let index = progress.executed;
         progress.executed += 1;
         if matches!(observation.send_error, Some(SendError::TooLong { .. })) {
-            self.too_long = observation.send_error;
+            self.last_too_long_error = observation.send_error;
         }
         let Some(known) = self.log.get(index) else {
             if let LogEvent::NewTerm(term) = &entry.event {
                 self.leader = usize::try_from(term.leader_member_id).ok();
             }
             self.log.push(entry);
-            self.first.push((member, observation));
+            self.first_observations.push((member, observation));
             return;
         };
-        let (other, expected) = &self.first[index];
+        let (other, expected) = &self.first_observations[index];
         if (&known.event, known.context.position) != (&entry.event, entry.context.position) {
             let problem = Problem::new(FailureKind::Cluster, "members have different logs")
                 .with_lines(format!("member {other}"), vec![format!("gets {known:?}")])
                 .with_lines(format!("member {member}"), vec![format!("gets {entry:?}")])
-                .with_advice("This is a fault of Coracle, not of the service. Please report it.");
+                .with_advice("This is a bug in Coracle, not of the service. Please report it.");
             return self.report(problem);
         }
         let Some([one, two]) = self.comparer.difference(known, expected, &observation) else {
             return;
         };
         let problem = Problem::new(FailureKind::Nondeterministic, "members differ")
-            .at(known, self.comparer.describer())
-            .with_lines(name(*other, expected), one)
-            .with_lines(name(member, &observation), two)
+            .at_event(known, self.comparer.formatter())
+            .with_lines(describe_member(*other, expected), one)
+            .with_lines(describe_member(member, &observation), two)
             .with_advice(
                 "The service must depend on nothing but the log. Look for clocks, random numbers, \
                  threads, static variables, and the iteration order of HashMap and HashSet.",
@@ -140,7 +140,7 @@ impl History {
     }
 }
 
-fn name(member: usize, observation: &Observation) -> String {
+fn describe_member(member: usize, observation: &Observation) -> String {
     let role = if observation.is_leader { "leader" } else { "follower" };
     let origin = if observation.is_restored { ", started from a snapshot" } else { "" };
     format!("member {member} ({role}{origin})")

@@ -32,7 +32,7 @@ impl MemberService {
         match observed {
             Ok(observation) => lock(&self.history).on_event(self.member, entry, observation),
             Err(problem) => {
-                let problem = problem.at(&entry, self.instance.service());
+                let problem = problem.at_event(&entry, self.instance.service());
                 // Keeps the event in the history's log. `experiments.rs` later executes that log
                 // under changed conditions, to find out why only this member has failed.
                 lock(&self.history).on_failed_event(self.member, entry);

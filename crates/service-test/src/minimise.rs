@@ -48,14 +48,14 @@ mod tests {
     }
 
     #[test]
-    fn only_the_steps_that_the_failure_needs_stay() {
+    fn only_the_steps_that_cause_the_failure_are_kept() {
         let has = |plan: &[PlanStep], number| plan.iter().any(|step| step.number == number);
         let minimal = minimise(plan(), |plan| Some(has(plan, 17) && has(plan, 80)));
         assert!(minimal.iter().map(|step| step.number).eq([17, 80]));
     }
 
     #[test]
-    fn without_time_for_attempts_the_plan_stays() {
+    fn the_plan_is_unchanged_if_there_is_no_time_for_attempts() {
         assert_eq!(minimise(plan(), |_| None), plan());
     }
 }

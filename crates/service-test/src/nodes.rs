@@ -21,7 +21,7 @@ use crate::history::History;
 use crate::instance::Instance;
 use crate::lock;
 use crate::member_service::MemberService;
-use crate::plan::{Fault, draw_index};
+use crate::plan::{Fault, random_index};
 use crate::problem::{FailureKind, Problem};
 use crate::setup::Setup;
 
@@ -94,19 +94,19 @@ impl Nodes {
             config.driver.buffers = driver::Config::small(DRIVER_DIRECTORY).buffers;
             let (instance, history) = (Instance::new(&self.setup), Arc::clone(&self.history));
             let service = Box::new(MemberService { member, instance, history });
-            let (now, mut refusal) = (self.world.now(host), None);
+            let (now, mut launch_error) = (self.world.now(host), None);
             let process = self.world.spawn(host, |ports| {
                 match node::launch(config, vec![service], Box::new(AcceptAll), ports, now) {
                     Ok(agents) => return vec![Box::new(agents.together())],
                     Err(error) => {
-                        refusal = Some(format!("member {member} does not start: {error}"))
+                        launch_error = Some(format!("member {member} does not start: {error}"))
                     }
                 }
                 Vec::new()
             });
             self.members[member].1 = Some(process);
-            if refusal.is_some() {
-                self.last_halt = refusal;
+            if launch_error.is_some() {
+                self.last_halt = launch_error;
                 self.end(member, World::kill);
             }
         }
@@ -162,8 +162,8 @@ impl Nodes {
 
     /// Begins a fault. Returns the time after which the caller has to call [`Nodes::heal`].
     pub(crate) fn inject(&mut self, fault: Fault, leader: usize, rng: &mut Rng) -> Nanos {
-        let follower = (leader + 1 + draw_index(rng, MEMBERS - 1)) % MEMBERS;
-        let any = draw_index(rng, MEMBERS);
+        let follower = (leader + 1 + random_index(rng, MEMBERS - 1)) % MEMBERS;
+        let any_member = random_index(rng, MEMBERS);
         let [leader_host, follower_host] = [leader, follower].map(|it| self.members[it].0);
         let mut span_ms = 50 + rng.below(400);
         match fault {
@@ -186,11 +186,13 @@ impl Nodes {
             Fault::IsolateFollower => self.world.partition(&[follower_host]),
             Fault::PauseMember => {
                 span_ms *= 2;
-                if let Some(process) = self.members[any].1 {
+                if let Some(process) = self.members[any_member].1 {
                     self.world.pause(process, Nanos::from_millis(span_ms.cast_signed()));
                 }
             }
-            Fault::SlowDisk => self.world.slow_disk(self.members[any].0, Nanos::from_millis(10)),
+            Fault::SlowDisk => {
+                self.world.slow_disk(self.members[any_member].0, Nanos::from_millis(10))
+            }
             Fault::BadNetwork => {
                 let (loss, duplicate, reorder) = (0.1, 0.05, 0.1);
                 self.world.set_links(LinkFaults { loss, duplicate, reorder, ..Default::default() });
@@ -200,7 +202,7 @@ impl Nodes {
                 span_ms += 200;
             }
             Fault::Reconnect => {
-                let client = draw_index(rng, self.setup.clients);
+                let client = random_index(rng, self.setup.clients);
                 lock(&self.mailboxes)[client].must_reconnect = true;
                 span_ms = 20;
             }

@@ -1,5 +1,5 @@
-//! Runs instances of the service without a cluster ([`Offline`]), and compares what two instances
-//! did for the same event ([`Comparer`]).
+//! Runs instances of the service without a cluster ([`OfflineInstance`]), and compares what two
+//! instances did for the same event ([`Comparer`]).
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::state::{self, Records, State};
 /// How often a snapshot is restored and written again to see whether its bytes depend on chance.
 /// The probability that a `HashMap` of two entries gives the same order every time is at most
 /// 2^-39.
-const REWRITES: usize = 40;
+const REWRITE_COUNT: usize = 40;
 
 /// The conditions under which an offline instance runs. The state must not depend on them.
 #[derive(Clone, Copy, Debug)]
@@ -35,16 +35,16 @@ impl Conditions {
 }
 
 /// An instance of the service, and what a container would keep for it.
-pub(crate) struct Offline {
+pub(crate) struct OfflineInstance {
     instance: Instance,
     conditions: Conditions,
     gauges: Gauges,
     aeron: Option<Handle>,
 }
 
-impl Offline {
+impl OfflineInstance {
     /// Calls `call` with the `Cluster` that a service gets for this entry.
-    pub(crate) fn at<T>(
+    pub(crate) fn with_cluster<T>(
         &mut self,
         entry: &Entry,
         call: impl FnOnce(&mut Instance, &mut Cluster<'_>) -> T,
@@ -62,7 +62,7 @@ impl Offline {
         let (mut requests, mut failure) = (Requests::default(), None);
         requests.set_longest_message(entry.longest_message);
         let error = self.conditions.send_error;
-        let mut egress = Discarding { entry, error, claimed: Vec::new() };
+        let mut egress = DiscardingEgress { entry, error, claimed: Vec::new() };
         let cluster =
             Cluster::new(context, &mut requests, &mut egress, &mut self.gauges, &mut failure);
         call(&mut self.instance, &mut cluster.with_aeron(self.aeron.as_ref()))
@@ -78,7 +78,7 @@ impl Offline {
         if self.conditions.role != Role::Leader {
             return Ok(());
         }
-        self.at(entry, |instance, cluster| {
+        self.with_cluster(entry, |instance, cluster| {
             instance.call("on_role_change", cluster, |it, to| it.on_role_change(to, Role::Leader))
         })
     }
@@ -88,7 +88,7 @@ impl Offline {
 pub(crate) struct Comparer {
     setup: Arc<Setup>,
     /// An instance that never executes events. It only turns payloads into text for reports.
-    describer: Instance,
+    formatter: Instance,
     /// The Aeron client of one member. Offline instances get it, because a service may rely on
     /// `Cluster::aeron`.
     pub(crate) aeron: Option<Handle>,
@@ -98,16 +98,20 @@ pub(crate) struct Comparer {
 
 impl Comparer {
     pub(crate) fn new(setup: &Arc<Setup>) -> Self {
-        let (setup, describer) = (Arc::clone(setup), Instance::new(setup));
-        Self { setup, describer, aeron: None, has_unstable_snapshots: false }
+        let (setup, formatter) = (Arc::clone(setup), Instance::new(setup));
+        Self { setup, formatter, aeron: None, has_unstable_snapshots: false }
     }
 
-    pub(crate) fn describer(&self) -> &dyn ClusteredService {
-        self.describer.service()
+    pub(crate) fn formatter(&self) -> &dyn ClusteredService {
+        self.formatter.service()
     }
 
     /// Starts an instance with an empty log. `first` is the first entry that it will get.
-    pub(crate) fn start(&self, conditions: Conditions, first: &Entry) -> Result<Offline, Problem> {
+    pub(crate) fn start(
+        &self,
+        conditions: Conditions,
+        first: &Entry,
+    ) -> Result<OfflineInstance, Problem> {
         let context =
             Event { time: 0, position: Position(0), leadership_term_id: -1, ..first.context };
         let before = Entry { context, sessions: Vec::new(), channels: Vec::new(), ..first.clone() };
@@ -120,9 +124,10 @@ impl Comparer {
         conditions: Conditions,
         entry: &Entry,
         records: &Records,
-    ) -> Result<Offline, Problem> {
+    ) -> Result<OfflineInstance, Problem> {
         let (instance, aeron) = (Instance::new(&self.setup), self.aeron.clone());
-        let mut offline = Offline { instance, conditions, gauges: Gauges::default(), aeron };
+        let mut offline =
+            OfflineInstance { instance, conditions, gauges: Gauges::default(), aeron };
         offline.start(entry, records)?;
         Ok(offline)
     }
@@ -138,7 +143,7 @@ impl Comparer {
         if !has_same_outputs(one, two) {
             let pairs = one.outputs.iter().zip(&two.outputs);
             let common = pairs.take_while(|(one, two)| one == two).count();
-            return Some([one, two].map(|it| output_lines(&it.outputs, common, self.describer())));
+            return Some([one, two].map(|it| output_lines(&it.outputs, common, self.formatter())));
         }
         let (first, second) = (one.state.as_ref()?, two.state.as_ref()?);
         if first.equals(second) {
@@ -149,7 +154,7 @@ impl Comparer {
         {
             return None;
         }
-        let service = self.describer();
+        let service = self.formatter();
         Some([first.lines_not_in(second, service), second.lines_not_in(first, service)])
     }
 
@@ -158,14 +163,16 @@ impl Comparer {
     fn may_be_same_state(&mut self, entry: &Entry, pair: [&Records; 2], is_restored: bool) -> bool {
         // Even with a fixed hasher, the order of a map depends on the order of its insertions. So a
         // restored instance may write the same bytes in another order.
-        if self.has_unstable_snapshots || (is_restored && state::has_same_bytes(pair[0], pair[1])) {
+        if self.has_unstable_snapshots
+            || (is_restored && state::has_same_byte_counts(pair[0], pair[1]))
+        {
             return true;
         }
         let [Some(one), Some(two)] = pair.map(|records| self.rewrite(entry, records)) else {
             return false;
         };
         let is_unstable = |records, first: &Records| {
-            let mut rewritten = (0..REWRITES).filter_map(|_| self.rewrite(entry, records));
+            let mut rewritten = (0..REWRITE_COUNT).filter_map(|_| self.rewrite(entry, records));
             rewritten.any(|again| !state::has_same_records(first, &again))
         };
         self.has_unstable_snapshots = is_unstable(pair[0], &one) || is_unstable(pair[1], &two);
@@ -175,7 +182,7 @@ impl Comparer {
     /// Restores a snapshot, and lets the new instance write it again.
     fn rewrite(&self, entry: &Entry, records: &Records) -> Option<Records> {
         let mut offline = self.restore(Conditions::LEADER, entry, records).ok()?;
-        offline.at(entry, Instance::snapshot).ok()
+        offline.with_cluster(entry, Instance::snapshot).ok()
     }
 }
 
@@ -189,15 +196,15 @@ fn has_same_outputs(one: &Observation, two: &Observation) -> bool {
     let concerns_client = |it: &&Output| matches!(it, Output::Send(..) | Output::CloseSession(_));
     let [(to_clients_one, others_one), (to_clients_two, others_two)]: [(Vec<_>, Vec<_>); 2] =
         [one, two].map(|it| it.outputs.iter().partition(concerns_client));
-    let is_part = |part: &[&Output], whole: &[&Output]| {
+    let is_subsequence = |part: &[&Output], whole: &[&Output]| {
         let mut rest = whole.iter();
         part.iter().all(|output| rest.any(|other| other == output))
     };
     others_one == others_two
         && (to_clients_one == to_clients_two
             || one.send_error.or(two.send_error).is_some()
-            || (!one.is_leader && is_part(&to_clients_one, &to_clients_two))
-            || (!two.is_leader && is_part(&to_clients_two, &to_clients_one)))
+            || (!one.is_leader && is_subsequence(&to_clients_one, &to_clients_two))
+            || (!two.is_leader && is_subsequence(&to_clients_two, &to_clients_one)))
 }
 
 /// Lines for the first few outputs from the index `from` on.
@@ -215,13 +222,13 @@ pub(crate) fn output_lines(
 }
 
 /// An egress that has the sessions of an entry, and drops the messages to them.
-struct Discarding<'a> {
+struct DiscardingEgress<'a> {
     entry: &'a Entry,
     error: Option<SendError>,
     claimed: Vec<(ClusterSessionId, Vec<u8>)>,
 }
 
-impl Egress for Discarding<'_> {
+impl Egress for DiscardingEgress<'_> {
     fn send(&mut self, session: ClusterSessionId, _: &[&[u8]]) -> Result<(), SendError> {
         self.principal(session).ok_or(SendError::UnknownSession(session))?;
         self.error.map_or(Ok(()), Err)

@@ -71,7 +71,7 @@ impl fmt::Display for Fault {
             Self::LoseDisk => "a follower loses its disk",
             Self::IsolateLeader => "the leader is cut off",
             Self::IsolateFollower => "a follower is cut off",
-            Self::PauseMember => "a member stands still",
+            Self::PauseMember => "a member is paused",
             Self::SlowDisk => "a disk is slow",
             Self::BadNetwork => "the network loses datagrams",
             Self::LoseAnswers => "answers are lost",
@@ -99,7 +99,7 @@ pub(crate) enum Action {
 }
 
 /// The complete plan of a seed. `next_message` is the user's generator.
-pub(crate) fn draw(
+pub(crate) fn generate(
     setup: &Setup,
     seed: u64,
     mut next_message: impl FnMut(&mut Rng) -> Vec<u8>,
@@ -109,12 +109,12 @@ pub(crate) fn draw(
     let (mut rng, mut message_rng) = (Rng::new(seed, "plan"), Rng::new(seed, "messages"));
     let mut actions: Vec<_> = (0..setup.message_count)
         .map(|_| Action::Send {
-            client: draw_index(&mut rng, setup.clients),
+            client: random_index(&mut rng, setup.clients),
             payload: next_message(&mut message_rng),
         })
         .collect();
-    for fault in draw_faults(setup, &mut rng) {
-        actions.insert(draw_index(&mut rng, actions.len()), Action::Inject(fault));
+    for fault in generate_faults(setup, &mut rng) {
+        actions.insert(random_index(&mut rng, actions.len()), Action::Inject(fault));
     }
     let step = |(number, action)| {
         let longest_micros = if rng.chance(0.05) { 100_000 } else { 3_000 };
@@ -124,13 +124,13 @@ pub(crate) fn draw(
     (1..).zip(actions).map(step).collect()
 }
 
-fn draw_faults(setup: &Setup, rng: &mut Rng) -> Vec<Fault> {
+fn generate_faults(setup: &Setup, rng: &mut Rng) -> Vec<Fault> {
     let mut allowed = setup.faults.clone();
     // If snapshots are allowed, every run takes one, so that restarted members often load a
     // snapshot.
     let mut faults = Vec::from_iter(allowed.iter().copied().find(|it| *it == Fault::Snapshot));
     for _ in 0..setup.message_count.div_ceil(MESSAGES_PER_FAULT) {
-        let Some(&fault) = allowed.get(draw_index(rng, allowed.len())) else { break };
+        let Some(&fault) = allowed.get(random_index(rng, allowed.len())) else { break };
         faults.push(fault);
         if fault == Fault::LoseDisk {
             allowed.retain(|other| *other != fault);
@@ -140,6 +140,6 @@ fn draw_faults(setup: &Setup, rng: &mut Rng) -> Vec<Fault> {
 }
 
 /// A random index below `length`; 0 if `length` is 0.
-pub(crate) fn draw_index(rng: &mut Rng, length: usize) -> usize {
+pub(crate) fn random_index(rng: &mut Rng, length: usize) -> usize {
     usize::try_from(rng.below(length as u64)).unwrap_or(0)
 }

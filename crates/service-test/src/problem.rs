@@ -49,13 +49,20 @@ pub(crate) struct Problem {
     pub(crate) advice: String,
     /// Whether the problem shows only if the log is executed again in a later second of the wall
     /// clock.
-    pub(crate) needs_later_clock: bool,
+    pub(crate) needs_later_wall_clock: bool,
 }
 
 impl Problem {
     pub(crate) fn new(kind: FailureKind, headline: impl Into<String>) -> Self {
         let (headline, advice) = (headline.into(), String::new());
-        Self { kind, headline, event: None, evidence: Vec::new(), advice, needs_later_clock: false }
+        Self {
+            kind,
+            headline,
+            event: None,
+            evidence: Vec::new(),
+            advice,
+            needs_later_wall_clock: false,
+        }
     }
 
     pub(crate) fn setup(headline: impl Into<String>) -> Self {
@@ -63,7 +70,7 @@ impl Problem {
     }
 
     /// The service panicked or called `Cluster::fail` in `method`.
-    pub(crate) fn failed(method: &str, what: &str) -> Self {
+    pub(crate) fn failed(method: &str, cause: &str) -> Self {
         let advice = match method {
             "on_snapshot" => "on_snapshot must accept every record that take_snapshot writes.",
             "on_session_message" => {
@@ -73,11 +80,11 @@ impl Problem {
             _ => "",
         };
         Self::new(FailureKind::ServiceFailed, format!("the service fails in {method}"))
-            .with_lines("the service", vec![what.to_string()])
+            .with_lines("the service", vec![cause.to_string()])
             .with_advice(advice)
     }
 
-    pub(crate) fn at(self, entry: &Entry, service: &dyn ClusteredService) -> Self {
+    pub(crate) fn at_event(self, entry: &Entry, service: &dyn ClusteredService) -> Self {
         Self { event: Some((entry.context.position.0, entry.event.text(service))), ..self }
     }
 

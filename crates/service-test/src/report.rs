@@ -83,12 +83,12 @@ impl fmt::Display for Summary {
 pub struct Failure {
     problem: Box<Problem>,
     /// `None` if the test is invalid.
-    repetition: Option<Repetition>,
+    reproduction: Option<Reproduction>,
 }
 
 /// How to repeat a failure.
 #[derive(Clone)]
-struct Repetition {
+struct Reproduction {
     seed: u64,
     /// The value for [`STEPS_VARIABLE`].
     steps: String,
@@ -114,7 +114,7 @@ impl Failure {
             Action::Inject(fault) => format!("{:>4}  {fault}", step.number),
         };
         let (steps, plan) = (number_list(plan), plan.iter().map(line).collect());
-        Self { problem: Box::new(problem), repetition: Some(Repetition { seed, steps, plan }) }
+        Self { problem: Box::new(problem), reproduction: Some(Reproduction { seed, steps, plan }) }
     }
 
     /// Which check has failed.
@@ -127,13 +127,13 @@ impl Failure {
     /// of the minimised run. `None` if the test is invalid.
     #[must_use]
     pub fn seed_and_steps(&self) -> Option<(u64, &str)> {
-        self.repetition.as_ref().map(|it| (it.seed, it.steps.as_str()))
+        self.reproduction.as_ref().map(|it| (it.seed, it.steps.as_str()))
     }
 }
 
 impl From<Problem> for Failure {
     fn from(problem: Problem) -> Self {
-        Self { problem: Box::new(problem), repetition: None }
+        Self { problem: Box::new(problem), reproduction: None }
     }
 }
 
@@ -154,11 +154,11 @@ impl fmt::Display for Failure {
         if !advice.is_empty() {
             write!(f, "\n{}\n", wrap(advice))?;
         }
-        self.repetition.as_ref().map_or(Ok(()), |repetition| repetition.fmt(f))
+        self.reproduction.as_ref().map_or(Ok(()), |reproduction| reproduction.fmt(f))
     }
 }
 
-impl Repetition {
+impl Reproduction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, steps, plan } = self;
         if plan.is_empty() {

@@ -25,8 +25,8 @@ const RECOVERY_TIMEOUT: Nanos = Nanos::from_secs(30);
 /// Simulated time between two checks of the cluster while the run waits.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 
-/// Runs a plan. With `waits_for_clock`, also runs [`Experiment::Later`], which first waits for the
-/// next second of the wall clock.
+/// Runs a plan. With `waits_for_clock`, also runs [`Experiment::LaterWallClock`], which first waits
+/// for the next second of the wall clock.
 pub(crate) fn run(
     setup: &Arc<Setup>,
     seed: u64,
@@ -35,23 +35,24 @@ pub(crate) fn run(
 ) -> Result<Summary, Problem> {
     let nodes = Nodes::new(setup, seed)?;
     let mut run = Run { nodes, fault: FaultPhase::None, summary: Summary::default() };
-    let in_cluster = run.execute(plan, setup.idle_time);
+    let cluster_result = run.execute(plan, setup.idle_time);
     let mut summary = run.summary;
     let history = &mut *lock(&run.nodes.history);
-    // Runs the experiments before it reports a problem from `in_cluster`, because they can identify
-    // the cause of that problem.
+    // Runs the experiments before it reports a problem from `cluster_result`, because they can
+    // identify the cause of that problem.
     let baseline = Baseline::new(&history.log, &history.comparer)?;
-    let next_second = Nanos::from_secs(1).0 - os::clock::now().epoch.0 % Nanos::from_secs(1).0;
-    let later = os::clock::now().mono + Nanos(next_second) + Nanos::from_millis(1);
+    let until_next_second_ns =
+        Nanos::from_secs(1).0 - os::clock::now().epoch.0 % Nanos::from_secs(1).0;
+    let next_second = os::clock::now().mono + Nanos(until_next_second_ns) + Nanos::from_millis(1);
     baseline.run_all(&mut history.comparer, setup.is_exactly_once)?;
     if waits_for_clock
-        || in_cluster.as_ref().is_err_and(|it| it.kind == FailureKind::Nondeterministic)
+        || cluster_result.as_ref().is_err_and(|it| it.kind == FailureKind::Nondeterministic)
     {
-        os::thread::sleep((later - os::clock::now().mono).max(Nanos(0)));
-        baseline.run(Experiment::Later, &mut history.comparer)?;
+        os::thread::sleep((next_second - os::clock::now().mono).max(Nanos(0)));
+        baseline.run(Experiment::LaterWallClock, &mut history.comparer)?;
     }
-    summary.answers_compared = answers::check(setup, &baseline, history.comparer.describer())?;
-    in_cluster?;
+    summary.answers_compared = answers::check(setup, &baseline, history.comparer.formatter())?;
+    cluster_result?;
     let count = |is_counted: fn(&LogEvent) -> bool| {
         history.log.iter().filter(|entry| is_counted(&entry.event)).count() as u64
     };
@@ -60,7 +61,7 @@ pub(crate) fn run(
     summary.messages = count(|event| matches!(event, LogEvent::Message(Some(_), _)));
     summary.timers = count(|event| matches!(event, LogEvent::Timer(_)));
     summary.elections = count(|event| matches!(event, LogEvent::NewTerm(_)));
-    summary.starts_from_snapshots = history.restores;
+    summary.starts_from_snapshots = history.restore_count;
     summary.has_unstable_snapshots = history.comparer.has_unstable_snapshots;
     summary.simulated_time = run.nodes.world.elapsed();
     Ok(summary)
@@ -81,7 +82,7 @@ enum FaultPhase {
 
 impl Run {
     fn execute(&mut self, plan: &[PlanStep], idle_time: Nanos) -> Result<(), Problem> {
-        self.recover()?;
+        self.await_recovery()?;
         for step in plan {
             self.advance(step.delay)?;
             match &step.action {
@@ -89,7 +90,7 @@ impl Run {
                     lock(&self.nodes.mailboxes)[*client].unsent.push_back(payload.clone());
                 }
                 Action::Inject(fault) => {
-                    let leader = self.recover()?;
+                    let leader = self.await_recovery()?;
                     let mut rng = self.nodes.world.rng(&format!("step {}", step.number));
                     // Delays the fault, so that the next messages are in flight when it begins.
                     let delay = Nanos::from_micros(rng.below(10_000).cast_signed());
@@ -98,9 +99,9 @@ impl Run {
                 }
             }
         }
-        self.recover()?;
+        self.await_recovery()?;
         self.advance(idle_time)?;
-        self.recover().map(drop)
+        self.await_recovery().map(drop)
     }
 
     /// Runs the world for `span`, and begins and ends the fault when that is due.
@@ -132,13 +133,14 @@ impl Run {
     }
 
     fn check(&self) -> Result<(), Problem> {
-        let of_client = || lock(&self.nodes.mailboxes).iter().find_map(|it| it.problem.clone());
-        lock(&self.nodes.history).problem.clone().or_else(of_client).map_or(Ok(()), Err)
+        let client_problem =
+            || lock(&self.nodes.mailboxes).iter().find_map(|it| it.problem.clone());
+        lock(&self.nodes.history).problem.clone().or_else(client_problem).map_or(Ok(()), Err)
     }
 
     /// Waits until the fault is over, the clients have nothing more to do, and all members have
     /// caught up. Returns the leader.
-    fn recover(&mut self) -> Result<usize, Problem> {
+    fn await_recovery(&mut self) -> Result<usize, Problem> {
         while !matches!(self.fault, FaultPhase::None) {
             self.advance(POLL_INTERVAL)?;
         }
@@ -149,7 +151,7 @@ impl Run {
         while self.nodes.world.elapsed() < deadline {
             if self.are_clients_idle() {
                 let length = *target.get_or_insert_with(|| lock(&self.nodes.history).log.len());
-                if let Some(leader) = self.leader_of_whole_cluster(length) {
+                if let Some(leader) = self.settled_leader(length) {
                     return Ok(leader);
                 }
             }
@@ -171,25 +173,25 @@ impl Run {
 
     /// Returns the leader if no other member acts as leader, and every member has executed at least
     /// `length` entries.
-    fn leader_of_whole_cluster(&self, length: usize) -> Option<usize> {
+    fn settled_leader(&self, length: usize) -> Option<usize> {
         let history = lock(&self.nodes.history);
         let leader = history.leader?;
         let mut members = history.members.iter().enumerate();
-        let is_whole = members.all(|(member, progress)| {
+        let is_settled = members.all(|(member, progress)| {
             progress.is_some_and(|it| it.executed >= length && it.is_leader == (member == leader))
         });
-        is_whole.then_some(leader)
+        is_settled.then_some(leader)
     }
 
     fn timeout_problem(&self) -> Problem {
         let history = lock(&self.nodes.history);
         let seconds = RECOVERY_TIMEOUT.as_millis() / 1_000;
         let unanswered = lock(&self.nodes.mailboxes).iter().find_map(|it| it.unanswered.clone());
-        let is_whole =
+        let are_all_running =
             history.members.iter().all(Option::is_some) && self.nodes.last_halt.is_none();
-        if let Some(request) = unanswered.filter(|_| is_whole) {
-            let request = Payload::Request(&request).text(history.comparer.describer());
-            let advice = match history.too_long {
+        if let Some(request) = unanswered.filter(|_| are_all_running) {
+            let request = Payload::Request(&request).text(history.comparer.formatter());
+            let advice = match history.last_too_long_error {
                 Some(error) => format!("Sending failed: {error}. See Simulation::term_length."),
                 None => "With exactly_once, the service must pass each message to \
                          Deduplication::admit. It must send the bytes of Admission::Reply, and \
@@ -199,7 +201,7 @@ impl Run {
             return Problem::new(FailureKind::WrongAnswer, "a request is never answered")
                 .with_lines(
                     "a client",
-                    vec![format!("has waited {seconds} s to complete {request}")],
+                    vec![format!("has waited {seconds} s for the answer to {request}")],
                 )
                 .with_advice(advice);
         }
@@ -207,7 +209,7 @@ impl Run {
         let mut lines = vec![format!("has {} events, {:?}", history.log.len(), history.members)];
         lines.extend(self.nodes.last_halt.clone());
         Problem::new(FailureKind::Cluster, headline).with_lines("the cluster", lines).with_advice(
-            "If no option of the test explains this, it is a fault of Coracle. Please report it.",
+            "If no option of the test explains this, it is a bug in Coracle. Please report it.",
         )
     }
 }

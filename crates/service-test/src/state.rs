@@ -48,7 +48,7 @@ impl State {
             (Self::Value(value), Self::Value(other)) => value_lines(&**value, &**other),
             (Self::Snapshot(records), Self::Snapshot(other)) => {
                 let text = |record: &Vec<u8>| Payload::SnapshotRecord(record).text(service);
-                let records = without(records, other).into_iter().map(text);
+                let records = multiset_difference(records, other).into_iter().map(text);
                 records.map(|text| format!("has the snapshot record {text}")).collect()
             }
             _ => Vec::new(),
@@ -58,19 +58,19 @@ impl State {
             lines.push(format!("and {more} more"));
         }
         if lines.is_empty() {
-            lines.push("has nothing in its place".to_string());
+            lines.push("has no corresponding state".to_string());
         }
         lines
     }
 }
 
 pub(crate) fn has_same_records(one: &Records, other: &Records) -> bool {
-    one == other || (one.len() == other.len() && without(one, other).is_empty())
+    one == other || (one.len() == other.len() && multiset_difference(one, other).is_empty())
 }
 
 /// Whether each byte value occurs equally often in both snapshots. That is the case if a service
 /// writes the same entries of a map in another order, even within one record.
-pub(crate) fn has_same_bytes(one: &Records, other: &Records) -> bool {
+pub(crate) fn has_same_byte_counts(one: &Records, other: &Records) -> bool {
     let counts = |records: &Records| {
         let mut counts = [0_usize; 256];
         records.iter().flatten().for_each(|&byte| counts[usize::from(byte)] += 1);
@@ -86,18 +86,18 @@ fn value_lines(value: &dyn StateValue, other: &dyn StateValue) -> Vec<String> {
     }
     let texts = [format!("{value:#?}"), format!("{other:#?}")];
     let [lines, other_lines] = texts.each_ref().map(|it| it.lines().collect::<Vec<_>>());
-    let mut differing = without(&lines, &other_lines);
+    let mut differing = multiset_difference(&lines, &other_lines);
     if differing.is_empty() && lines.len() == other_lines.len() {
         // Only the order differs.
         let pairs = lines.iter().zip(&other_lines);
         differing = pairs.filter(|(one, other)| one != other).map(|(one, _)| one).collect();
     }
-    let text = |line: &&str| format!("has in its state {}", line.trim().trim_end_matches(','));
+    let text = |line: &&str| format!("has {} in its state", line.trim().trim_end_matches(','));
     differing.into_iter().map(text).collect()
 }
 
 /// Returns `items` sorted. Each item of `removed` removes one equal item from the result.
-fn without<'a, T: Ord>(items: &'a [T], removed: &[T]) -> Vec<&'a T> {
+fn multiset_difference<'a, T: Ord>(items: &'a [T], removed: &[T]) -> Vec<&'a T> {
     let (mut items, mut removed) = (Vec::from_iter(items), Vec::from_iter(removed));
     items.sort_unstable();
     removed.sort_unstable();
@@ -115,13 +115,13 @@ mod tests {
 
     #[test]
     fn each_removed_item_removes_one_occurrence() {
-        assert_eq!(without(&[3, 1, 2, 2, 5], &[2, 0, 3, 4]), [&1, &2, &5]);
+        assert_eq!(multiset_difference(&[3, 1, 2, 2, 5], &[2, 0, 3, 4]), [&1, &2, &5]);
     }
 
     #[test]
-    fn of_a_long_value_only_the_differing_lines_are_shown() {
+    fn only_the_differing_lines_of_a_long_value_are_shown() {
         let (one, mut other) = (vec![1_000_u32; 40], vec![1_000_u32; 40]);
         other[7] = 5;
-        assert_eq!(value_lines(&other, &one), ["has in its state 5"]);
+        assert_eq!(value_lines(&other, &one), ["has 5 in its state"]);
     }
 }

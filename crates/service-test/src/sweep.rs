@@ -21,7 +21,7 @@ pub(crate) const STEPS_VARIABLE: &str = "CORACLE_STEPS";
 const SEEDS_VARIABLE: &str = "CORACLE_SEEDS";
 
 /// Real time after which no further attempt to shorten a failing plan begins.
-const MINIMISING_TIME: Nanos = Nanos::from_secs(15);
+const MINIMISE_TIMEOUT: Nanos = Nanos::from_secs(15);
 /// Reports name each client by a letter.
 const CLIENTS_MAX: usize = 26;
 
@@ -71,7 +71,7 @@ impl Selection {
         let generator = setup.generator.as_ref().ok_or_else(|| {
             Problem::setup("the clients have nothing to send: call Simulation::messages")
         })?;
-        let mut plan = panics::catch(|| plan::draw(setup, seed, generator()))
+        let mut plan = panics::catch(|| plan::generate(setup, seed, generator()))
             .map_err(|panic| Problem::setup(format!("the generator of messages {panic}")))?;
         if let Some(steps) = &self.steps {
             plan.retain(|step| steps.iter().any(|range| range.contains(&step.number)));
@@ -99,16 +99,16 @@ pub(crate) fn run(setup: &Arc<Setup>, selection: &Selection) -> Result<Summary, 
         return Err(problem.into());
     }
     if selection.steps.is_none() {
-        if problem.kind == FailureKind::Nondeterministic && !problem.needs_later_clock {
+        if problem.kind == FailureKind::Nondeterministic && !problem.needs_later_wall_clock {
             // A service that reads the wall clock may have failed only because a new second began
             // during the run. A shorter plan would then fail only if its run waits for the next
             // second. So the plan is run again with such a wait. If the wait causes a failure, the
-            // problem has `needs_later_clock` set.
+            // problem has `needs_later_wall_clock` set.
             problem = run::run(setup, seed, &plan, true).err().unwrap_or(problem);
         }
-        let deadline = os::clock::now().mono + MINIMISING_TIME;
+        let deadline = os::clock::now().mono + MINIMISE_TIMEOUT;
         plan = minimise(plan, |plan| {
-            let attempt = || run::run(setup, seed, plan, problem.needs_later_clock).err();
+            let attempt = || run::run(setup, seed, plan, problem.needs_later_wall_clock).err();
             let found = (os::clock::now().mono < deadline).then(attempt)?;
             let same = found.filter(|found| found.kind == problem.kind);
             Some(same.map(|found| problem = found).is_some())

@@ -14,7 +14,7 @@ use runtime::background::{Background, Job, Outcome, Ticket, Workers};
 use runtime::files::{File, Files, write_all_at};
 use runtime::random::Rng;
 
-use crate::current::{Addressee, CurrentAgent};
+use crate::current::{CurrentAgent, OwningAgent};
 use crate::lock;
 use crate::network::NetworkCore;
 use crate::trace::Trace;
@@ -23,14 +23,14 @@ use crate::world::{HostId, ProcessId};
 /// The queue behind one [`Background`] handle.
 struct JobQueue {
     /// The agent that submits the jobs.
-    owner: Addressee,
+    owner: OwningAgent,
     /// When the last submitted job ends. Later jobs do not end before this time.
     last_due: Nanos,
     /// Outcomes of finished jobs that the agent has not polled yet.
     outcomes: Vec<(Ticket, Outcome)>,
     /// Number of `outcomes`. It is shared with [`SimBackground`], whose `poll` locks the
     /// `BackgroundCore` only if there are outcomes.
-    waiting: Arc<AtomicUsize>,
+    outcome_count: Arc<AtomicUsize>,
 }
 
 /// A submitted job, and the id of the queue that gets its outcome.
@@ -73,7 +73,7 @@ pub(crate) struct BackgroundCore {
     jobs: BTreeMap<Ticket, DueJob>,
     /// For each host with a slow or stalled disk: how much longer its jobs take, and a time before
     /// which none of them ends.
-    slow: BTreeMap<HostId, (Nanos, Nanos)>,
+    slow_hosts: BTreeMap<HostId, (Nanos, Nanos)>,
     trace: Trace,
 }
 
@@ -89,7 +89,7 @@ impl BackgroundCore {
             next_ticket: 1,
             due: BinaryHeap::new(),
             jobs: BTreeMap::new(),
-            slow: BTreeMap::new(),
+            slow_hosts: BTreeMap::new(),
             trace: Trace::default(),
         }
     }
@@ -104,18 +104,18 @@ impl BackgroundCore {
 
     /// From now on, each job that a host submits takes longer by `span`.
     pub(crate) fn set_slow(&mut self, host: HostId, span: Nanos) {
-        self.slow.insert(host, (span, Nanos(0)));
+        self.slow_hosts.insert(host, (span, Nanos(0)));
     }
 
     /// Delays all jobs that a host submits from now on, so that they end at `until` or later.
     pub(crate) fn stall(&mut self, host: HostId, until: Nanos) {
-        self.slow.insert(host, (Nanos(0), until));
+        self.slow_hosts.insert(host, (Nanos(0), until));
     }
 
     /// Ends the effect of `set_slow` and `stall` for a host. Jobs that were already submitted end
     /// no later than `longest` from now.
     pub(crate) fn repair(&mut self, host: HostId) {
-        self.slow.remove(&host);
+        self.slow_hosts.remove(&host);
         let latest = self.now + self.longest;
         for queue in self.queues.values_mut().filter(|queue| queue.owner.host == host) {
             queue.last_due = queue.last_due.min(latest);
@@ -152,10 +152,10 @@ impl BackgroundCore {
     }
 
     /// Stores the outcome of a job and returns the agent to wake; `None` if the queue was closed.
-    pub(crate) fn complete(&mut self, finished: FinishedJob) -> Option<Addressee> {
+    pub(crate) fn complete(&mut self, finished: FinishedJob) -> Option<OwningAgent> {
         let queue = self.queues.get_mut(&finished.queue)?;
         queue.outcomes.push((finished.ticket, finished.outcome));
-        queue.waiting.store(queue.outcomes.len(), Ordering::Relaxed);
+        queue.outcome_count.store(queue.outcomes.len(), Ordering::Relaxed);
         Some(queue.owner)
     }
 
@@ -171,7 +171,7 @@ impl BackgroundCore {
         let Some(queue) = self.queues.get_mut(&queue_id) else { return ticket };
         let spread = (self.longest - self.shortest).0.max(0).cast_unsigned();
         let delay = self.shortest + Nanos(self.rng.below(spread + 1).cast_signed());
-        let (extra, earliest) = self.slow.get(&context.host).copied().unwrap_or_default();
+        let (extra, earliest) = self.slow_hosts.get(&context.host).copied().unwrap_or_default();
         queue.last_due = queue.last_due.max(self.now + delay + extra).max(earliest);
         self.due.push(Reverse((queue.last_due, ticket)));
         self.jobs.insert(ticket, DueJob { queue: queue_id, ticket, job, context });
@@ -278,12 +278,12 @@ impl Workers for SimWorkers {
         core.next_queue += 1;
         let last_due = core.now;
         let JobContext { host, process, .. } = self.context;
-        let owner = Addressee { host, process, agent: self.current.get() };
-        let waiting = Arc::new(AtomicUsize::new(0));
-        let (outcomes, shared) = (Vec::new(), Arc::clone(&waiting));
-        core.queues.insert(id, JobQueue { owner, last_due, outcomes, waiting: shared });
+        let owner = OwningAgent { host, process, agent: self.current.get() };
+        let outcome_count = Arc::new(AtomicUsize::new(0));
+        let (outcomes, shared) = (Vec::new(), Arc::clone(&outcome_count));
+        core.queues.insert(id, JobQueue { owner, last_due, outcomes, outcome_count: shared });
         let (core, context) = (Arc::clone(&self.core), self.context.clone());
-        Box::new(SimBackground { core, context, id, waiting })
+        Box::new(SimBackground { core, context, id, outcome_count })
     }
 }
 
@@ -291,7 +291,7 @@ struct SimBackground {
     core: Arc<Mutex<BackgroundCore>>,
     context: JobContext,
     id: usize,
-    waiting: Arc<AtomicUsize>,
+    outcome_count: Arc<AtomicUsize>,
 }
 
 impl Background for SimBackground {
@@ -300,12 +300,12 @@ impl Background for SimBackground {
     }
 
     fn poll(&mut self, on: &mut dyn FnMut(Ticket, Outcome)) -> usize {
-        if self.waiting.load(Ordering::Relaxed) == 0 {
+        if self.outcome_count.load(Ordering::Relaxed) == 0 {
             return 0;
         }
         let outcomes = match lock(&self.core).queues.get_mut(&self.id) {
             Some(queue) if !queue.outcomes.is_empty() => {
-                queue.waiting.store(0, Ordering::Relaxed);
+                queue.outcome_count.store(0, Ordering::Relaxed);
                 std::mem::take(&mut queue.outcomes)
             }
             _ => return 0,

@@ -13,7 +13,7 @@ pub(crate) struct Clock {
     /// Nanoseconds since 1970.
     epoch: i64,
     /// How much faster than world time the clocks run, in parts per million.
-    drift: i64,
+    drift_ppm: i64,
 }
 
 const MILLION: i128 = 1_000_000;
@@ -21,13 +21,13 @@ const MILLION: i128 = 1_000_000;
 impl Clock {
     /// Clocks that show `mono` and `epoch` at world time 0.
     pub(crate) fn new(mono: Nanos, epoch: i64) -> Self {
-        Self { base: Nanos(0), mono, epoch, drift: 0 }
+        Self { base: Nanos(0), mono, epoch, drift_ppm: 0 }
     }
 
     /// The times that the clocks show at a world time.
     pub(crate) fn now(&self, world: Nanos) -> Now {
         let elapsed = i128::from((world - self.base).0.max(0));
-        let elapsed = elapsed + elapsed * i128::from(self.drift) / MILLION;
+        let elapsed = elapsed + elapsed * i128::from(self.drift_ppm) / MILLION;
         let elapsed = Nanos(i64::try_from(elapsed).unwrap_or(i64::MAX));
         Now { mono: self.mono + elapsed, epoch: EpochNanos(self.epoch.saturating_add(elapsed.0)) }
     }
@@ -36,10 +36,10 @@ impl Clock {
     /// before `base`, the result is not exact, but it lies before `base` too.
     pub(crate) fn world_time_at(&self, mono: Nanos) -> Nanos {
         let span = (mono - self.mono).0;
-        if span <= 0 || self.drift == 0 {
+        if span <= 0 || self.drift_ppm == 0 {
             return self.base + Nanos(span);
         }
-        let rate = MILLION + i128::from(self.drift);
+        let rate = MILLION + i128::from(self.drift_ppm);
         // Rounded up: one nanosecond earlier, the clock has not reached `mono` yet.
         let world = (i128::from(span) * MILLION + rate - 1) / rate;
         self.base + Nanos(i64::try_from(world).unwrap_or(i64::MAX))
@@ -50,11 +50,11 @@ impl Clock {
         self.epoch = self.epoch.saturating_add(span.0);
     }
 
-    /// From now on both clocks run faster than world time by `parts` per million, or slower if
-    /// `parts` is negative.
-    pub(crate) fn set_drift(&mut self, world: Nanos, parts: i32) {
+    /// From now on both clocks run faster than world time by `drift_ppm` parts per million, or
+    /// slower if `drift_ppm` is negative.
+    pub(crate) fn set_drift(&mut self, world: Nanos, drift_ppm: i32) {
         self.rebase(world);
-        self.drift = i64::from(parts);
+        self.drift_ppm = i64::from(drift_ppm);
     }
 
     /// Stops both clocks for `span`.

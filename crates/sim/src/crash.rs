@@ -93,7 +93,7 @@ pub struct Disk {
 /// indices of the events that changed it, oldest first. A power cut leaves a unit in its durable
 /// state, or in the state after any of these events.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Unit(Vec<usize>);
+struct AtomicUnit(Vec<usize>);
 
 /// One possible result of a power cut. It has one number for each change of a path, and for each
 /// file length and sector that changed since the last sync. The number 0 selects the durable state,
@@ -110,54 +110,58 @@ impl Disk {
 
     /// Applies the next event.
     pub fn apply(&mut self, event: &Event) {
-        let number = self.applied;
+        let event_index = self.applied;
         self.applied += 1;
         match event {
             Event::Created { path, file } => {
                 self.files.insert(*file, Content::default());
-                self.add_path(number, path, Target::File(*file));
+                self.add_path(event_index, path, Target::File(*file));
             }
-            Event::CreatedDirectory { path } => self.add_path(number, path, Target::Directory),
+            Event::CreatedDirectory { path } => self.add_path(event_index, path, Target::Directory),
             Event::Wrote { file, offset, bytes } => {
                 if let Some(content) = self.files.get_mut(file) {
-                    content.write(number, usize::try_from(*offset).unwrap_or(usize::MAX), bytes);
+                    content.write(
+                        event_index,
+                        usize::try_from(*offset).unwrap_or(usize::MAX),
+                        bytes,
+                    );
                 }
             }
             Event::Resized { file, length } => {
                 if let Some(content) = self.files.get_mut(file) {
-                    content.resize(number, usize::try_from(*length).unwrap_or(usize::MAX));
+                    content.resize(event_index, usize::try_from(*length).unwrap_or(usize::MAX));
                 }
             }
             Event::Synced { file } => {
                 if let Some(content) = self.files.get_mut(file) {
-                    content.sync(number);
+                    content.sync(event_index);
                 }
             }
             Event::Renamed { from, to } => {
                 if let Some(target) = self.current.remove(from) {
                     self.current.insert(to.clone(), target.clone());
                     let change = Change::Rename(from.clone(), to.clone(), target);
-                    self.changes.push((number, change));
+                    self.changes.push((event_index, change));
                 }
             }
             Event::Removed { path } => {
                 self.current.retain(|other, _| !other.starts_with(path));
-                self.changes.push((number, Change::Remove(path.clone())));
+                self.changes.push((event_index, Change::Remove(path.clone())));
             }
             Event::SyncedDirectory { path } => self.sync_directory(path),
             Event::Marked { .. } => {}
         }
     }
 
-    fn add_path(&mut self, number: usize, path: &Path, target: Target) {
+    fn add_path(&mut self, event_index: usize, path: &Path, target: Target) {
         self.current.insert(path.to_path_buf(), target.clone());
-        self.changes.push((number, Change::Create(path.to_path_buf(), target)));
+        self.changes.push((event_index, Change::Create(path.to_path_buf(), target)));
     }
 
     fn sync_directory(&mut self, directory: &Path) {
         let is_inside = |path: &Path| path.parent() == Some(directory);
         let mut remaining = Vec::new();
-        for (number, change) in std::mem::take(&mut self.changes) {
+        for (event_index, change) in std::mem::take(&mut self.changes) {
             let is_durable = match &change {
                 Change::Create(path, _) | Change::Remove(path) => is_inside(path),
                 // Production code renames files only within a directory.
@@ -166,18 +170,18 @@ impl Disk {
             if is_durable {
                 change.apply(&mut self.durable);
             } else {
-                remaining.push((number, change));
+                remaining.push((event_index, change));
             }
         }
         self.changes = remaining;
     }
 
     /// Everything that has changed since the last sync, in the order that a [`Cut`] uses.
-    fn units(&self) -> Vec<Unit> {
-        let mut units: Vec<Unit> = Vec::new();
-        units.extend(self.changes.iter().map(|(number, _)| Unit(vec![*number])));
+    fn units(&self) -> Vec<AtomicUnit> {
+        let mut units: Vec<AtomicUnit> = Vec::new();
+        units.extend(self.changes.iter().map(|(event_index, _)| AtomicUnit(vec![*event_index])));
         for content in self.files.values() {
-            units.extend(content.units().map(Unit));
+            units.extend(content.units().map(AtomicUnit));
         }
         units
     }
@@ -201,7 +205,7 @@ impl Disk {
             total.checked_mul(unit.0.len() + 1).filter(|total| *total <= ENUMERATED_MAX)
         });
         let Some(total) = total else {
-            return (0..count).map(|index| draw(&units, index, rng)).collect();
+            return (0..count).map(|index| sample_cut(&units, index, rng)).collect();
         };
         // Each index below `total` stands for another combination: its remainder selects the state
         // of the first unit, and the quotient selects those of the other units.
@@ -224,7 +228,7 @@ impl Disk {
     pub fn key(&self, cut: &Cut) -> u64 {
         let mut hasher = DefaultHasher::new();
         let mut choice = cut.0.iter().copied();
-        for (path, target) in self.names(&mut choice) {
+        for (path, target) in self.paths(&mut choice) {
             path.hash(&mut hasher);
             if let Target::File(file) = target {
                 file.hash(&mut hasher);
@@ -246,27 +250,27 @@ impl Disk {
 
     /// The paths that a power cut leaves. `choice` has the numbers of a [`Cut`]. This function
     /// takes the first ones, which belong to the changes of paths.
-    fn names(&self, choice: &mut impl Iterator<Item = usize>) -> BTreeMap<PathBuf, Target> {
-        let mut names = self.durable.clone();
+    fn paths(&self, choice: &mut impl Iterator<Item = usize>) -> BTreeMap<PathBuf, Target> {
+        let mut paths = self.durable.clone();
         for (_, change) in &self.changes {
             if choice.next() == Some(1) {
-                change.apply(&mut names);
+                change.apply(&mut paths);
             }
         }
-        names
+        paths
     }
 
     /// The directories and files that a power cut leaves.
     #[must_use]
     pub fn image(&self, cut: &Cut) -> Image {
         let mut choice = cut.0.iter().copied();
-        let names = self.names(&mut choice);
+        let paths = self.paths(&mut choice);
         let mut contents: BTreeMap<FileId, Arc<Vec<u8>>> = BTreeMap::new();
         for (file, content) in &self.files {
             contents.insert(*file, content.after_power_cut(&mut choice));
         }
         let mut image = Image::default();
-        for (path, target) in names {
+        for (path, target) in paths {
             // Without its directory a path is lost. The root directory is never lost.
             let parent = path.parent().filter(|parent| parent.parent().is_some());
             if parent.is_some_and(|parent| !image.directories.contains(parent)) {
@@ -292,8 +296,8 @@ impl Disk {
 /// - the changes of all units except one,
 /// - the changes of only one unit,
 /// - any mixture.
-fn draw(units: &[Unit], index: usize, rng: &mut Rng) -> Cut {
-    let newest = |unit: &Unit| unit.0.len();
+fn sample_cut(units: &[AtomicUnit], index: usize, rng: &mut Rng) -> Cut {
+    let newest = |unit: &AtomicUnit| unit.0.len();
     let pick = |rng: &mut Rng| rng.below(units.len().max(1) as u64) as usize;
     match index {
         0 => return Cut(vec![0; units.len()]),
@@ -305,7 +309,7 @@ fn draw(units: &[Unit], index: usize, rng: &mut Rng) -> Cut {
         unit[rng.below(unit.len() as u64) as usize]
     };
     let events_before =
-        |unit: &Unit, end: usize| unit.0.iter().filter(|event| **event < end).count();
+        |unit: &AtomicUnit, end: usize| unit.0.iter().filter(|event| **event < end).count();
     Cut(match index % 5 {
         0 => {
             let event = pick_event(rng);
@@ -313,7 +317,7 @@ fn draw(units: &[Unit], index: usize, rng: &mut Rng) -> Cut {
         }
         1 => {
             let event = pick_event(rng);
-            let torn = |unit: &Unit| {
+            let torn = |unit: &AtomicUnit| {
                 let before = events_before(unit, event);
                 before + usize::from(unit.0.contains(&event) && rng.chance(0.5))
             };
@@ -330,8 +334,8 @@ fn draw(units: &[Unit], index: usize, rng: &mut Rng) -> Cut {
             units.iter().enumerate().map(choose).collect()
         }
         _ => {
-            let share = [0.1, 0.5, 0.9][rng.below(3) as usize];
-            let any = |unit: &Unit| match rng.chance(share) {
+            let keep_probability = [0.1, 0.5, 0.9][rng.below(3) as usize];
+            let any = |unit: &AtomicUnit| match rng.chance(keep_probability) {
                 true => 1 + rng.below(unit.0.len() as u64) as usize,
                 false => 0,
             };
@@ -341,33 +345,33 @@ fn draw(units: &[Unit], index: usize, rng: &mut Rng) -> Cut {
 }
 
 impl Change {
-    fn apply(&self, names: &mut BTreeMap<PathBuf, Target>) {
+    fn apply(&self, paths: &mut BTreeMap<PathBuf, Target>) {
         match self {
-            Self::Create(path, target) => drop(names.insert(path.clone(), target.clone())),
+            Self::Create(path, target) => drop(paths.insert(path.clone(), target.clone())),
             Self::Rename(from, to, target) => {
-                names.remove(from);
-                names.insert(to.clone(), target.clone());
+                paths.remove(from);
+                paths.insert(to.clone(), target.clone());
             }
-            Self::Remove(path) => names.retain(|other, _| !other.starts_with(path)),
+            Self::Remove(path) => paths.retain(|other, _| !other.starts_with(path)),
         }
     }
 }
 
 impl Content {
-    fn write(&mut self, number: usize, offset: usize, bytes: &[u8]) {
+    fn write(&mut self, event_index: usize, offset: usize, bytes: &[u8]) {
         let end = offset.saturating_add(bytes.len());
         if end > self.current.len() {
             self.current.resize(end, 0);
-            self.lengths.push((number, end));
+            self.lengths.push((event_index, end));
         }
         let before = self.current[offset..end].to_vec();
         self.current[offset..end].copy_from_slice(bytes);
         if before != bytes {
-            self.record_sectors(number, offset, end);
+            self.record_sectors(event_index, offset, end);
         }
     }
 
-    fn resize(&mut self, number: usize, length: usize) {
+    fn resize(&mut self, event_index: usize, length: usize) {
         let old = self.current.len();
         if length == old {
             return;
@@ -376,14 +380,14 @@ impl Content {
         // again before the zeros are on the disk, a power cut may bring the removed bytes back.
         if length < old {
             self.current[length..].fill(0);
-            self.record_sectors(number, length, old);
+            self.record_sectors(event_index, length, old);
         }
         self.current.resize(length, 0);
-        self.lengths.push((number, length));
+        self.lengths.push((event_index, length));
     }
 
     /// Records the sectors of a range that differ from their last recorded content.
-    fn record_sectors(&mut self, number: usize, begin: usize, end: usize) {
+    fn record_sectors(&mut self, event_index: usize, begin: usize, end: usize) {
         for sector in begin / SECTOR..end.div_ceil(SECTOR) {
             let range = sector * SECTOR..((sector + 1) * SECTOR).min(self.current.len());
             let new = &self.current[range.clone()];
@@ -393,15 +397,15 @@ impl Content {
                 None => equals_padded(self.durable.get(range.start..).unwrap_or(&[]), new),
             };
             if !is_same {
-                self.sectors.entry(sector).or_default().push((number, new.into()));
+                self.sectors.entry(sector).or_default().push((event_index, new.into()));
             }
         }
     }
 
-    fn sync(&mut self, number: usize) {
+    fn sync(&mut self, event_index: usize) {
         if !self.sectors.is_empty() || !self.lengths.is_empty() {
             self.durable = Arc::new(self.current.clone());
-            self.synced = number;
+            self.synced = event_index;
             self.sectors.clear();
             self.lengths.clear();
         }
@@ -410,9 +414,10 @@ impl Content {
     /// The events that changed the length since the last sync, then those of each changed sector.
     fn units(&self) -> impl Iterator<Item = Vec<usize>> {
         let lengths = (!self.lengths.is_empty()).then_some(&self.lengths);
-        let lengths = lengths.into_iter().map(|it| it.iter().map(|(number, _)| *number).collect());
+        let lengths =
+            lengths.into_iter().map(|it| it.iter().map(|(event_index, _)| *event_index).collect());
         let sectors = self.sectors.values();
-        lengths.chain(sectors.map(|it| it.iter().map(|(number, _)| *number).collect()))
+        lengths.chain(sectors.map(|it| it.iter().map(|(event_index, _)| *event_index).collect()))
     }
 
     /// The content that a power cut leaves. `choice` has the numbers of a [`Cut`]; this function

@@ -19,7 +19,7 @@ const NO_AGENT: usize = usize::MAX;
 /// The owner of a socket or job queue: the agent to wake when a datagram or the outcome of a job
 /// arrives. If `agent` is `None`, all agents of the host are woken.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Addressee {
+pub(crate) struct OwningAgent {
     pub(crate) host: HostId,
     pub(crate) process: ProcessId,
     pub(crate) agent: Option<usize>,

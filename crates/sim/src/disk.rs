@@ -48,10 +48,10 @@ impl Node {
 }
 
 /// What each path refers to.
-type Names = BTreeMap<PathBuf, Node>;
+type PathTable = BTreeMap<PathBuf, Node>;
 
 /// The directory whose files represent shared memory.
-const MEMORY: &str = "/dev/shm";
+const SHARED_MEMORY_DIRECTORY: &str = "/dev/shm";
 
 /// The files of one host.
 #[derive(Default)]
@@ -60,16 +60,16 @@ pub(crate) struct Store {
     /// Space and faults of the files below `/dev/shm`.
     memory: Arc<DiskFaults>,
     /// The paths as processes see them.
-    names: Mutex<Names>,
+    paths: Mutex<PathTable>,
     /// The durable paths: what each directory contained at its last sync.
-    durable: Mutex<Names>,
+    durable: Mutex<PathTable>,
     /// Records the changes of files, once a test has called [`World::watch`](crate::World::watch).
     journal: Mutex<Option<Journal>>,
     /// The locked inodes, each with the process that holds the lock.
     locks: Mutex<Vec<(ProcessId, Arc<Inode>)>>,
     /// Number of boots after the first. A power cut begins a new boot, and so does an image that
     /// replaces all files.
-    boots: AtomicU64,
+    reboot_count: AtomicU64,
 }
 
 impl Store {
@@ -82,7 +82,7 @@ impl Store {
     }
 
     fn faults_of(&self, path: &Path) -> &Arc<DiskFaults> {
-        if path.starts_with(MEMORY) { &self.memory } else { &self.faults }
+        if path.starts_with(SHARED_MEMORY_DIRECTORY) { &self.memory } else { &self.faults }
     }
 
     /// Releases the locks of a process that has ended.
@@ -103,8 +103,8 @@ impl Store {
 
     /// Replaces all files by those of an image, and makes them durable.
     pub(crate) fn load(&self, image: &Image) {
-        self.boots.fetch_add(1, Ordering::Relaxed);
-        let mut loaded = Names::new();
+        self.reboot_count.fetch_add(1, Ordering::Relaxed);
+        let mut loaded = PathTable::new();
         for path in &image.directories {
             loaded.insert(path.clone(), Node::Directory);
         }
@@ -114,13 +114,13 @@ impl Store {
             loaded.insert(path.clone(), Node::File(Arc::new(inode)));
         }
         *lock(&self.durable) = loaded.clone();
-        *lock(&self.names) = loaded;
+        *lock(&self.paths) = loaded;
     }
 
     /// All files with their current content, whether it was synced or not.
     pub(crate) fn image(&self) -> Image {
         let mut image = Image::default();
-        for (path, node) in lock(&self.names).iter() {
+        for (path, node) in lock(&self.paths).iter() {
             match node {
                 Node::Directory => drop(image.directories.insert(path.clone())),
                 Node::File(inode) => {
@@ -133,24 +133,24 @@ impl Store {
     }
 
     /// Keeps everything on the disk that was synced, and a random part of the other changes.
-    /// Removes all files in shared memory. No process may be running on the host. `appends` decides
-    /// about bytes that were appended to the last durable block of a file, and `rng` about
+    /// Removes all files in shared memory. No process may be running on the host. `append_rng`
+    /// decides about bytes that were appended to the last durable block of a file, and `rng` about
     /// everything else: see [`Inode::power_cut`].
-    pub(crate) fn power_cut(&self, rng: &mut Rng, appends: &mut Rng) {
-        self.boots.fetch_add(1, Ordering::Relaxed);
-        let mut names = lock(&self.names);
+    pub(crate) fn power_cut(&self, rng: &mut Rng, append_rng: &mut Rng) {
+        self.reboot_count.fetch_add(1, Ordering::Relaxed);
+        let mut paths = lock(&self.paths);
         let mut durable = lock(&self.durable);
         let mut remaining = durable.clone();
         // Decides first which new paths are kept. The old path of a renamed file may be removed
         // only if its new path is kept, so that the file stays at one of the two.
-        for (path, node) in names.iter() {
+        for (path, node) in paths.iter() {
             let is_new = !durable.get(path).is_some_and(|old| old.is_same(node));
-            if is_new && expect_parent(&remaining, path).is_ok() && rng.chance(0.5) {
+            if is_new && check_parent(&remaining, path).is_ok() && rng.chance(0.5) {
                 remaining.insert(path.clone(), node.clone());
             }
         }
-        for (path, node) in durable.iter().filter(|(path, _)| !names.contains_key(*path)) {
-            let renamed = names.iter().find(|(_, new)| new.is_file() && new.is_same(node));
+        for (path, node) in durable.iter().filter(|(path, _)| !paths.contains_key(*path)) {
+            let renamed = paths.iter().find(|(_, new)| new.is_file() && new.is_same(node));
             let can_be_removed =
                 renamed.is_none_or(|(new, _)| remaining.get(new).is_some_and(|n| n.is_same(node)));
             if can_be_removed && rng.chance(0.5) {
@@ -159,57 +159,57 @@ impl Store {
         }
         for node in remaining.values() {
             if let Node::File(inode) = node {
-                inode.power_cut(rng, appends);
+                inode.power_cut(rng, append_rng);
             }
         }
-        remaining.retain(|path, _| !path.starts_with(MEMORY));
+        remaining.retain(|path, _| !path.starts_with(SHARED_MEMORY_DIRECTORY));
         *durable = remaining.clone();
-        *names = remaining;
+        *paths = remaining;
     }
 
     /// Makes everything durable, also if the disk has ignored the syncs.
     pub(crate) fn make_all_durable(&self) {
-        let names = lock(&self.names);
-        for node in names.values() {
+        let paths = lock(&self.paths);
+        for node in paths.values() {
             if let Node::File(inode) = node {
                 inode.make_all_durable();
             }
         }
-        *lock(&self.durable) = names.clone();
+        *lock(&self.durable) = paths.clone();
     }
 
     /// Replaces the files below `root` by those that the image has there, and makes them durable.
     pub(crate) fn restore(&self, root: &Path, image: &Image) {
-        let is_elsewhere = |path: &PathBuf| !path.starts_with(root);
-        let mut names = lock(&self.names);
+        let is_outside_root = |path: &PathBuf| !path.starts_with(root);
+        let mut paths = lock(&self.paths);
         let mut durable = lock(&self.durable);
-        names.retain(|path, _| is_elsewhere(path));
-        durable.retain(|path, _| is_elsewhere(path));
-        for path in image.directories.iter().filter(|path| !is_elsewhere(path)) {
-            names.insert(path.clone(), Node::Directory);
+        paths.retain(|path, _| is_outside_root(path));
+        durable.retain(|path, _| is_outside_root(path));
+        for path in image.directories.iter().filter(|path| !is_outside_root(path)) {
+            paths.insert(path.clone(), Node::Directory);
             durable.insert(path.clone(), Node::Directory);
         }
-        for (path, bytes) in image.files.iter().filter(|(path, _)| !is_elsewhere(path)) {
+        for (path, bytes) in image.files.iter().filter(|(path, _)| !is_outside_root(path)) {
             let modified = image.modified.get(path).copied().unwrap_or_default();
             let inode = Inode::with_content(Arc::clone(self.faults_of(path)), bytes, modified);
             let inode = Arc::new(inode);
-            names.insert(path.clone(), Node::File(Arc::clone(&inode)));
+            paths.insert(path.clone(), Node::File(Arc::clone(&inode)));
             durable.insert(path.clone(), Node::File(inode));
         }
     }
 
-    /// Flips one bit in one of the files that `suits` selects. Never changes a zero byte, because
-    /// most zero bytes are unused space. Returns the path of the file and the offset of the byte,
-    /// or `None` if these files contain only zeros.
+    /// Flips one bit in one of the files that `is_candidate` selects. Never changes a zero byte,
+    /// because most zero bytes are unused space. Returns the path of the file and the offset of the
+    /// byte, or `None` if these files contain only zeros.
     pub(crate) fn corrupt_file(
         &self,
         rng: &mut Rng,
-        suits: impl Fn(&Path) -> bool,
+        is_candidate: impl Fn(&Path) -> bool,
     ) -> Option<(PathBuf, u64)> {
-        let names = lock(&self.names);
-        let mut candidates: Vec<_> = names
+        let paths = lock(&self.paths);
+        let mut candidates: Vec<_> = paths
             .iter()
-            .filter(|(path, _)| suits(path))
+            .filter(|(path, _)| is_candidate(path))
             .filter_map(|(path, node)| match node {
                 Node::File(inode) => Some((path, inode)),
                 Node::Directory => None,
@@ -225,8 +225,8 @@ impl Store {
     /// [`LENGTH_MAX`](crate::disk_faults::LENGTH_MAX).
     pub(crate) fn overgrown(&self) -> Option<(PathBuf, u64)> {
         let refused = Some(self.faults.overgrown()).filter(|&length| length > 0)?;
-        let names = lock(&self.names);
-        let files = names.iter().filter_map(|(path, node)| match node {
+        let paths = lock(&self.paths);
+        let files = paths.iter().filter_map(|(path, node)| match node {
             Node::File(inode) => Some((inode.length(), path)),
             Node::Directory => None,
         });
@@ -234,13 +234,13 @@ impl Store {
     }
 
     fn sync_directory(&self, directory: &Path) {
-        let names = lock(&self.names);
+        let paths = lock(&self.paths);
         let mut durable = lock(&self.durable);
         let is_inside = |path: &Path| path.parent() == Some(directory);
-        let is_removed = |path: &Path| is_inside(path) && !names.contains_key(path);
+        let is_removed = |path: &Path| is_inside(path) && !paths.contains_key(path);
         // The content of a removed directory is lost with it.
         durable.retain(|path, _| !path.ancestors().any(is_removed));
-        let below = names.range(directory.to_owned()..);
+        let below = paths.range(directory.to_owned()..);
         let below = below.take_while(|(path, _)| path.starts_with(directory));
         for (path, node) in below.filter(|(path, _)| is_inside(path)) {
             durable.insert(path.clone(), node.clone());
@@ -248,13 +248,15 @@ impl Store {
         // The journal also gets syncs of directories above its root, because one of these
         // directories contains the entry of the root.
         let path = directory.to_owned();
-        if let Some(journal) = lock(&self.journal).as_ref().filter(|it| it.concerns(directory)) {
+        if let Some(journal) =
+            lock(&self.journal).as_ref().filter(|it| it.is_affected_by_sync_of(directory))
+        {
             journal.push(Event::SyncedDirectory { path });
         }
     }
 
     fn file(&self, path: &Path) -> io::Result<Arc<Inode>> {
-        match lock(&self.names).get(path) {
+        match lock(&self.paths).get(path) {
             Some(Node::File(inode)) => Ok(Arc::clone(inode)),
             Some(Node::Directory) => Err(io::ErrorKind::IsADirectory.into()),
             None => Err(io::ErrorKind::NotFound.into()),
@@ -262,13 +264,13 @@ impl Store {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<Inode>> {
-        let mut names = lock(&self.names);
-        if names.contains_key(path) {
+        let mut paths = lock(&self.paths);
+        if paths.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        expect_parent(&names, path)?;
+        check_parent(&paths, path)?;
         let inode = Arc::new(Inode::new(Arc::clone(self.faults_of(path))));
-        names.insert(path.to_owned(), Node::File(Arc::clone(&inode)));
+        paths.insert(path.to_owned(), Node::File(Arc::clone(&inode)));
         if let Some(journal) = lock(&self.journal).as_ref().filter(|it| it.covers(path)) {
             let file = journal.register(path, &inode);
             inode.watch(journal.clone(), file);
@@ -279,11 +281,11 @@ impl Store {
 
 /// Returns an error if the parent of `path` is not an existing directory. The root directory always
 /// exists.
-fn expect_parent(names: &Names, path: &Path) -> io::Result<()> {
+fn check_parent(paths: &PathTable, path: &Path) -> io::Result<()> {
     match path.parent() {
         None => Err(io::ErrorKind::InvalidInput.into()),
         Some(parent) if parent.parent().is_none() => Ok(()),
-        Some(parent) => match names.get(parent) {
+        Some(parent) => match paths.get(parent) {
             Some(Node::Directory) => Ok(()),
             Some(Node::File(_)) => Err(io::ErrorKind::NotADirectory.into()),
             None => Err(io::ErrorKind::NotFound.into()),
@@ -312,8 +314,8 @@ impl SimFiles {
 
     /// Returns an error once the process has ended. Its destructors can then no longer change
     /// files.
-    fn expect_alive(&self) -> io::Result<()> {
-        expect_alive(&self.alive)
+    fn check_alive(&self) -> io::Result<()> {
+        check_alive(&self.alive)
     }
 
     fn opened(&self, inode: Arc<Inode>) -> Arc<dyn File> {
@@ -322,7 +324,7 @@ impl SimFiles {
     }
 }
 
-fn expect_alive(alive: &AtomicBool) -> io::Result<()> {
+fn check_alive(alive: &AtomicBool) -> io::Result<()> {
     if alive.load(Ordering::Relaxed) {
         Ok(())
     } else {
@@ -332,29 +334,29 @@ fn expect_alive(alive: &AtomicBool) -> io::Result<()> {
 
 impl Files for SimFiles {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        self.expect_alive()?;
+        self.check_alive()?;
         Ok(self.opened(self.store.file(path)?))
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        self.expect_alive()?;
+        self.check_alive()?;
         Ok(self.opened(self.store.create(path)?))
     }
 
     fn map(&self, path: &Path) -> io::Result<Mapping> {
-        self.expect_alive()?;
+        self.check_alive()?;
         let inode = self.store.file(path)?;
         let region = inode.map()?;
         Ok(Mapping::new(region, Arc::new(SimBacking(inode))))
     }
 
     fn create_mapped(&self, path: &Path, length: u64, _allocate: bool) -> io::Result<Mapping> {
-        self.expect_alive()?;
+        self.check_alive()?;
         let inode = self.store.create(path)?;
         match inode.create_mapped(length) {
             Ok(region) => Ok(Mapping::new(region, Arc::new(SimBacking(inode)))),
             Err(error) => {
-                lock(&self.store.names).remove(path);
+                lock(&self.store.paths).remove(path);
                 self.store.log_event(path, || Event::Removed { path: path.to_owned() });
                 Err(error)
             }
@@ -362,32 +364,32 @@ impl Files for SimFiles {
     }
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
-        self.expect_alive()?;
+        self.check_alive()?;
         let mut missing = Vec::new();
-        let mut names = lock(&self.store.names);
+        let mut paths = lock(&self.store.paths);
         for ancestor in path.ancestors().filter(|ancestor| ancestor.parent().is_some()) {
-            match names.get(ancestor) {
+            match paths.get(ancestor) {
                 Some(Node::Directory) => {}
                 Some(Node::File(_)) => return Err(io::ErrorKind::NotADirectory.into()),
                 None => missing.push(ancestor),
             }
         }
         for path in missing.into_iter().rev() {
-            names.insert(path.to_owned(), Node::Directory);
+            paths.insert(path.to_owned(), Node::Directory);
             self.store.log_event(path, || Event::CreatedDirectory { path: path.to_owned() });
         }
         Ok(())
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
-        let names = lock(&self.store.names);
-        match names.get(directory) {
+        let paths = lock(&self.store.paths);
+        match paths.get(directory) {
             Some(Node::Directory) => {}
             Some(Node::File(_)) => return Err(io::ErrorKind::NotADirectory.into()),
             None if directory.parent().is_none() => {}
             None => return Err(io::ErrorKind::NotFound.into()),
         }
-        let below = names.range(directory.to_owned()..);
+        let below = paths.range(directory.to_owned()..);
         Ok(below
             .take_while(|(path, _)| path.starts_with(directory))
             .filter(|(path, _)| path.parent() == Some(directory))
@@ -396,24 +398,24 @@ impl Files for SimFiles {
     }
 
     fn entry(&self, path: &Path) -> io::Result<Option<Entry>> {
-        let names = lock(&self.store.names);
-        Ok(names.get(path).and_then(|node| entry_of(path, node)))
+        let paths = lock(&self.store.paths);
+        Ok(paths.get(path).and_then(|node| entry_of(path, node)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.expect_alive()?;
-        let mut names = lock(&self.store.names);
-        match names.get(from) {
+        self.check_alive()?;
+        let mut paths = lock(&self.store.paths);
+        match paths.get(from) {
             Some(Node::File(_)) => {}
             Some(Node::Directory) => return Err(io::ErrorKind::IsADirectory.into()),
             None => return Err(io::ErrorKind::NotFound.into()),
         }
-        expect_parent(&names, to)?;
-        if matches!(names.get(to), Some(Node::Directory)) {
+        check_parent(&paths, to)?;
+        if matches!(paths.get(to), Some(Node::Directory)) {
             return Err(io::ErrorKind::IsADirectory.into());
         }
-        if let Some(node) = names.remove(from) {
-            names.insert(to.to_owned(), node);
+        if let Some(node) = paths.remove(from) {
+            paths.insert(to.to_owned(), node);
             let (from, to) = (from.to_owned(), to.to_owned());
             self.store.log_event(&from.clone(), || Event::Renamed { from, to });
         }
@@ -421,12 +423,12 @@ impl Files for SimFiles {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.expect_alive()?;
-        let mut names = lock(&self.store.names);
-        match names.get(path) {
+        self.check_alive()?;
+        let mut paths = lock(&self.store.paths);
+        match paths.get(path) {
             Some(Node::File(_)) => {
                 self.store.faults_of(path).on_remove()?;
-                names.remove(path);
+                paths.remove(path);
                 self.store.log_event(path, || Event::Removed { path: path.to_owned() });
                 Ok(())
             }
@@ -436,14 +438,14 @@ impl Files for SimFiles {
     }
 
     fn remove_tree(&self, path: &Path) -> io::Result<()> {
-        self.expect_alive()?;
-        lock(&self.store.names).retain(|other, _| !other.starts_with(path));
+        self.check_alive()?;
+        lock(&self.store.paths).retain(|other, _| !other.starts_with(path));
         self.store.log_event(path, || Event::Removed { path: path.to_owned() });
         Ok(())
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
-        self.expect_alive()?;
+        self.check_alive()?;
         // Fails if there is no such directory.
         self.list(path)?;
         if self.store.faults_of(path).on_sync()? {
@@ -457,11 +459,11 @@ impl Files for SimFiles {
     }
 
     fn boot_id(&self) -> Option<u64> {
-        Some(self.store.boots.load(Ordering::Relaxed) + 1)
+        Some(self.store.reboot_count.load(Ordering::Relaxed) + 1)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn FileLock>>> {
-        self.expect_alive()?;
+        self.check_alive()?;
         let inode = match self.store.file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.store.create(path)?,
             result => result?,
@@ -500,12 +502,12 @@ impl File for SimFile {
     }
 
     fn write_at(&self, source: &[u8], offset: u64) -> io::Result<usize> {
-        expect_alive(&self.alive)?;
+        check_alive(&self.alive)?;
         self.inode.write_at(source, offset)
     }
 
     fn set_length(&self, length: u64) -> io::Result<()> {
-        expect_alive(&self.alive)?;
+        check_alive(&self.alive)?;
         self.inode.set_length(length)
     }
 
@@ -518,13 +520,13 @@ impl File for SimFile {
     }
 
     fn uncache(&self, range: Range<u64>) {
-        if expect_alive(&self.alive).is_ok() {
+        if check_alive(&self.alive).is_ok() {
             self.inode.drop_pages(range);
         }
     }
 
     fn sync(&self, _sync: SyncKind) -> io::Result<()> {
-        expect_alive(&self.alive)?;
+        check_alive(&self.alive)?;
         self.inode.sync()
     }
 }

@@ -22,22 +22,22 @@ pub struct DiskFaults {
     failing_reads: AtomicU32,
     failing_removals: AtomicU32,
     short_writes: AtomicU32,
-    misdirected: AtomicU32,
+    misdirected_writes: AtomicU32,
     corrupt_reads: AtomicU32,
     /// Whether syncs succeed without making anything durable.
     ignores_syncs: AtomicBool,
     /// Whether a power cut can tear a block: keep some of its sectors, and lose the others.
     tears: AtomicBool,
     /// For how long each read, write or sync blocks the agent that requested it, in nanoseconds.
-    slow: AtomicU64,
+    latency_ns: AtomicU64,
     /// For how long these operations have blocked the agent that is being stepped, in nanoseconds.
-    spent: AtomicU64,
+    blocked_ns: AtomicU64,
     // Totals: failed operations, successful syncs, and operations that succeeded with a fault.
     failed: AtomicU64,
     synced: AtomicU64,
     injected: AtomicU64,
     /// The largest length that was refused for exceeding [`LENGTH_MAX`]; 0 if none was.
-    overgrown: AtomicU64,
+    refused_length: AtomicU64,
     /// The modification time that files get now, in nanoseconds since 1970. The clocks of the host
     /// do not affect it.
     time: AtomicI64,
@@ -55,16 +55,16 @@ impl Default for DiskFaults {
             failing_reads: AtomicU32::new(0),
             failing_removals: AtomicU32::new(0),
             short_writes: AtomicU32::new(0),
-            misdirected: AtomicU32::new(0),
+            misdirected_writes: AtomicU32::new(0),
             corrupt_reads: AtomicU32::new(0),
             ignores_syncs: AtomicBool::new(false),
             tears: AtomicBool::new(false),
-            slow: AtomicU64::new(0),
-            spent: AtomicU64::new(0),
+            latency_ns: AtomicU64::new(0),
+            blocked_ns: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             injected: AtomicU64::new(0),
-            overgrown: AtomicU64::new(0),
+            refused_length: AtomicU64::new(0),
             time: AtomicI64::new(0),
         }
     }
@@ -72,7 +72,7 @@ impl Default for DiskFaults {
 
 /// Distance in bytes from the requested offset of a misdirected write to the offset that it
 /// changes.
-const MISDIRECTION: u64 = 4_096;
+const MISDIRECTED_WRITE_SHIFT: u64 = 4_096;
 /// Maximum length in bytes to which a file can grow. Only a bug makes a file longer, and such a
 /// file would use up the memory of the test. Files that are created as a mapping may be longer.
 pub(crate) const LENGTH_MAX: u64 = 256 << 20;
@@ -131,7 +131,7 @@ impl DiskFaults {
     /// Makes the next `count` writes go to a place 4 KiB after their offset. Writes that would then
     /// end beyond the end of the file are not affected, and do not count towards `count`.
     pub fn misdirect_writes(&self, count: u32) {
-        self.misdirected.store(count, Ordering::Relaxed);
+        self.misdirected_writes.store(count, Ordering::Relaxed);
     }
 
     /// Flips one bit in the result of the next `count` reads. Mappings are not affected.
@@ -152,7 +152,7 @@ impl DiskFaults {
 
     /// Makes each read, write and sync take `span`, and blocks the agent meanwhile.
     pub fn slow(&self, span: Nanos) {
-        self.slow.store(span.0.max(0).cast_unsigned(), Ordering::Relaxed);
+        self.latency_ns.store(span.0.max(0).cast_unsigned(), Ordering::Relaxed);
     }
 
     /// Ends all faults except those of [`ignore_syncs`](Self::ignore_syncs) and
@@ -191,11 +191,11 @@ impl DiskFaults {
 
     /// Returns for how long the disk has blocked the agent that is being stepped, and resets this
     /// time to 0.
-    pub(crate) fn take_spent(&self) -> Nanos {
-        if self.spent.load(Ordering::Relaxed) == 0 {
+    pub(crate) fn take_blocked_time(&self) -> Nanos {
+        if self.blocked_ns.load(Ordering::Relaxed) == 0 {
             return Nanos(0);
         }
-        Nanos(self.spent.swap(0, Ordering::Relaxed).cast_signed())
+        Nanos(self.blocked_ns.swap(0, Ordering::Relaxed).cast_signed())
     }
 
     pub(crate) fn set_time(&self, time: EpochNanos) {
@@ -233,14 +233,14 @@ impl DiskFaults {
     /// none was refused. A test must fail if this is not 0.
     #[must_use]
     pub fn overgrown(&self) -> u64 {
-        self.overgrown.load(Ordering::Relaxed)
+        self.refused_length.load(Ordering::Relaxed)
     }
 
     /// Returns an error if a file may not grow to this length.
     pub(crate) fn check_length(&self, length: u64) -> io::Result<()> {
         if length > LENGTH_MAX {
             self.failed.fetch_add(1, Ordering::Relaxed);
-            self.overgrown.fetch_max(length, Ordering::Relaxed);
+            self.refused_length.fetch_max(length, Ordering::Relaxed);
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         Ok(())
@@ -257,13 +257,13 @@ impl DiskFaults {
         (offset, length): (u64, usize),
         file_length: u64,
     ) -> io::Result<(u64, usize)> {
-        self.spend();
-        self.fail_next(&self.failing_writes, "a write was made to fail")?;
+        self.add_latency();
+        self.fail_next(&self.failing_writes, "injected write failure")?;
         let length =
             if length > 1 && self.inject_next(&self.short_writes) { length / 2 } else { length };
-        let misdirected_offset = offset.saturating_add(MISDIRECTION);
+        let misdirected_offset = offset.saturating_add(MISDIRECTED_WRITE_SHIFT);
         let has_room = misdirected_offset.saturating_add(length as u64) <= file_length;
-        let offset = if has_room && self.inject_next(&self.misdirected) {
+        let offset = if has_room && self.inject_next(&self.misdirected_writes) {
             misdirected_offset
         } else {
             offset
@@ -273,8 +273,8 @@ impl DiskFaults {
 
     /// Applies the faults to bytes that were read.
     pub(crate) fn on_read(&self, bytes: &mut [u8]) -> io::Result<()> {
-        self.spend();
-        self.fail_next(&self.failing_reads, "a read was made to fail")?;
+        self.add_latency();
+        self.fail_next(&self.failing_reads, "injected read failure")?;
         if !bytes.is_empty() && self.inject_next(&self.corrupt_reads) {
             // The number of faults so far chooses the byte and the bit, so equal runs flip the same
             // one. The factor spreads the chosen bytes.
@@ -286,17 +286,17 @@ impl DiskFaults {
 
     /// Returns an error if the removal of a file fails.
     pub(crate) fn on_remove(&self) -> io::Result<()> {
-        self.fail_next(&self.failing_removals, "a removal was made to fail")
+        self.fail_next(&self.failing_removals, "injected removal failure")
     }
 
     /// Applies the faults to a sync. Returns whether the sync makes anything durable.
     pub(crate) fn on_sync(&self) -> io::Result<bool> {
-        self.spend();
+        self.add_latency();
         let passing = self.passing_syncs.load(Ordering::Relaxed);
         if passing > 0 {
             self.passing_syncs.store(passing - 1, Ordering::Relaxed);
         } else {
-            self.fail_next(&self.failing_syncs, "a sync was made to fail")?;
+            self.fail_next(&self.failing_syncs, "injected sync failure")?;
         }
         self.synced.fetch_add(1, Ordering::Relaxed);
         let is_ignored = self.ignores_syncs.load(Ordering::Relaxed);
@@ -305,32 +305,32 @@ impl DiskFaults {
     }
 
     /// Adds the time of one read, write or sync on a slow disk.
-    fn spend(&self) {
-        let span = self.slow.load(Ordering::Relaxed);
+    fn add_latency(&self) {
+        let span = self.latency_ns.load(Ordering::Relaxed);
         if span > 0 {
-            self.spent.fetch_add(span, Ordering::Relaxed);
+            self.blocked_ns.fetch_add(span, Ordering::Relaxed);
         }
     }
 
-    /// Returns whether this operation gets a fault. `left` is the number of operations that still
-    /// get the fault, including this one.
-    fn inject_next(&self, left: &AtomicU32) -> bool {
-        let count = left.load(Ordering::Relaxed);
+    /// Returns whether this operation gets a fault. `remaining` is the number of operations that
+    /// still get the fault, including this one.
+    fn inject_next(&self, remaining: &AtomicU32) -> bool {
+        let count = remaining.load(Ordering::Relaxed);
         if count == 0 {
             return false;
         }
-        left.store(count - 1, Ordering::Relaxed);
+        remaining.store(count - 1, Ordering::Relaxed);
         self.injected.fetch_add(1, Ordering::Relaxed);
         true
     }
 
-    /// Returns an error if this operation fails. `left` is the number of operations that still
+    /// Returns an error if this operation fails. `remaining` is the number of operations that still
     /// fail, including this one.
-    fn fail_next(&self, left: &AtomicU32, message: &str) -> io::Result<()> {
-        match left.load(Ordering::Relaxed) {
+    fn fail_next(&self, remaining: &AtomicU32, message: &str) -> io::Result<()> {
+        match remaining.load(Ordering::Relaxed) {
             0 => Ok(()),
             count => {
-                left.store(count - 1, Ordering::Relaxed);
+                remaining.store(count - 1, Ordering::Relaxed);
                 self.failed.fetch_add(1, Ordering::Relaxed);
                 Err(io::Error::other(message))
             }

@@ -56,15 +56,15 @@ impl World {
         self.hosts[host.0].store.make_all_durable();
     }
 
-    /// Flips one bit on the disk, in one of the files of a host that `suits` selects. Returns the
-    /// path of the file and the offset of the changed byte, or `None` if these files contain only
-    /// zeros.
+    /// Flips one bit on the disk, in one of the files of a host that `is_candidate` selects.
+    /// Returns the path of the file and the offset of the changed byte, or `None` if these files
+    /// contain only zeros.
     pub fn corrupt_file(
         &mut self,
         host: HostId,
-        suits: impl Fn(&Path) -> bool,
+        is_candidate: impl Fn(&Path) -> bool,
     ) -> Option<(PathBuf, u64)> {
-        self.hosts[host.0].store.corrupt_file(&mut self.rng, suits)
+        self.hosts[host.0].store.corrupt_file(&mut self.rng, is_candidate)
     }
 
     /// The faults of the disk of a host.
@@ -111,7 +111,7 @@ impl World {
         self.hosts[host.0].stalled_until = Nanos(0);
         let processes = self.processes.iter_mut().flatten().filter(|process| process.host == host);
         for agent in processes.flat_map(|process| &mut process.agents) {
-            agent.disk_until = Nanos(0);
+            agent.disk_blocked_until = Nanos(0);
         }
         self.disk_faults(host).repair();
         lock(&self.background).repair(host);

@@ -32,13 +32,13 @@ struct Durable {
     /// Length of the file on the disk, in bytes.
     length: u64,
     /// Durable content by block number. A plain file has entries for the blocks that were written
-    /// since the last sync, and for those in `lost`. A mapped file has entries for all blocks that
-    /// were ever synced, because stores to a mapping cannot be observed.
+    /// since the last sync, and for those in `unwritten`. A mapped file has entries for all blocks
+    /// that were ever synced, because stores to a mapping cannot be observed.
     blocks: BTreeMap<u64, Box<[u8]>>,
     /// Numbers of the blocks of a plain file that a failed sync did not write. No later sync writes
     /// them, unless a process writes to them again. Reads return their new content until their
     /// pages are dropped.
-    lost: BTreeSet<u64>,
+    unwritten: BTreeSet<u64>,
 }
 
 impl Durable {
@@ -57,13 +57,13 @@ pub(crate) struct Inode {
 struct State {
     content: Content,
     durable: Durable,
-    watch: Option<Watch>,
+    journal_link: Option<JournalLink>,
     /// Time of the last write. Stores to a mapping do not change it.
     modified: EpochNanos,
 }
 
 /// The journal to which the changes of a file are added.
-struct Watch {
+struct JournalLink {
     journal: Journal,
     /// Id of the file in the journal.
     file: FileId,
@@ -75,7 +75,7 @@ impl Inode {
     pub(crate) fn new(faults: Arc<DiskFaults>) -> Self {
         let (content, durable) = (Content::Plain(Arc::default()), Durable::default());
         let modified = faults.time();
-        let state = State { content, durable, watch: None, modified };
+        let state = State { content, durable, journal_link: None, modified };
         Self { faults, state: Mutex::new(state) }
     }
 
@@ -89,12 +89,12 @@ impl Inode {
         faults.allocate_unchecked(length);
         let content = Content::Plain(Arc::clone(bytes));
         let durable = Durable::all(length);
-        Self { faults, state: Mutex::new(State { content, durable, watch: None, modified }) }
+        Self { faults, state: Mutex::new(State { content, durable, journal_link: None, modified }) }
     }
 
     /// From now on, adds all changes to a journal.
     pub(crate) fn watch(&self, journal: Journal, file: FileId) {
-        lock(&self.state).watch = Some(Watch { journal, file, recorded: Vec::new() });
+        lock(&self.state).journal_link = Some(JournalLink { journal, file, recorded: Vec::new() });
     }
 
     /// Adds to the journal what processes have stored into a mapped file since the last call.
@@ -143,9 +143,11 @@ impl Inode {
         }
         state.save_durable(0..state.durable.length);
         // Syncs of a mapped file also write the blocks that a failed sync did not write.
-        state.durable.lost.clear();
-        if let (Some(watch), Content::Plain(bytes)) = (&mut state.watch, &state.content) {
-            watch.recorded.clone_from(&**bytes);
+        state.durable.unwritten.clear();
+        if let (Some(journal_link), Content::Plain(bytes)) =
+            (&mut state.journal_link, &state.content)
+        {
+            journal_link.recorded.clone_from(&**bytes);
         }
         state.content = Content::Mapped(buffer);
         Ok(region)
@@ -162,8 +164,8 @@ impl Inode {
         let mut state = lock(&self.state);
         state.content = Content::Mapped(AtomicBuffer::new(Arc::clone(&region)));
         state.log_event(|file| Event::Resized { file, length });
-        if let Some(watch) = &mut state.watch {
-            watch.recorded = vec![0; size];
+        if let Some(journal_link) = &mut state.journal_link {
+            journal_link.recorded = vec![0; size];
         }
         Ok(region)
     }
@@ -234,7 +236,7 @@ impl Inode {
 
     /// Makes the whole file durable, even if the disk ignores syncs or lets them fail.
     pub(crate) fn make_all_durable(&self) {
-        lock(&self.state).durable.lost.clear();
+        lock(&self.state).durable.unwritten.clear();
         self.make_durable(0..usize::MAX);
     }
 
@@ -243,14 +245,14 @@ impl Inode {
         state.capture();
         let is_all = range.start == 0 && range.end as u64 >= state.content.length();
         // Only a sync that makes the whole file durable is added to the journal.
-        if is_all && state.durable.lost.is_empty() {
+        if is_all && state.durable.unwritten.is_empty() {
             state.log_event(|file| Event::Synced { file });
         }
         let State { content, durable, .. } = &mut *state;
         durable.length = content.length();
         if matches!(content, Content::Plain(_)) {
-            let lost = &durable.lost;
-            durable.blocks.retain(|block, _| lost.contains(block));
+            let unwritten = &durable.unwritten;
+            durable.blocks.retain(|block, _| unwritten.contains(block));
         } else {
             let end = durable.length.min(range.end as u64);
             for block in blocks_of(range.start as u64..end) {
@@ -286,9 +288,9 @@ impl Inode {
         Some(at as u64)
     }
 
-    /// Loses a random part of the blocks that are not durable. `appends` decides about bytes that
-    /// were appended to the last durable block, and `rng` about everything else.
-    pub(crate) fn power_cut(&self, rng: &mut Rng, appends: &mut Rng) {
+    /// Loses a random part of the blocks that are not durable. `append_rng` decides about bytes
+    /// that were appended to the last durable block, and `rng` about everything else.
+    pub(crate) fn power_cut(&self, rng: &mut Rng, append_rng: &mut Rng) {
         let mut state = lock(&self.state);
         let State { content, durable, modified, .. } = &*state;
         let modified = *modified;
@@ -301,29 +303,29 @@ impl Inode {
             // Whether the bytes that this block had at the last sync are certainly on the disk,
             // because they were not overwritten since then. Bytes that were appended to the block
             // after that sync may still be lost.
-            let keeps_old = saved.is_none() && !is_mapped && begin < durable.length;
+            let is_old_content_durable = saved.is_none() && !is_mapped && begin < durable.length;
             let new = content.block(block);
             // The content of this block at its last sync; empty if it was never synced.
             let old: &[u8] = match saved {
                 Some(saved) => saved,
-                None if keeps_old => {
+                None if is_old_content_durable => {
                     let on_disk = usize::try_from(durable.length - begin).unwrap_or(usize::MAX);
                     &new[..on_disk.min(new.len())]
                 }
                 None => &[],
             };
-            let rng = if keeps_old { &mut *appends } else { &mut *rng };
-            if durable.lost.contains(&block) {
+            let rng = if is_old_content_durable { &mut *append_rng } else { &mut *rng };
+            if durable.unwritten.contains(&block) {
                 // A failed sync did not write the new content, and no later sync has written it.
-                copy_start(old, target);
-            } else if keeps_old && old.len() >= target.len() {
+                copy_prefix(old, target);
+            } else if is_old_content_durable && old.len() >= target.len() {
                 // `target` has room only for the old bytes. They are on the disk, and `new` begins
                 // with them.
-                copy_start(&new, target);
+                copy_prefix(&new, target);
             } else if self.faults.tears() {
                 tear(&new, old, target, rng);
             } else {
-                copy_start(if rng.chance(0.5) { &new } else { old }, target);
+                copy_prefix(if rng.chance(0.5) { &new } else { old }, target);
             }
         }
         self.faults.free(old_length);
@@ -331,14 +333,14 @@ impl Inode {
         *state = State {
             content: Content::Plain(Arc::new(bytes)),
             durable: Durable::all(length),
-            watch: None,
+            journal_link: None,
             modified,
         };
     }
 }
 
 /// Copies as much of `source` as fits into `target`.
-fn copy_start(source: &[u8], target: &mut [u8]) {
+fn copy_prefix(source: &[u8], target: &mut [u8]) {
     let count = source.len().min(target.len());
     target[..count].copy_from_slice(&source[..count]);
 }
@@ -348,7 +350,7 @@ fn copy_start(source: &[u8], target: &mut [u8]) {
 fn tear(new: &[u8], old: &[u8], target: &mut [u8], rng: &mut Rng) {
     for (number, sector) in target.chunks_mut(SECTOR).enumerate() {
         let source = if rng.chance(0.5) { new } else { old };
-        copy_start(source.get(number * SECTOR..).unwrap_or(&[]), sector);
+        copy_prefix(source.get(number * SECTOR..).unwrap_or(&[]), sector);
     }
 }
 
@@ -362,28 +364,29 @@ fn blocks_of(range: Range<u64>) -> Range<u64> {
 
 impl State {
     fn log_event(&self, event: impl FnOnce(FileId) -> Event) {
-        if let Some(watch) = &self.watch {
-            watch.journal.push(event(watch.file));
+        if let Some(journal_link) = &self.journal_link {
+            journal_link.journal.push(event(journal_link.file));
         }
     }
 
     /// Adds the changed sectors of a mapped file to the journal.
     fn capture(&mut self) {
-        let (Some(watch), Content::Mapped(buffer)) = (&mut self.watch, &self.content) else {
+        let (Some(journal_link), Content::Mapped(buffer)) = (&mut self.journal_link, &self.content)
+        else {
             return;
         };
         let mut bytes = vec![0; buffer.length()];
         buffer.copy_out(0, &mut bytes);
-        watch.recorded.resize(bytes.len(), 0);
+        journal_link.recorded.resize(bytes.len(), 0);
         for (number, (old, new)) in
-            (0_u64..).zip(watch.recorded.chunks(SECTOR).zip(bytes.chunks(SECTOR)))
+            (0_u64..).zip(journal_link.recorded.chunks(SECTOR).zip(bytes.chunks(SECTOR)))
         {
             if old != new {
-                let (file, offset) = (watch.file, number * SECTOR as u64);
-                watch.journal.push(Event::Wrote { file, offset, bytes: new.into() });
+                let (file, offset) = (journal_link.file, number * SECTOR as u64);
+                journal_link.journal.push(Event::Wrote { file, offset, bytes: new.into() });
             }
         }
-        watch.recorded = bytes;
+        journal_link.recorded = bytes;
     }
 
     /// Saves the durable content of the blocks in `range` before they are overwritten.
@@ -403,12 +406,12 @@ impl State {
             // The next sync writes these blocks completely, including the bytes that a failed sync
             // did not write.
             for block in blocks_of(range) {
-                self.durable.lost.remove(&block);
+                self.durable.unwritten.remove(&block);
             }
         }
     }
 
-    /// Called when a sync has failed. For a plain file, `lost` gets the blocks that this sync
+    /// Called when a sync has failed. For a plain file, `unwritten` gets the blocks that this sync
     /// should have written.
     fn on_failed_sync(&mut self) {
         let Self { content, durable, .. } = self;
@@ -425,7 +428,7 @@ impl State {
                 bytes.into()
             });
         }
-        durable.lost.extend(durable.blocks.keys());
+        durable.unwritten.extend(durable.blocks.keys());
     }
 
     /// Drops the new content of blocks that a failed sync did not write. They get the content that
@@ -433,12 +436,12 @@ impl State {
     fn drop_pages(&mut self, range: Range<u64>) {
         let length = self.content.length();
         for block in blocks_of(range.start..range.end.min(length)) {
-            if !self.durable.lost.remove(&block) {
+            if !self.durable.unwritten.remove(&block) {
                 continue;
             }
             let begin = block * BLOCK_LENGTH;
             let mut bytes = vec![0; (length - begin).min(BLOCK_LENGTH) as usize];
-            copy_start(&self.durable.blocks.remove(&block).unwrap_or_default(), &mut bytes);
+            copy_prefix(&self.durable.blocks.remove(&block).unwrap_or_default(), &mut bytes);
             self.content.write_at(&bytes, begin as usize);
             self.log_event(|file| Event::Wrote { file, offset: begin, bytes: bytes.into() });
         }

@@ -134,7 +134,7 @@ impl Journal {
     }
 
     /// Whether `directory` is the root of the journal, below the root, or above it.
-    pub(crate) fn concerns(&self, directory: &Path) -> bool {
+    pub(crate) fn is_affected_by_sync_of(&self, directory: &Path) -> bool {
         self.covers(directory) || self.root.starts_with(directory)
     }
 

@@ -216,9 +216,10 @@ impl Link {
         self.clog = Some((begin, end));
     }
 
-    /// Makes the link alternate between down and up until `end`. It stays in each state for `half`.
-    pub(crate) fn flap(&mut self, half: Nanos, end: Nanos) {
-        self.flap = Some((half, end));
+    /// Makes the link alternate between down and up until `end`. It stays in each state for
+    /// `half_period`.
+    pub(crate) fn flap(&mut self, half_period: Nanos, end: Nanos) {
+        self.flap = Some((half_period, end));
     }
 
     /// Ends a cut, a refusal, a clog and a flap.
@@ -235,10 +236,11 @@ impl Link {
         !self.cut && !is_clogged && !self.is_down(now)
     }
 
-    /// Whether a flapping link is down. The link changes its state at multiples of `half` since the
-    /// world began, so links with equal `half` are down at the same times.
+    /// Whether a flapping link is down. The link changes its state at multiples of `half_period`
+    /// since the world began, so links with equal `half_period` are down at the same times.
     fn is_down(&self, now: Nanos) -> bool {
-        self.flap.is_some_and(|(half, end)| now < end && now.0 / half.0.max(1) % 2 == 0)
+        self.flap
+            .is_some_and(|(half_period, end)| now < end && now.0 / half_period.0.max(1) % 2 == 0)
     }
 
     /// Draws what happens to a datagram of `length` bytes sent at `now`, and counts it.

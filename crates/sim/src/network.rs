@@ -20,7 +20,7 @@ use runtime::network::SocketOptions;
 use runtime::random::Rng;
 use rustc_hash::FxHashMap;
 
-use crate::current::Addressee;
+use crate::current::OwningAgent;
 use crate::links::{Link, LinkFaults, NetworkTotals, SentDatagram, Verdict, corrupt, truncate};
 use crate::trace::Trace;
 use crate::world::{HostId, ProcessId};
@@ -33,7 +33,7 @@ const DATAGRAM_LENGTH_MAX: usize = 65_507;
 /// such an overhead.
 const DATAGRAM_OVERHEAD: usize = 256;
 /// Ports that sockets get if they are bound to port 0.
-const EPHEMERAL: std::ops::RangeInclusive<u16> = 32_768..=60_999;
+const EPHEMERAL_PORTS: std::ops::RangeInclusive<u16> = 32_768..=60_999;
 
 type Filter = Box<dyn FnMut(&SentDatagram<'_>) -> Verdict + Send>;
 
@@ -49,7 +49,7 @@ struct HostNetwork {
 
 struct BoundSocket {
     /// The agent that reads the socket.
-    owner: Addressee,
+    owner: OwningAgent,
     local: SocketAddr,
     peer: Option<SocketAddr>,
     group: Option<IpAddr>,
@@ -58,8 +58,8 @@ struct BoundSocket {
     inbox: VecDeque<usize>,
     /// Number of datagrams in `inbox`. It is shared with [`SimSocket`](crate::socket::SimSocket),
     /// which can then poll without a lock.
-    waiting: Arc<AtomicUsize>,
-    /// How many datagrams to the peer were refused. Shared like `waiting`.
+    inbox_count: Arc<AtomicUsize>,
+    /// How many datagrams to the peer were refused. Shared like `inbox_count`.
     refused: Arc<AtomicU64>,
     /// Bytes of the receive buffer that the datagrams in `inbox` take.
     inbox_length: usize,
@@ -111,16 +111,16 @@ pub(crate) struct NetworkCore {
     groups: BTreeMap<(IpAddr, u16), Vec<usize>>,
     /// Datagrams in flight. Each has its time of arrival, its `sequence` number and its index in
     /// `packets`.
-    flight: BinaryHeap<Reverse<(Nanos, u64, usize)>>,
-    /// Number of datagrams put into `flight` so far. Of datagrams that arrive at the same time, the
-    /// one sent first is delivered first.
+    in_flight: BinaryHeap<Reverse<(Nanos, u64, usize)>>,
+    /// Number of datagrams put into `in_flight` so far. Of datagrams that arrive at the same time,
+    /// the one sent first is delivered first.
     sequence: u64,
     packets: Vec<Packet>,
     /// Indices of `packets` whose buffers can be reused.
-    free: Vec<usize>,
+    free_packets: Vec<usize>,
     /// The agents that the next call of `deliver` wakes. A socket of each has received a datagram,
     /// or the notice that its own datagram was refused.
-    agents_to_wake: Vec<Addressee>,
+    agents_to_wake: Vec<OwningAgent>,
     filter: Option<Filter>,
     totals: NetworkTotals,
     /// Hash of all deliveries, to check that two runs with the same seed are equal.
@@ -138,10 +138,10 @@ impl NetworkCore {
             links: Vec::new(),
             sockets: Vec::new(),
             groups: BTreeMap::new(),
-            flight: BinaryHeap::new(),
+            in_flight: BinaryHeap::new(),
             sequence: 0,
             packets: Vec::new(),
-            free: Vec::new(),
+            free_packets: Vec::new(),
             agents_to_wake: Vec::new(),
             filter: None,
             totals: NetworkTotals::default(),
@@ -162,7 +162,7 @@ impl NetworkCore {
         self.hosts.push(HostNetwork {
             addresses: addresses.to_vec(),
             ports: FxHashMap::default(),
-            next_ephemeral: *EPHEMERAL.start(),
+            next_ephemeral: *EPHEMERAL_PORTS.start(),
             has_power: true,
         });
         for row in &mut self.links {
@@ -223,14 +223,14 @@ impl NetworkCore {
 
     /// When the next datagram arrives; [`Nanos::MAX`] if none is in flight.
     pub(crate) fn next_due(&self) -> Nanos {
-        self.flight.peek().map_or(Nanos::MAX, |Reverse((due, _, _))| *due)
+        self.in_flight.peek().map_or(Nanos::MAX, |Reverse((due, _, _))| *due)
     }
 
     /// Puts each datagram that is due into the buffer of its socket. Then calls `on` with each
     /// agent to wake: see `agents_to_wake`.
-    pub(crate) fn deliver(&mut self, now: Nanos, on: impl FnMut(Addressee)) {
+    pub(crate) fn deliver(&mut self, now: Nanos, on: impl FnMut(OwningAgent)) {
         while self.next_due() <= now {
-            let Some(Reverse((due, _, index))) = self.flight.pop() else { return };
+            let Some(Reverse((due, _, index))) = self.in_flight.pop() else { return };
             self.trace.mix_time(due);
             self.trace.mix_bytes(&self.packets[index].bytes);
             self.packets[index].arrival = due;
@@ -258,7 +258,7 @@ impl NetworkCore {
             Some((_, id)) => self.enqueue(id, index),
             None => {
                 self.totals.unreachable += 1;
-                self.free.push(index);
+                self.free_packets.push(index);
                 if self.hosts[host].has_power {
                     self.refuse(source, destination, host);
                 }
@@ -310,7 +310,7 @@ impl NetworkCore {
             self.packets[copy].arrival = self.packets[index].arrival;
             self.enqueue(id, copy);
         }
-        self.free.push(index);
+        self.free_packets.push(index);
     }
 
     /// Puts a datagram into the receive buffer of a socket, or drops it if the buffer is full.
@@ -320,14 +320,14 @@ impl NetworkCore {
             Some(socket) if socket.inbox_length + length <= socket.receive_length => {
                 socket.inbox_length += length;
                 socket.inbox.push_back(index);
-                socket.waiting.store(socket.inbox.len(), Ordering::Relaxed);
+                socket.inbox_count.store(socket.inbox.len(), Ordering::Relaxed);
                 self.agents_to_wake.push(socket.owner);
                 self.totals.delivered += 1;
                 self.trace.mix(id as u64);
             }
             _ => {
                 self.totals.overflowed += 1;
-                self.free.push(index);
+                self.free_packets.push(index);
             }
         }
     }
@@ -339,7 +339,7 @@ impl NetworkCore {
         destination: SocketAddr,
         host: usize,
     ) -> usize {
-        let index = self.free.pop().unwrap_or_else(|| {
+        let index = self.free_packets.pop().unwrap_or_else(|| {
             self.packets.push(Packet::default());
             self.packets.len() - 1
         });
@@ -352,7 +352,7 @@ impl NetworkCore {
 
     pub(crate) fn bind(
         &mut self,
-        owner: Addressee,
+        owner: OwningAgent,
         options: &SocketOptions,
     ) -> io::Result<NewSocket> {
         let host = owner.host;
@@ -382,7 +382,7 @@ impl NetworkCore {
             return Err(io::ErrorKind::AddrInUse.into());
         }
         let id = self.sockets.len();
-        let (waiting, refused) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicU64::new(0)));
+        let (inbox_count, refused) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicU64::new(0)));
         others.push(id);
         if let Some(group) = options.group {
             self.groups.entry((group, local.port())).or_default().push(id);
@@ -394,12 +394,12 @@ impl NetworkCore {
             group: options.group,
             reuse_address: options.reuse_address,
             inbox: VecDeque::new(),
-            waiting: Arc::clone(&waiting),
+            inbox_count: Arc::clone(&inbox_count),
             refused: Arc::clone(&refused),
             inbox_length: 0,
             receive_length: buffer_length(options.receive_buffer_length),
         }));
-        Ok(NewSocket { id, local, waiting, refused })
+        Ok(NewSocket { id, local, inbox_count, refused })
     }
 
     pub(crate) fn close(&mut self, id: usize) {
@@ -411,7 +411,7 @@ impl NetworkCore {
         if let Some(members) = socket.group.and_then(|group| self.groups.get_mut(&(group, port))) {
             members.retain(|other| *other != id);
         }
-        self.free.extend(socket.inbox);
+        self.free_packets.extend(socket.inbox);
     }
 
     pub(crate) fn close_all(&mut self, process: ProcessId) {
@@ -435,7 +435,7 @@ impl NetworkCore {
     /// Takes back the buffer of a datagram that was read, for use by a later datagram.
     pub(crate) fn recycle(&mut self, index: usize, bytes: Vec<u8>) {
         self.packets[index].bytes = bytes;
-        self.free.push(index);
+        self.free_packets.push(index);
     }
 
     /// Takes the next datagram of a socket; `None` if there is none. `done` is the datagram that
@@ -450,7 +450,7 @@ impl NetworkCore {
         }
         let socket = self.sockets[id].as_mut()?;
         let index = socket.inbox.pop_front()?;
-        socket.waiting.store(socket.inbox.len(), Ordering::Relaxed);
+        socket.inbox_count.store(socket.inbox.len(), Ordering::Relaxed);
         let packet = &mut self.packets[index];
         let (bytes, arrival) = (mem::take(&mut packet.bytes), packet.arrival);
         socket.inbox_length -= bytes.len() + DATAGRAM_OVERHEAD;
@@ -541,17 +541,17 @@ impl NetworkCore {
                 truncate(&mut packet.bytes, &mut self.rng);
             }
             self.sequence += 1;
-            self.flight.push(Reverse((due, self.sequence, index)));
+            self.in_flight.push(Reverse((due, self.sequence, index)));
         }
     }
 }
 
 impl HostNetwork {
     fn free_port(&mut self) -> Option<u16> {
-        EPHEMERAL.into_iter().find_map(|_| {
+        EPHEMERAL_PORTS.into_iter().find_map(|_| {
             let port = self.next_ephemeral;
             self.next_ephemeral =
-                if port >= *EPHEMERAL.end() { *EPHEMERAL.start() } else { port + 1 };
+                if port >= *EPHEMERAL_PORTS.end() { *EPHEMERAL_PORTS.start() } else { port + 1 };
             self.ports.get(&port).is_none_or(Vec::is_empty).then_some(port)
         })
     }
@@ -578,7 +578,7 @@ pub(crate) struct NewSocket {
     pub(crate) id: usize,
     pub(crate) local: SocketAddr,
     /// Number of datagrams in its buffer.
-    pub(crate) waiting: Arc<AtomicUsize>,
+    pub(crate) inbox_count: Arc<AtomicUsize>,
     /// How many datagrams to its peer were refused.
     pub(crate) refused: Arc<AtomicU64>,
 }

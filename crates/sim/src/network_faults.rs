@@ -48,10 +48,10 @@ impl World {
     }
 
     /// Makes the link from one host to another flap for `span`: it alternates between down and up,
-    /// and stays in each state for `half`.
-    pub fn flap(&mut self, from: HostId, to: HostId, half: Nanos, span: Nanos) {
+    /// and stays in each state for `half_period`.
+    pub fn flap(&mut self, from: HostId, to: HostId, half_period: Nanos, span: Nanos) {
         let end = self.now + span;
-        lock(&self.network).link_mut(from, to).flap(half, end);
+        lock(&self.network).link_mut(from, to).flap(half_period, end);
     }
 
     /// Ends cuts, refusals, clogs and flaps of the links between hosts. The faults from

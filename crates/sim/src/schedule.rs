@@ -15,7 +15,7 @@ use std::mem;
 
 use runtime::{EpochNanos, Nanos};
 
-use crate::current::Addressee;
+use crate::current::OwningAgent;
 use crate::lock;
 use crate::world::{EPOCH_START, HostId, ScheduledAgent, World};
 
@@ -68,8 +68,8 @@ impl World {
     fn deliver(&mut self) {
         let now = self.now;
         let Self { network, background, hosts, processes, .. } = self;
-        let mut notify = |addressee: Addressee| {
-            let Addressee { host, process, agent } = addressee;
+        let mut notify = |owner: OwningAgent| {
+            let OwningAgent { host, process, agent } = owner;
             let process = processes[process.0].as_mut();
             match process.zip(agent).and_then(|(process, agent)| process.agents.get_mut(agent)) {
                 Some(agent) => agent.has_pending_work = true,
@@ -83,13 +83,13 @@ impl World {
         while let Some(job) = { lock(background).take_due(now) } {
             job_hosts.push(job.host().0);
             let finished = job.perform();
-            let addressee = { lock(background).complete(finished) };
-            addressee.into_iter().for_each(&mut notify);
+            let owner = { lock(background).complete(finished) };
+            owner.into_iter().for_each(&mut notify);
         }
         for host in job_hosts {
             // Discards the time that a slow disk took for the job. The disk has already delayed the
             // job, and must not block an agent too.
-            let _ = hosts[host].store.faults().take_spent();
+            let _ = hosts[host].store.faults().take_blocked_time();
         }
     }
 
@@ -122,11 +122,11 @@ impl World {
         self.current.set(Some(agent));
         let work = stepped.invoker.step(now);
         self.current.set(None);
-        let spent = host.store.faults().take_spent();
-        if spent.0 > 0 {
+        let blocked_time = host.store.faults().take_blocked_time();
+        if blocked_time.0 > 0 {
             // The agent used a slow or stalled disk, and is blocked until its operations are
             // complete.
-            stepped.disk_until = (self.now + spent).max(host.stalled_until);
+            stepped.disk_blocked_until = (self.now + blocked_time).max(host.stalled_until);
         }
         self.passes += 1;
         stepped.passes += 1;
@@ -190,7 +190,7 @@ impl World {
 impl ScheduledAgent {
     /// Until when the agent is blocked, because it is paused or waits for its disk.
     fn blocked_until(&self) -> Nanos {
-        self.paused_until.max(self.disk_until)
+        self.paused_until.max(self.disk_blocked_until)
     }
 
     fn is_ready(&self, change_count: u64, now: Nanos) -> bool {

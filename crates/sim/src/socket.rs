@@ -10,7 +10,7 @@ use runtime::network::{
 };
 use runtime::{EpochNanos, Nanos};
 
-use crate::current::{Addressee, CurrentAgent};
+use crate::current::{CurrentAgent, OwningAgent};
 use crate::lock;
 use crate::network::{DEFAULT_BUFFER_LENGTH, NetworkCore, NewSocket, buffer_length};
 use crate::world::{EPOCH_START, HostId, ProcessId};
@@ -36,14 +36,23 @@ impl SimNetwork {
 impl Network for SimNetwork {
     fn bind(&self, options: &SocketOptions) -> io::Result<Box<dyn Socket>> {
         let (host, process) = (self.host, self.process);
-        let owner = Addressee { host, process, agent: self.current.get() };
-        let NewSocket { id, local, waiting, refused } = lock(&self.core).bind(owner, options)?;
+        let owner = OwningAgent { host, process, agent: self.current.get() };
+        let NewSocket { id, local, inbox_count, refused } =
+            lock(&self.core).bind(owner, options)?;
         let lengths = BufferLengths {
             send: buffer_length(options.send_buffer_length),
             receive: buffer_length(options.receive_buffer_length),
         };
         let core = Arc::clone(&self.core);
-        Ok(Box::new(SimSocket { core, id, local, waiting, refused, lengths, is_timed: false }))
+        Ok(Box::new(SimSocket {
+            core,
+            id,
+            local,
+            inbox_count,
+            refused,
+            lengths,
+            records_receive_times: false,
+        }))
     }
 
     fn interfaces(&self) -> io::Result<Vec<Interface>> {
@@ -83,12 +92,12 @@ struct SimSocket {
     id: usize,
     local: SocketAddr,
     /// Number of datagrams that can be read.
-    waiting: Arc<AtomicUsize>,
+    inbox_count: Arc<AtomicUsize>,
     /// How many datagrams to the peer were refused.
     refused: Arc<AtomicU64>,
     lengths: BufferLengths,
     /// Whether the socket reports the arrival time of each datagram.
-    is_timed: bool,
+    records_receive_times: bool,
 }
 
 impl Socket for SimSocket {
@@ -102,7 +111,7 @@ impl Socket for SimSocket {
 
     /// Does not lock the network while `on` runs, because `on` may use it.
     fn receive(&mut self, limit: usize, on: &mut dyn FnMut(Datagram<'_>)) -> io::Result<usize> {
-        if self.waiting.load(Ordering::Relaxed) == 0 {
+        if self.inbox_count.load(Ordering::Relaxed) == 0 {
             return Ok(0);
         }
         // The last datagram that `on` has handled. The network reuses its buffer.
@@ -117,7 +126,7 @@ impl Socket for SimSocket {
             // clock, which tests can shift or make drift. The same is true of the modification
             // times of files.
             let arrival = EpochNanos(datagram.arrival.0.saturating_add(EPOCH_START));
-            let received = self.is_timed.then_some(arrival);
+            let received = self.records_receive_times.then_some(arrival);
             on(Datagram { source: datagram.source, bytes: &datagram.bytes, received });
             handled = Some((datagram.index, datagram.bytes));
             count += 1;
@@ -152,7 +161,7 @@ impl Socket for SimSocket {
     }
 
     fn record_receive_times(&mut self) -> io::Result<()> {
-        self.is_timed = true;
+        self.records_receive_times = true;
         Ok(())
     }
 

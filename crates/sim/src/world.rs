@@ -86,7 +86,7 @@ pub(crate) struct ScheduledAgent {
     /// The agent is paused until this time.
     pub(crate) paused_until: Nanos,
     /// The agent waits for its disk until this time. [`World::repair_disk`] ends the wait earlier.
-    pub(crate) disk_until: Nanos,
+    pub(crate) disk_blocked_until: Nanos,
     /// The `change_count` of the host after the last step of this agent.
     pub(crate) seen_changes: u64,
     /// Whether the last step did work, or a datagram or the outcome of a job has arrived for the
@@ -150,7 +150,7 @@ impl ScheduledAgent {
             busy: 0,
             overdue: 0,
             paused_until: Nanos(0),
-            disk_until: Nanos(0),
+            disk_blocked_until: Nanos(0),
             seen_changes: 0,
             has_pending_work: true,
             wake_at: Nanos(0),
@@ -413,10 +413,10 @@ impl World {
         self.hosts[host.0].clock.shift_wall(span);
     }
 
-    /// Makes both clocks of a host run faster by `parts` per million, or slower if `parts` is
-    /// negative.
-    pub fn set_clock_drift(&mut self, host: HostId, parts: i32) {
-        self.hosts[host.0].clock.set_drift(self.now, parts);
+    /// Makes both clocks of a host run faster by `drift_ppm` parts per million, or slower if
+    /// `drift_ppm` is negative.
+    pub fn set_clock_drift(&mut self, host: HostId, drift_ppm: i32) {
+        self.hosts[host.0].clock.set_drift(self.now, drift_ppm);
     }
 
     /// Stops the processes and clocks of a host for `span`, as the migration of a virtual machine
@@ -436,10 +436,10 @@ impl World {
     }
 
     /// Random numbers for a test, for example to choose faults. They depend only on the seed and on
-    /// `place`, which names their purpose.
+    /// `purpose`, a text that names what they are for.
     #[must_use]
-    pub fn rng(&self, place: &str) -> Rng {
-        Rng::new(self.seed, place)
+    pub fn rng(&self, purpose: &str) -> Rng {
+        Rng::new(self.seed, purpose)
     }
 
     /// A hash of everything that has happened so far: delivered datagrams, background jobs, passes

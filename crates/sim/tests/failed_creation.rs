@@ -28,7 +28,7 @@ fn a_mark_file_reports_the_failed_write() {
     let layout = Layout { version: 8, timestamp: 16, error_log: 64 };
     let path = Path::new("/d/mark.dat");
     let created = MarkFileWriter::create(&*ports.files, path, &[0; 32], layout, 64);
-    assert_eq!(created.err().unwrap().to_string(), "a write was made to fail");
+    assert_eq!(created.err().unwrap().to_string(), "injected write failure");
     assert_eq!(world.disk_faults(host).failed(), 2);
 }
 
@@ -44,6 +44,6 @@ fn a_background_job_reports_the_failed_write() {
             errors.push(error.to_string());
         }
     });
-    assert_eq!(errors, ["a write was made to fail"]);
+    assert_eq!(errors, ["injected write failure"]);
     assert_eq!(world.disk_faults(host).failed(), 2);
 }

@@ -74,7 +74,7 @@ const RUN_LENGTH_MIN: Nanos = Nanos::from_secs(60);
 const LEADERLESS_TIMEOUTS_MAX: i64 = 3;
 /// Longest allowed virtual time from the end of faults until all messages are answered and all
 /// members have the same log and state.
-const HEAL_BOUND: Nanos = Nanos::from_secs(30);
+const RECOVERY_TIME_MAX: Nanos = Nanos::from_secs(30);
 
 /// Names of event counts, each with the average per seed that it must reach when many seeds are
 /// run. With lower averages the test would hardly test anything.
@@ -121,8 +121,8 @@ impl InjectedBug {
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "seed {seed}: after {} ms: {what}\n  repeat: cargo xtask check simulate cluster --seed {seed} \
-     --count 1",
+    "seed {seed}: after {} ms: {description}\n  repeat: cargo xtask check simulate cluster \
+     --seed {seed} --count 1",
     at.as_millis()
 )]
 pub struct Failure {
@@ -131,7 +131,7 @@ pub struct Failure {
     /// Virtual time at which the test found the violation.
     pub at: Nanos,
     /// Usually the id of the invariant, and the values that violate it.
-    pub what: String,
+    pub description: String,
     /// The last events before the failure, one per line.
     pub history: Vec<String>,
 }
@@ -199,7 +199,7 @@ pub fn run(seed: u64, bug: InjectedBug) -> Result<Outcome, Failure> {
 pub fn run_scenario(scenario: &Scenario, bug: InjectedBug) -> Result<Outcome, Failure> {
     let mut simulation = SimulationRun::new(scenario, bug)?;
     simulation.inject_faults()?;
-    simulation.heal(HEAL_BOUND)?;
+    simulation.heal(RECOVERY_TIME_MAX)?;
     simulation.finish(RUN_LENGTH_MIN)
 }
 
@@ -209,12 +209,12 @@ pub fn run_scenario(scenario: &Scenario, bug: InjectedBug) -> Result<Outcome, Fa
 /// # Errors
 /// The first violated invariant.
 pub fn run_restarting_all(seed: u64, times: usize) -> Result<Outcome, Failure> {
-    let mut simulation = SimulationRun::new(&Scenario::calm(seed), InjectedBug::None)?;
+    let mut simulation = SimulationRun::new(&Scenario::without_faults(seed), InjectedBug::None)?;
     let mut rng = Rng::new(seed, "outages");
     for _ in 0..times {
-        simulation.await_answers(100, HEAL_BOUND)?;
+        simulation.await_answers(100, RECOVERY_TIME_MAX)?;
         simulation.kill_all(&mut rng);
     }
-    simulation.heal(HEAL_BOUND)?;
+    simulation.heal(RECOVERY_TIME_MAX)?;
     simulation.finish(RUN_LENGTH_MIN)
 }

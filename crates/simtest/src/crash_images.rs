@@ -56,7 +56,7 @@ pub enum ProcessEnd {
 pub struct CheckFailure(String);
 
 impl CheckFailure {
-    pub(crate) fn of(text: String) -> Self {
+    pub(crate) fn new(text: String) -> Self {
         Self(text)
     }
 
@@ -92,14 +92,14 @@ pub struct Protocol {
 /// All protocols.
 pub const PROTOCOLS: &[Protocol] = &[
     Protocol { name: "create", run: recordings::create },
-    Protocol { name: "live write", run: recordings::live },
+    Protocol { name: "live write", run: recordings::live_write },
     Protocol { name: "extend", run: recordings::extend },
     Protocol { name: "truncate", run: recordings::truncate },
     Protocol { name: "purge", run: recordings::purge },
     Protocol { name: "detach", run: recordings::detach },
     Protocol { name: "attach", run: recordings::attach },
     Protocol { name: "migrate", run: recordings::migrate },
-    Protocol { name: "catalog growth", run: recordings::growth },
+    Protocol { name: "catalog growth", run: recordings::catalog_growth },
     Protocol { name: "recording log", run: cluster_records::recording_log },
     Protocol { name: "node state", run: cluster_records::node_state },
     Protocol { name: "mark files", run: cluster_records::mark_files },
@@ -108,7 +108,7 @@ pub const PROTOCOLS: &[Protocol] = &[
 
 /// Results of the images of one protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct ImageCounts {
     /// Images checked.
     pub images: u64,
     /// How often each outcome occurred.
@@ -119,7 +119,7 @@ pub struct Tally {
 #[derive(Clone, Debug, Default)]
 pub struct Totals {
     /// Results by protocol and by the way in which the process ended.
-    pub rows: BTreeMap<(&'static str, ProcessEnd), Tally>,
+    pub rows: BTreeMap<(&'static str, ProcessEnd), ImageCounts>,
     /// By protocol: the number of events after which images were checked.
     pub events_checked: BTreeMap<&'static str, u64>,
     /// Runs that failed and images with wrong content, at most a few of each protocol.
@@ -145,13 +145,13 @@ impl Totals {
     /// How many images were checked.
     #[must_use]
     pub fn images(&self) -> u64 {
-        self.rows.values().map(|tally| tally.images).sum()
+        self.rows.values().map(|counts| counts.images).sum()
     }
 
     /// How many images of one protocol were checked.
     #[must_use]
     pub fn images_of(&self, name: &str) -> u64 {
-        self.rows.iter().filter(|((it, _), _)| *it == name).map(|(_, tally)| tally.images).sum()
+        self.rows.iter().filter(|((it, _), _)| *it == name).map(|(_, counts)| counts.images).sum()
     }
 }
 
@@ -236,10 +236,10 @@ impl RunCheck<'_> {
                 }
                 images_left = images_left.saturating_sub(1);
                 let result = recovery_world.check(&mut recorded_run, &disk.image(&cut), fact_count);
-                let tally = totals.rows.entry((self.protocol.name, end)).or_default();
-                tally.images += 1;
+                let counts = totals.rows.entry((self.protocol.name, end)).or_default();
+                counts.images += 1;
                 match result {
-                    Ok(outcome) => *tally.outcomes.entry(outcome).or_default() += 1,
+                    Ok(outcome) => *counts.outcomes.entry(outcome).or_default() += 1,
                     Err(cause) => totals.failures.push(CheckFailure(format!(
                         "{} (seed {}), {} after event {number} of {count}: {}, {fact_count} facts \
                          known: {cause}\n    {}\n    repeat: cargo xtask check crash --protocol \

@@ -111,7 +111,7 @@ struct UndamagedNode {
     image: Image,
     /// The files as they were after the first snapshot. One kind of damage replaces a file of
     /// `image` by its old copy from here.
-    older: Image,
+    old_image: Image,
     /// When the process ended.
     now: Now,
     /// The state in the undamaged files.
@@ -152,7 +152,7 @@ pub fn run(selection: DamageSelection) -> Totals {
 fn undamaged_nodes(seed: u64) -> Result<[UndamagedNode; 2], CheckFailure> {
     let make = |is_killed: bool| {
         let ended = snapshots::run_node(seed, is_killed)?;
-        let (image, older, now) = (ended.image, ended.older, ended.now);
+        let (image, old_image, now) = (ended.image, ended.old_image, ended.now);
         let read_state = read_image(&image, now, seed).map_err(CheckFailure::in_run)?;
         if !read_state.findings.is_empty() || !read_state.errors.is_empty() {
             return Err(CheckFailure::in_run(format!(
@@ -161,7 +161,7 @@ fn undamaged_nodes(seed: u64) -> Result<[UndamagedNode; 2], CheckFailure> {
             )));
         }
         let process_end = if is_killed { "killed" } else { "stopped" };
-        Ok(UndamagedNode { process_end, image, older, now, state: read_state.state })
+        Ok(UndamagedNode { process_end, image, old_image, now, state: read_state.state })
     };
     Ok([make(true)?, make(false)?])
 }
@@ -202,7 +202,7 @@ fn damage_one(node: &UndamagedNode, seed: u64, number: u64, totals: &mut Totals)
     };
     match outcome {
         Ok(outcome) => *totals.rows.entry((file_kind, kind, outcome)).or_default() += 1,
-        Err(cause) => totals.failures.push(CheckFailure::of(format!(
+        Err(cause) => totals.failures.push(CheckFailure::new(format!(
             "seed {seed}, {} node, {file_kind:?}: {description}: {cause}\n    repeat: \
              cargo xtask check corrupt --seed {seed} --number {number}",
             node.process_end
@@ -226,7 +226,7 @@ fn classify(read_state: &ReadState, expected: &DurableState) -> Result<Outcome, 
         (true, false) => Ok(Outcome::Repaired),
         (false, false) if read_state.state.is_part_of(expected) => Ok(Outcome::Reported),
         (false, _) => Err(format!(
-            "accepted: {}; reported: {:?}",
+            "damaged data was accepted: {}; the node reported: {:?}",
             read_state.state.difference(expected),
             read_state.findings
         )),

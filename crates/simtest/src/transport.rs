@@ -40,10 +40,10 @@ use simulation::SimulationRun;
 /// Longest virtual time from the end of faults until every subscriber receives from every
 /// publisher. Images and clients of killed processes must first time out (2 s each), then the
 /// streams are created again.
-const HEAL_BOUND: Nanos = Nanos::from_secs(15);
+const RECOVERY_TIME_MAX: Nanos = Nanos::from_secs(15);
 /// Longest virtual time from closing until no resources are left. Clients that ended without
 /// closing time out after 2 s, then their resources linger.
-const CLOSE_BOUND: Nanos = Nanos::from_secs(15);
+const RELEASE_TIME_MAX: Nanos = Nanos::from_secs(15);
 
 /// A bug that is injected into a simulation test.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,22 +59,22 @@ pub enum InjectedBug {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
     /// Subscribers receive exactly the published messages (I-16).
-    Exact,
+    ExactDelivery,
     /// Streams continue after faults have ended (I-20).
-    Live,
+    Liveness,
     /// No resources are left after closing (I-24).
-    Clean,
+    NoLeaks,
     /// No agent ends by itself, and no driver refuses to start.
-    Running,
+    AgentsRun,
 }
 
 impl fmt::Display for Check {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
-            Self::Exact => "I-16 streams exact",
-            Self::Live => "I-20 streams continue after faults",
-            Self::Clean => "I-24 no resources left after closing",
-            Self::Running => "agents run",
+            Self::ExactDelivery => "I-16 (exact delivery)",
+            Self::Liveness => "I-20 (recovery after faults)",
+            Self::NoLeaks => "I-24 (no leaks after closing)",
+            Self::AgentsRun => "an agent failed",
         })
     }
 }
@@ -82,8 +82,8 @@ impl fmt::Display for Check {
 /// A violated property.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "seed {seed}: {check}: {what}\n  repeat: cargo xtask check simulate transport --seed {seed} \
-     --count 1"
+    "seed {seed}: {check}: {description}\n  repeat: cargo xtask check simulate transport \
+     --seed {seed} --count 1"
 )]
 pub struct Failure {
     /// The seed of the run.
@@ -91,7 +91,7 @@ pub struct Failure {
     /// The violated property.
     pub check: Check,
     /// Details of the violation.
-    pub what: String,
+    pub description: String,
 }
 
 /// Result of a run without a failure.
@@ -110,6 +110,6 @@ pub struct Outcome {
 pub fn run(seed: u64, bug: InjectedBug) -> Result<Outcome, Failure> {
     let mut simulation = SimulationRun::new(seed, bug)?;
     simulation.inject_faults()?;
-    simulation.heal(HEAL_BOUND)?;
-    simulation.close(CLOSE_BOUND)
+    simulation.heal(RECOVERY_TIME_MAX)?;
+    simulation.close(RELEASE_TIME_MAX)
 }

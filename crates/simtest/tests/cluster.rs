@@ -47,7 +47,7 @@ fn two_runs_of_a_seed_are_equal() {
 /// Most seeds do not find a given bug, so each test begins shortly before a seed that does.
 fn first_violation(bug: InjectedBug, first_seed: u64) -> String {
     let first_failure = (first_seed..first_seed + 40).find_map(|seed| run(seed, bug).err());
-    first_failure.map(|failure| failure.what).unwrap_or_default()
+    first_failure.map(|failure| failure.description).unwrap_or_default()
 }
 
 /// A member that forgets its vote may vote for two candidates in a term (I-12). Then the term may

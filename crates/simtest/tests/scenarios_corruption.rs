@@ -27,7 +27,7 @@ fn s_55_a_follower_with_a_corrupt_log_recovers_it_from_the_leader() -> TestResul
     assert!(fixture.corrupt(follower, LOG));
     fixture.start(follower);
     let totals = fixture.finish()?.totals;
-    assert!(totals.losses > 0 && totals.regains > 0, "{totals:?}");
+    assert!(totals.losses > 0 && totals.recovered_losses > 0, "{totals:?}");
     Ok(())
 }
 
@@ -42,7 +42,7 @@ fn s_55_a_leader_with_a_corrupt_log_recovers_it_from_its_successor() -> TestResu
     fixture.run(2_000)?;
     fixture.await_answers(50)?;
     let totals = fixture.finish()?.totals;
-    assert!(totals.losses > 0 && totals.regains > 0, "{totals:?}");
+    assert!(totals.losses > 0 && totals.recovered_losses > 0, "{totals:?}");
     Ok(())
 }
 
@@ -54,7 +54,7 @@ fn s_55_a_running_leader_finds_corruption_and_recovers_its_log() -> TestResult {
     assert!(fixture.corrupt(leader, LOG));
     fixture.await_answers(200)?;
     let totals = fixture.finish()?.totals;
-    assert!(totals.losses > 0 && totals.regains > 0, "{totals:?}");
+    assert!(totals.losses > 0 && totals.recovered_losses > 0, "{totals:?}");
     Ok(())
 }
 
@@ -69,7 +69,7 @@ fn s_55_a_leader_with_a_corrupt_log_that_a_follower_needs_lets_another_member_le
     fixture.start(follower);
     fixture.await_answers(100)?;
     let totals = fixture.finish()?.totals;
-    assert!(totals.losses > 0 && totals.regains > 0, "{totals:?}");
+    assert!(totals.losses > 0 && totals.recovered_losses > 0, "{totals:?}");
     Ok(())
 }
 
@@ -108,7 +108,7 @@ fn s_55_a_member_with_a_corrupt_log_elects_no_leader_before_it_has_recovered() -
     assert_eq!(fixture.committed(), committed);
     fixture.start(leader);
     let totals = fixture.finish()?.totals;
-    assert!(totals.losses > 0 && totals.regains > 0, "{totals:?}");
+    assert!(totals.losses > 0 && totals.recovered_losses > 0, "{totals:?}");
     Ok(())
 }
 
@@ -124,7 +124,7 @@ fn s_56_corruption_on_most_disks_at_once_ends_service_and_begins_no_new_log() ->
     fixture.run(15_000)?;
     assert_eq!(fixture.current_leader(), None);
     assert_eq!(fixture.committed(), committed);
-    let lossy: Vec<_> = fixture.members().iter().map(|member| member.is_lossy).collect();
+    let lossy: Vec<_> = fixture.members().iter().map(|member| member.has_lost_entries).collect();
     assert_eq!(lossy, [true, true, false]);
     Ok(())
 }
@@ -179,7 +179,7 @@ fn s_59_a_misdirected_write_is_found_and_the_log_is_recovered() -> TestResult {
         let leader = fixture.leader()?;
         fixture.await_answers(50)?;
         let member = if seed == 65 { leader } else { fixture.others(&[leader])[0] };
-        fixture.inject_fault(member, FaultKind::Misdirect);
+        fixture.inject_fault(member, FaultKind::MisdirectedWrite);
         fixture.await_answers(200)?;
         fixture.finish()?;
     }

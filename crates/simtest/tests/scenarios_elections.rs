@@ -26,8 +26,8 @@ fn s_01_members_without_a_log_elect_a_leader_and_serve() -> TestResult {
 fn s_02_cold_start_of_a_quorum_waits_for_the_missing_member() -> TestResult {
     let mut fixture = Fixture::new(2, 3)?;
     fixture.kill(2);
-    let is_led = fixture.wait(5_000, |fixture| fixture.current_leader().is_some())?;
-    assert!(!is_led, "member 2 may have a log that the others lack");
+    let has_leader = fixture.wait(5_000, |fixture| fixture.current_leader().is_some())?;
+    assert!(!has_leader, "member 2 may have a log that the others lack");
     fixture.start(2);
     fixture.leader()?;
     fixture.await_answers(20)?;
@@ -436,7 +436,7 @@ fn s_49_a_member_whose_disk_ignored_syncs_catches_up_after_a_power_cut() -> Test
     let leader = fixture.leader()?;
     let victim = fixture.others(&[leader])[0];
     fixture.await_answers(20)?;
-    fixture.inject_fault(victim, FaultKind::LyingDisk);
+    fixture.inject_fault(victim, FaultKind::IgnoredSyncs);
     fixture.await_answers(60)?;
     fixture.cut_power(victim);
     fixture.start(victim);

@@ -220,10 +220,10 @@ fn a_member_without_a_snapshot_keeps_its_log_if_that_continues_from_the_copy() -
     fixture.start(joiner);
     assert!(fixture.wait(5_000, |it| it.members()[joiner].append > 0)?);
     let state = fixture.members()[joiner];
-    assert!(state.append >= append && !state.is_lossy, "{state:?}");
+    assert!(state.append >= append && !state.has_lost_entries, "{state:?}");
     await_service(&mut fixture, joiner)?;
     let totals = fixture.finish()?.totals;
-    assert_eq!((totals.joins, totals.regains), (1, 0));
+    assert_eq!((totals.joins, totals.recovered_losses), (1, 0));
     Ok(())
 }
 
@@ -236,11 +236,11 @@ fn a_member_whose_log_begins_after_all_snapshots_joins_as_after_a_loss() -> Test
     fixture.ask_archive(joiner, move |archive| archive.purge_segments(0, start))?.unwrap();
     fixture.kill(joiner);
     fixture.start(joiner);
-    assert!(fixture.wait(5_000, |it| it.members()[joiner].is_lossy)?);
+    assert!(fixture.wait(5_000, |it| it.members()[joiner].has_lost_entries)?);
     await_service(&mut fixture, joiner)?;
     assert_no_leftovers(&mut fixture, joiner)?;
     let totals = fixture.finish()?.totals;
-    assert_eq!((totals.joins, totals.regains), (1, 1));
+    assert_eq!((totals.joins, totals.recovered_losses), (1, 1));
     Ok(())
 }
 

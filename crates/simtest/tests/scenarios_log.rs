@@ -152,7 +152,7 @@ fn s_51_a_failed_sync_ends_its_member() -> TestResult {
     fixture.inject_fault(leader, FaultKind::FailedSync);
     fixture.run(4_000)?;
     let outcome = fixture.finish()?;
-    assert_eq!(outcome.totals.failed_sync_ends, 1);
+    assert_eq!(outcome.totals.failed_sync_exits, 1);
     Ok(())
 }
 

@@ -52,7 +52,7 @@ fn s_31_a_follower_that_needs_purged_entries_stays_out_and_logs_why() -> TestRes
     for member in [leader, fixture.others(&[leader, follower])[0]] {
         purge(&mut fixture, member, committed)?;
     }
-    fixture.allow_end(follower);
+    fixture.allow_exit(follower);
     fixture.start(follower);
     let answered = fixture.answered();
     fixture.run(8_000)?;
@@ -81,8 +81,8 @@ fn s_32_two_of_three_members_that_lost_everything_begin_no_new_log() -> TestResu
     fixture.run(1_000)?;
     wiped.iter().for_each(|&member| fixture.wipe(member));
     wiped.iter().for_each(|&member| fixture.start(member));
-    let is_led = fixture.wait(5_000, |fixture| fixture.current_leader().is_some())?;
-    assert!(!is_led, "the wiped members may have had messages that the other member lacks");
+    let has_leader = fixture.wait(5_000, |fixture| fixture.current_leader().is_some())?;
+    assert!(!has_leader, "the wiped members may have had messages that the other member lacks");
     Ok(())
 }
 
@@ -172,7 +172,7 @@ fn s_66_shared_memory_that_was_removed_is_created_again_by_the_next_process() ->
     let leader = fixture.leader()?;
     fixture.await_answers(20)?;
     for member in [leader, fixture.others(&[leader])[0]] {
-        fixture.allow_end(member);
+        fixture.allow_exit(member);
         fixture.remove_shared_memory(member);
         fixture.run(1_000)?;
         fixture.kill(member);
@@ -190,7 +190,7 @@ fn s_90_a_leader_whose_archive_hangs_is_replaced() -> TestResult {
         let mut fixture = Fixture::new(seed, 3)?;
         let leader = fixture.leader()?;
         fixture.await_answers(20)?;
-        fixture.allow_end(leader);
+        fixture.allow_exit(leader);
         // `pause_agent` returns false if all agents of the leader run on one thread. Then the test
         // tries another seed.
         if !fixture.pause_agent(leader, MemberAgent::Archive, 20_000) {
@@ -217,7 +217,7 @@ fn s_91_a_member_whose_driver_hangs_ends_and_starts_again() -> TestResult {
         let mut fixture = Fixture::new(seed, 3)?;
         let leader = fixture.leader()?;
         fixture.await_answers(20)?;
-        fixture.allow_end(leader);
+        fixture.allow_exit(leader);
         let starts = fixture.start_count(leader);
         // `pause_agent` returns false if all agents of the leader run on one thread. Then the test
         // tries another seed.

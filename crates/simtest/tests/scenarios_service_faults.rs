@@ -67,7 +67,7 @@ fn longest_message() -> Result<usize, Failure> {
     fixture.leader()?;
     let Err(refused) = fixture.await_answers(100) else { panic!("9000 bytes were sent") };
     // The text of the failure ends with the length of the message and the limit.
-    let words: Vec<&str> = refused.what.split_whitespace().collect();
+    let words: Vec<&str> = refused.description.split_whitespace().collect();
     let numbers: Vec<usize> = words.iter().filter_map(|word| word.parse().ok()).collect();
     let [.., length, limit] = numbers[..] else { panic!("{refused}") };
     assert!(length >= 9_000 && limit <= 8_192, "{refused}");
@@ -142,8 +142,8 @@ fn s_73_a_service_that_is_not_deterministic_is_named() -> TestResult {
         let Err(failure) = fixture.await_answers(50) else {
             panic!("no violation for member {victim}")
         };
-        assert!(failure.what.starts_with("I-19"), "{failure}");
-        let named = (0..3).filter(|it| failure.what.contains(&format!("member {it}")));
+        assert!(failure.description.starts_with("I-19"), "{failure}");
+        let named = (0..3).filter(|it| failure.description.contains(&format!("member {it}")));
         // The test compares each event with that of the first member that has applied it. If this
         // first member is the one that deviates, the failure names the next member instead.
         assert_eq!(named.count(), 1, "{failure}");
@@ -240,7 +240,7 @@ fn s_82_a_service_that_hangs_stops_its_member() -> TestResult {
     let mut fixture = with_threads(182, "services 2\nrate 60")?;
     let leader = fixture.leader()?;
     fixture.await_answers(30)?;
-    fixture.allow_end(leader);
+    fixture.allow_exit(leader);
     assert!(fixture.pause_agent(leader, MemberAgent::SecondService, 25_000));
     assert!(
         fixture.wait(25_000, |fixture| fixture.current_leader().is_some_and(|it| it != leader))?

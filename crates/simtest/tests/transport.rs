@@ -24,5 +24,5 @@ fn two_runs_of_a_seed_are_equal() {
 #[test]
 fn a_driver_that_never_sends_naks_is_found() {
     let first_failure = (1..=16).find_map(|seed| run(seed, InjectedBug::NakNeverSent).err());
-    assert_eq!(first_failure.map(|failure| failure.check), Some(Check::Live));
+    assert_eq!(first_failure.map(|failure| failure.check), Some(Check::Liveness));
 }

@@ -341,7 +341,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_takes_nothing_when_too_little_is_left() {
+    fn a_failed_read_consumes_no_bytes() {
         let mut reader = Reader::new(&[1, 0, 0, 0, 2]);
         assert_eq!(reader.read::<i32>(), Ok(1));
         let error = DecodeError::Truncated { needed: 2, available: 1 };
@@ -360,7 +360,7 @@ mod tests {
     fn a_writer_refuses_a_field_that_does_not_fit() {
         let mut buffer = [0; 6];
         let mut writer = Writer::new(&mut buffer);
-        writer.write(-1_i32).expect("fits");
+        writer.write(-1_i32).unwrap();
         let error = EncodeError::BufferTooShort { needed: 4, available: 2 };
         assert_eq!(writer.write(1_i32), Err(error));
         assert_eq!(writer.position(), 4);
@@ -369,7 +369,7 @@ mod tests {
     #[test]
     fn none_is_encoded_as_the_null_value() {
         let mut buffer = [0; 8];
-        Writer::new(&mut buffer).write(None::<i64>).expect("fits");
+        Writer::new(&mut buffer).write(None::<i64>).unwrap();
         assert_eq!(buffer, i64::MIN.to_le_bytes());
         assert_eq!(Reader::new(&buffer).read::<Option<i64>>(), Ok(None));
     }

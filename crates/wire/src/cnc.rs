@@ -258,10 +258,10 @@ impl Header {
     pub fn decode(bytes: &[u8]) -> Result<Self, HeaderError> {
         let short = HeaderError::Short { length: bytes.len() };
         let header: &[u8; HEADER_LENGTH] = bytes.first_chunk().ok_or(short)?;
-        Self::fields(header).ok_or(short)
+        Self::decode_fields(header).ok_or(short)
     }
 
-    fn fields(header: &[u8]) -> Option<Self> {
+    fn decode_fields(header: &[u8]) -> Option<Self> {
         let page_size = i32_at(header, FILE_PAGE_SIZE_OFFSET)?;
         Some(Self {
             lengths: BufferLengths {
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_of_any_shorter_length_is_an_error() {
+    fn a_truncated_header_is_an_error() {
         let bytes = header().to_bytes();
         for length in 0..HEADER_LENGTH {
             assert_eq!(Header::decode(&bytes[..length]), Err(HeaderError::Short { length }));
@@ -351,21 +351,21 @@ mod tests {
 
     #[test]
     fn impossible_lengths_and_short_files_are_refused() {
-        let mut wrong = header();
-        let needed = wrong.sections(usize::MAX).unwrap().end();
+        let mut invalid = header();
+        let needed = invalid.sections(usize::MAX).unwrap().end();
         let truncated = HeaderError::Truncated { length: needed - 1, needed };
-        assert_eq!(wrong.sections(needed - 1), Err(truncated));
-        wrong.lengths.to_driver -= 1;
-        assert!(matches!(wrong.sections(usize::MAX), Err(HeaderError::Length { .. })));
-        wrong = header();
-        wrong.lengths.error_log = i32::MAX;
-        assert!(matches!(wrong.sections(usize::MAX), Err(HeaderError::Length { .. })));
-        wrong.lengths.error_log = -1;
-        assert!(matches!(wrong.sections(usize::MAX), Err(HeaderError::Length { .. })));
+        assert_eq!(invalid.sections(needed - 1), Err(truncated));
+        invalid.lengths.to_driver -= 1;
+        assert!(matches!(invalid.sections(usize::MAX), Err(HeaderError::Length { .. })));
+        invalid = header();
+        invalid.lengths.error_log = i32::MAX;
+        assert!(matches!(invalid.sections(usize::MAX), Err(HeaderError::Length { .. })));
+        invalid.lengths.error_log = -1;
+        assert!(matches!(invalid.sections(usize::MAX), Err(HeaderError::Length { .. })));
     }
 
     #[test]
-    fn old_headers_without_a_page_size_mean_4096() {
+    fn the_page_size_is_4096_if_an_old_header_has_none() {
         let mut bytes = header().to_bytes();
         bytes[FILE_PAGE_SIZE_OFFSET..][..4].fill(0);
         assert_eq!(Header::decode(&bytes).unwrap().file_page_size, 4096);

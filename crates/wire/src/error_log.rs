@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_are_cut_or_too_short_end_the_log() {
+    fn a_truncated_record_or_an_invalid_length_ends_the_log() {
         let mut log = log();
         // The second record has 27 bytes from offset 32 on. Its last byte, at 58, is missing here.
         assert_eq!(records(&log[..58]).count(), 1);

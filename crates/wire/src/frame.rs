@@ -212,7 +212,7 @@ pub enum Frame<'a> {
 /// # Errors
 /// The reason why the datagram is invalid.
 pub fn decode(datagram: &[u8]) -> Result<Frame<'_>, Invalid> {
-    let base = read_fields(datagram, BASE_HEADER_LENGTH, BaseHeader::fields)?;
+    let base = read_fields(datagram, BASE_HEADER_LENGTH, BaseHeader::decode_fields)?;
     if base.version != VERSION {
         return Err(Invalid::Version(base.version));
     }
@@ -223,23 +223,23 @@ pub fn decode(datagram: &[u8]) -> Result<Frame<'_>, Invalid> {
     Ok(match base.frame_type {
         FrameType::DATA | FrameType::PADDING => Frame::Data(DataDatagram::decode(datagram)?),
         FrameType::SETUP => {
-            let setup = read_fields(datagram, SETUP_LENGTH, Setup::fields)?;
+            let setup = read_fields(datagram, SETUP_LENGTH, Setup::decode_fields)?;
             setup.check()?;
             Frame::Setup(setup)
         }
         FrameType::STATUS_MESSAGE => {
-            let fields = |bytes| StatusMessage::fields(bytes, base.frame_length);
-            Frame::StatusMessage(read_fields(datagram, STATUS_MESSAGE_LENGTH, fields)?)
+            let decode_fields = |bytes| StatusMessage::decode_fields(bytes, base.frame_length);
+            Frame::StatusMessage(read_fields(datagram, STATUS_MESSAGE_LENGTH, decode_fields)?)
         }
-        FrameType::NAK => Frame::Nak(read_fields(datagram, NAK_LENGTH, Nak::fields)?),
+        FrameType::NAK => Frame::Nak(read_fields(datagram, NAK_LENGTH, Nak::decode_fields)?),
         FrameType::ROUND_TRIP => {
-            Frame::RoundTrip(read_fields(datagram, ROUND_TRIP_LENGTH, RoundTrip::fields)?)
+            Frame::RoundTrip(read_fields(datagram, ROUND_TRIP_LENGTH, RoundTrip::decode_fields)?)
         }
         FrameType::ERROR => Frame::Error(ErrorFrame::decode(datagram)?),
         FrameType::RESPONSE_SETUP => Frame::ResponseSetup(read_fields(
             datagram,
             RESPONSE_SETUP_LENGTH,
-            ResponseSetup::fields,
+            ResponseSetup::decode_fields,
         )?),
         FrameType::RESOLUTION => Frame::Resolution(&datagram[BASE_HEADER_LENGTH..]),
         other => Frame::Unknown(other),
@@ -260,15 +260,15 @@ pub fn decode_data(datagram: &[u8]) -> Option<DataDatagram<'_>> {
     is_data.then_some(DataDatagram { header, bytes: datagram })
 }
 
-/// Decodes a datagram with `fields`, which returns `None` if the datagram is too short. The error
-/// then says that the frame needs `needed` bytes.
+/// Decodes a datagram with `decode_fields`, which returns `None` if the datagram is too short. The
+/// error then says that the frame needs `needed` bytes.
 fn read_fields<'a, T>(
     datagram: &'a [u8],
     needed: usize,
-    fields: impl FnOnce(&'a [u8]) -> Option<T>,
+    decode_fields: impl FnOnce(&'a [u8]) -> Option<T>,
 ) -> Result<T, Invalid> {
     let length = datagram.len();
-    fields(datagram).ok_or(Invalid::Short { length, needed })
+    decode_fields(datagram).ok_or(Invalid::Short { length, needed })
 }
 
 /// The header that all frames have in common.
@@ -280,7 +280,7 @@ struct BaseHeader {
 }
 
 impl BaseHeader {
-    fn fields(bytes: &[u8]) -> Option<Self> {
+    fn decode_fields(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             frame_length: i32_at(bytes, FRAME_LENGTH_OFFSET)?,
             version: *bytes.get(VERSION_OFFSET)?,

@@ -314,7 +314,9 @@ pub enum LogError {
     #[error("log buffer has mtu {0}, expected a multiple of 32 from 64 to 65504")]
     Mtu(i32),
     /// The file does not have the length that its terms need.
-    #[error("log buffer file has {found} bytes, but its terms need {needed}")]
+    #[error(
+        "log buffer file has {found} bytes, but its term length and page size require {needed}"
+    )]
     FileLength {
         /// Actual length in bytes.
         found: u64,
@@ -353,7 +355,7 @@ impl LogDescription {
     pub fn decode(metadata: &[u8]) -> Result<Self, LogError> {
         let short = LogError::Short { length: metadata.len() };
         let metadata: &[u8; METADATA_LENGTH] = metadata.first_chunk().ok_or(short)?;
-        let description = Self::fields(metadata).ok_or(short)?;
+        let description = Self::decode_fields(metadata).ok_or(short)?;
         description.check()?;
         Ok(description)
     }
@@ -387,7 +389,7 @@ impl LogDescription {
         Ok(())
     }
 
-    fn fields(metadata: &[u8]) -> Option<Self> {
+    fn decode_fields(metadata: &[u8]) -> Option<Self> {
         let header = metadata.get(DEFAULT_FRAME_HEADER_OFFSET..)?.first_chunk()?;
         let header = DataHeader::from_bytes(header);
         Some(Self {
@@ -403,9 +405,9 @@ impl LogDescription {
             max_resend: i32_at(metadata, MAX_RESEND_OFFSET)?,
             entity_tag: i64_at(metadata, ENTITY_TAG_OFFSET)?,
             response_correlation_id: i64_at(metadata, RESPONSE_CORRELATION_ID_OFFSET)?,
-            sockets: SocketLengths::fields(metadata)?,
-            timeouts: LogTimeouts::fields(metadata)?,
-            switches: LogSwitches::fields(metadata)?,
+            sockets: SocketLengths::decode_fields(metadata)?,
+            timeouts: LogTimeouts::decode_fields(metadata)?,
+            switches: LogSwitches::decode_fields(metadata)?,
             kind: LogKind(*metadata.get(KIND_OFFSET)?),
         })
     }
@@ -454,7 +456,7 @@ impl LogDescription {
 const DATA_HEADER_LENGTH_I32: i32 = DATA_HEADER_LENGTH as i32;
 
 impl SocketLengths {
-    fn fields(metadata: &[u8]) -> Option<Self> {
+    fn decode_fields(metadata: &[u8]) -> Option<Self> {
         Some(Self {
             sndbuf: i32_at(metadata, SOCKET_SNDBUF_LENGTH_OFFSET)?,
             os_default_sndbuf: i32_at(metadata, OS_DEFAULT_SNDBUF_LENGTH_OFFSET)?,
@@ -467,7 +469,7 @@ impl SocketLengths {
 }
 
 impl LogTimeouts {
-    fn fields(metadata: &[u8]) -> Option<Self> {
+    fn decode_fields(metadata: &[u8]) -> Option<Self> {
         Some(Self {
             linger_ns: i64_at(metadata, LINGER_TIMEOUT_OFFSET)?,
             untethered_window_limit_ns: i64_at(metadata, UNTETHERED_WINDOW_LIMIT_TIMEOUT_OFFSET)?,
@@ -478,7 +480,7 @@ impl LogTimeouts {
 }
 
 impl LogSwitches {
-    fn fields(metadata: &[u8]) -> Option<Self> {
+    fn decode_fields(metadata: &[u8]) -> Option<Self> {
         let bytes: [u8; 8] = bytes_at(metadata, GROUP_OFFSET)?;
         let [group, is_response, rejoin, reliable, sparse, signal_eos, spies, tether] =
             bytes.map(|byte| byte != 0);
@@ -542,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_of_any_shorter_length_is_an_error() {
+    fn truncated_metadata_is_an_error() {
         let bytes = description().to_bytes();
         for length in 0..METADATA_LENGTH {
             let short = Err(LogError::Short { length });
@@ -553,9 +555,9 @@ mod tests {
     #[test]
     fn impossible_lengths_are_refused() {
         let decode = |change: fn(&mut LogDescription)| {
-            let mut wrong = description();
-            change(&mut wrong);
-            LogDescription::decode(&wrong.to_bytes())
+            let mut invalid = description();
+            change(&mut invalid);
+            LogDescription::decode(&invalid.to_bytes())
         };
         assert_eq!(decode(|log| log.term_length = 65_537), Err(LogError::TermLength(65_537)));
         assert_eq!(decode(|log| log.page_size = 2048), Err(LogError::PageSize(2048)));
@@ -564,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_terms_and_metadata_rounded_up_to_a_page() {
+    fn the_file_length_covers_terms_and_metadata_and_is_rounded_up_to_a_page() {
         assert_eq!(file_length(65_536, 4096), 3 * 65_536 + 4096);
         assert_eq!(file_length(65_536, 2 * 1024 * 1024), 2 * 1024 * 1024);
         assert_eq!(file_length(1 << 30, 4096), (3 << 30) + 4096);
@@ -573,7 +575,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_log_begins_in_the_term_of_its_position() {
+    fn the_initial_tails_make_the_start_term_active() {
         let tails = |count, id, offset| {
             let (active, tails) = initial_tails(TermId(id), TermId(id).wrapping_add(count), offset);
             assert_eq!(active, count);

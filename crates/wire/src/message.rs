@@ -95,7 +95,7 @@ pub trait Body<'a>: Copy {
     /// `const STOP: usize = offset(Descriptor::FIELDS, "stop_position");`.
     #[must_use]
     fn offset_of(field: &str) -> Option<usize> {
-        find(Self::FIELDS, field)
+        find_offset(Self::FIELDS, field)
     }
 }
 
@@ -156,18 +156,18 @@ pub trait Message<'a>: Body<'a> {
 /// If there is no field of that name.
 #[must_use]
 pub const fn offset(fields: &[(&str, u16)], field: &str) -> usize {
-    match find(fields, field) {
+    match find_offset(fields, field) {
         Some(offset) => offset,
         None => panic!("no field of that name"),
     }
 }
 
-const fn find(fields: &[(&str, u16)], field: &str) -> Option<usize> {
+const fn find_offset(fields: &[(&str, u16)], field: &str) -> Option<usize> {
     let mut offset = 0;
     let mut index = 0;
     while index < fields.len() {
         let (name, length) = fields[index];
-        if is_same(name.as_bytes(), field.as_bytes()) {
+        if bytes_are_equal(name.as_bytes(), field.as_bytes()) {
             return Some(offset);
         }
         offset += length as usize;
@@ -176,7 +176,7 @@ const fn find(fields: &[(&str, u16)], field: &str) -> Option<usize> {
     None
 }
 
-const fn is_same(left: &[u8], right: &[u8]) -> bool {
+const fn bytes_are_equal(left: &[u8], right: &[u8]) -> bool {
     if left.len() != right.len() {
         return false;
     }

@@ -170,7 +170,7 @@ impl RequestHeader {
     /// be a valid number and a valid acknowledged number.
     #[must_use]
     pub fn decode_unmarked(message: &[u8]) -> Option<(Self, &[u8])> {
-        let ([client, number, acknowledged], payload) = split(message)?;
+        let ([client, number, acknowledged], payload) = split_words(message)?;
         let is_valid = (1..=UNMARKED_NUMBER_MAX).contains(&number)
             && (0..number).contains(&acknowledged)
             && number - acknowledged <= UNMARKED_WINDOW_MAX;
@@ -192,7 +192,7 @@ impl AnswerHeader {
         if let Some((marked, payload)) = Marked::<Self>::decode(message) {
             return Some((marked.header, payload));
         }
-        let ([client, number, status], payload) = split(message)?;
+        let ([client, number, status], payload) = split_words(message)?;
         Some((Self { client, number, status: status_of(status) }, payload))
     }
 
@@ -212,13 +212,13 @@ impl Marked<RequestHeader> {
     #[must_use]
     pub fn encode(&self) -> [u8; MARKED_HEADER_LENGTH] {
         let RequestHeader { client, number, acknowledged } = self.header;
-        with_mark(REQUEST, [client, number, acknowledged, self.epoch])
+        encode_with_mark(REQUEST_SEED, [client, number, acknowledged, self.epoch])
     }
 
     /// Splits a message into header and payload; `None` if it has no mark or impossible numbers.
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<(Self, &[u8])> {
-        let ([client, number, acknowledged, epoch], payload) = split_marked(REQUEST, message)?;
+        let ([client, number, acknowledged, epoch], payload) = split_marked(REQUEST_SEED, message)?;
         let header = RequestHeader { client, number, acknowledged };
         let is_valid = epoch >= 1 && number >= 1 && (0..number).contains(&acknowledged);
         is_valid.then_some((Self { epoch, header }, payload))
@@ -230,13 +230,13 @@ impl Marked<AnswerHeader> {
     #[must_use]
     pub fn encode(&self) -> [u8; MARKED_HEADER_LENGTH] {
         let AnswerHeader { client, number, .. } = self.header;
-        with_mark(ANSWER, [client, number, self.header.status_word(), self.epoch])
+        encode_with_mark(ANSWER_SEED, [client, number, self.header.status_word(), self.epoch])
     }
 
     /// Splits an answer into header and payload; `None` if it has no mark.
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<(Self, &[u8])> {
-        let ([client, number, status, epoch], payload) = split_marked(ANSWER, message)?;
+        let ([client, number, status, epoch], payload) = split_marked(ANSWER_SEED, message)?;
         let header = AnswerHeader { client, number, status: status_of(status) };
         Some((Self { epoch, header }, payload))
     }
@@ -250,18 +250,20 @@ impl OpenEpoch {
     #[must_use]
     pub fn encode(&self) -> [u8; Self::LENGTH] {
         let Self { client, current } = *self;
-        let mark = mark(OPEN, [client, current]);
+        let mark = compute_mark(OPEN_SEED, [client, current]);
         to_bytes([client, i64::MAX, OPEN_ACKNOWLEDGED, mark, current])
     }
 
     /// Decodes the message; `None` if it is a different message.
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<Self> {
-        let ([client, i64::MAX, OPEN_ACKNOWLEDGED, received_mark, current], []) = split(message)?
+        let ([client, i64::MAX, OPEN_ACKNOWLEDGED, received_mark, current], []) =
+            split_words(message)?
         else {
             return None;
         };
-        (received_mark == mark(OPEN, [client, current])).then_some(Self { client, current })
+        (received_mark == compute_mark(OPEN_SEED, [client, current]))
+            .then_some(Self { client, current })
     }
 }
 
@@ -273,13 +275,13 @@ impl EpochOpened {
     #[must_use]
     pub fn encode(&self) -> [u8; Self::LENGTH] {
         let Self { client, current, epoch, first, earlier, executed } = *self;
-        with_mark(OPENED, [client, current, epoch, first, earlier, executed])
+        encode_with_mark(OPENED_SEED, [client, current, epoch, first, earlier, executed])
     }
 
     /// Decodes the message; `None` if it is a different message.
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<Self> {
-        let (words, []) = split_marked(OPENED, message)? else { return None };
+        let (words, []) = split_marked(OPENED_SEED, message)? else { return None };
         let [client, current, epoch, first, earlier, executed] = words;
         Some(Self { client, current, epoch, first, earlier, executed })
     }
@@ -289,19 +291,19 @@ impl EpochOpened {
 /// version refuses the message, because it has not executed so many messages.
 const OPEN_ACKNOWLEDGED: i64 = i64::MAX - 1;
 
-/// Start value for the mark of a [`RequestHeader`]. The four start values are random numbers.
-const REQUEST: u64 = 0xd1c7_5a3e_90b4_f286;
-/// Start value for the mark of an [`AnswerHeader`].
-const ANSWER: u64 = 0x8e5b_23f9_c6d0_741a;
-/// Start value for the mark of [`OpenEpoch`].
-const OPEN: u64 = 0xa94f_06e8_3d72_bc15;
-/// Start value for the mark of [`EpochOpened`].
-const OPENED: u64 = 0xf318_6cb7_5ea2_09d4;
+/// Seed for the mark of a [`RequestHeader`]. The four seeds are random numbers.
+const REQUEST_SEED: u64 = 0xd1c7_5a3e_90b4_f286;
+/// Seed for the mark of an [`AnswerHeader`].
+const ANSWER_SEED: u64 = 0x8e5b_23f9_c6d0_741a;
+/// Seed for the mark of [`OpenEpoch`].
+const OPEN_SEED: u64 = 0xa94f_06e8_3d72_bc15;
+/// Seed for the mark of [`EpochOpened`].
+const OPENED_SEED: u64 = 0xf318_6cb7_5ea2_09d4;
 
-/// The checksum over the words of a header. `kind` is the start value of this kind of header. The
+/// The checksum over the words of a header. `seed` depends on the kind of header. The
 /// factor is an odd number with evenly mixed bits: 2^64 divided by the golden ratio.
-fn mark<const WORDS: usize>(kind: u64, words: [i64; WORDS]) -> i64 {
-    let mixed = words.iter().fold(kind, |mark, word| {
+fn compute_mark<const WORDS: usize>(seed: u64, words: [i64; WORDS]) -> i64 {
+    let mixed = words.iter().fold(seed, |mark, word| {
         let mark = (mark ^ word.cast_unsigned()).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         mark ^ (mark >> 32)
     });
@@ -328,13 +330,13 @@ fn to_bytes<const WORDS: usize, const LENGTH: usize>(words: [i64; WORDS]) -> [u8
 }
 
 /// Encodes the mark, then the words.
-fn with_mark<const WORDS: usize, const LENGTH: usize>(
-    kind: u64,
+fn encode_with_mark<const WORDS: usize, const LENGTH: usize>(
+    seed: u64,
     words: [i64; WORDS],
 ) -> [u8; LENGTH] {
     const { assert!(LENGTH == 8 * (WORDS + 1)) };
     let mut bytes = [0; LENGTH];
-    let all = core::iter::once(mark(kind, words)).chain(words);
+    let all = core::iter::once(compute_mark(seed, words)).chain(words);
     for (target, word) in bytes.chunks_exact_mut(8).zip(all) {
         target.copy_from_slice(&word.to_le_bytes());
     }
@@ -342,7 +344,7 @@ fn with_mark<const WORDS: usize, const LENGTH: usize>(
 }
 
 /// Splits a message into its first words and the rest.
-fn split<const WORDS: usize>(message: &[u8]) -> Option<([i64; WORDS], &[u8])> {
+fn split_words<const WORDS: usize>(message: &[u8]) -> Option<([i64; WORDS], &[u8])> {
     let (header, payload) = message.split_at_checked(8 * WORDS)?;
     let mut words = [0; WORDS];
     for (word, bytes) in words.iter_mut().zip(header.as_chunks::<8>().0) {
@@ -352,10 +354,10 @@ fn split<const WORDS: usize>(message: &[u8]) -> Option<([i64; WORDS], &[u8])> {
 }
 
 /// Splits a message into the words after the mark and the rest; `None` if the mark is wrong.
-fn split_marked<const WORDS: usize>(kind: u64, message: &[u8]) -> Option<([i64; WORDS], &[u8])> {
-    let ([received_mark], rest) = split(message)?;
-    let (words, payload) = split(rest)?;
-    (received_mark == mark(kind, words)).then_some((words, payload))
+fn split_marked<const WORDS: usize>(seed: u64, message: &[u8]) -> Option<([i64; WORDS], &[u8])> {
+    let ([received_mark], rest) = split_words(message)?;
+    let (words, payload) = split_words(rest)?;
+    (received_mark == compute_mark(seed, words)).then_some((words, payload))
 }
 
 #[cfg(test)]
@@ -413,12 +415,12 @@ mod tests {
     #[test]
     fn the_first_version_refuses_a_request_for_an_epoch() {
         let message = OpenEpoch { client: -7, current: 2 }.encode();
-        let ([client, number, acknowledged], _) = split(&message).unwrap();
+        let ([client, number, acknowledged], _) = split_words(&message).unwrap();
         assert_eq!((client, number, acknowledged), (-7, i64::MAX, i64::MAX - 1));
     }
 
     #[test]
-    fn a_message_with_any_bit_changed_has_no_mark() {
+    fn a_header_with_any_bit_flipped_fails_its_checksum() {
         let message = Marked { epoch: 3, header: REQUEST_HEADER }.encode();
         for bit in 0..8 * MARKED_HEADER_LENGTH {
             let mut changed = message;
@@ -429,10 +431,10 @@ mod tests {
 
     #[test]
     fn short_messages_and_impossible_numbers_are_refused() {
-        let good = RequestHeader { client: 1, number: 2, acknowledged: 0 };
-        let marked = Marked { epoch: 1, header: good }.encode();
-        let good = good.encode();
-        assert!((0..HEADER_LENGTH).all(|length| RequestHeader::decode(&good[..length]).is_none()));
+        let valid = RequestHeader { client: 1, number: 2, acknowledged: 0 };
+        let marked = Marked { epoch: 1, header: valid }.encode();
+        let valid = valid.encode();
+        assert!((0..HEADER_LENGTH).all(|length| RequestHeader::decode(&valid[..length]).is_none()));
         let is_marked = |length| Marked::<RequestHeader>::decode(&marked[..length]).is_some();
         assert!(!(0..MARKED_HEADER_LENGTH).any(is_marked));
         let decode = |number, acknowledged| {

@@ -80,7 +80,7 @@ mod tests {
         for code in [0, 1, 2, -1, i32::MIN, i32::MAX] {
             let direction = Direction::from_code(code);
             let mut buffer = [0; 4];
-            Writer::new(&mut buffer).write(direction).expect("fits");
+            Writer::new(&mut buffer).write(direction).unwrap();
             assert_eq!(buffer, code.to_le_bytes());
             assert_eq!(Reader::new(&buffer).read(), Ok(direction));
         }

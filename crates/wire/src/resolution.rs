@@ -55,7 +55,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Decodes the entry at the front of `bytes`. Also returns its encoded length, with padding.
-    fn fields(bytes: &'a [u8]) -> Option<(Self, usize)> {
+    fn decode_fields(bytes: &'a [u8]) -> Option<(Self, usize)> {
         let (ip, name_length_offset) = match *bytes.first()? {
             KIND_IPV4 => {
                 let octets: [u8; 4] = bytes_at(bytes, ADDRESS_OFFSET)?;
@@ -108,7 +108,7 @@ pub fn entries(body: &[u8]) -> impl Iterator<Item = Result<Entry<'_>, Invalid>> 
     let mut at = 0;
     core::iter::from_fn(move || {
         let rest = body.get(at..).filter(|rest| !rest.is_empty())?;
-        let Some((entry, length)) = Entry::fields(rest) else {
+        let Some((entry, length)) = Entry::decode_fields(rest) else {
             let malformed = Invalid::ResolutionEntry(at);
             at = body.len();
             return Some(Err(malformed));
@@ -199,7 +199,7 @@ mod tests {
         // The frame header, and entries of 19 and 27 bytes, which are padded to 24 and 32.
         assert_eq!(frame.len(), 8 + 24 + 32);
         let Ok(Frame::Resolution(body)) = frame::decode(frame) else {
-            panic!("no resolution frame");
+            panic!("expected a resolution frame");
         };
         let received: Result<Vec<_>, _> = entries(body).collect();
         assert_eq!(received, Ok(sent.to_vec()));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_cut_before_its_name_ends_is_malformed() {
+    fn a_truncated_entry_is_malformed() {
         let mut bytes = [0; 64];
         let mut writer = FrameWriter::new(&mut bytes).unwrap();
         assert!(writer.push(&entry("10.1.2.3:8050", b"alpha")));

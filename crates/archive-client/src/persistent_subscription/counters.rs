@@ -7,29 +7,29 @@ use super::NOT_JOINED;
 
 /// A counter that the driver is adding, or has added. If the driver refuses it, the subscription
 /// works without it.
-pub(super) struct Gauge {
+pub(super) struct OptionalCounter {
     value: i64,
-    adding: Option<Pending<Counter>>,
+    pending: Option<Pending<Counter>>,
     counter: Option<Counter>,
 }
 
 pub(super) struct Counters {
-    pub(super) state: Gauge,
+    pub(super) state: OptionalCounter,
     /// Position of the live stream minus that of the replay, when the live stream was joined;
     /// [`NOT_JOINED`] before.
-    pub(super) join_difference: Gauge,
-    pub(super) live_left: Gauge,
-    pub(super) live_joined: Gauge,
+    pub(super) join_difference: OptionalCounter,
+    pub(super) live_left: OptionalCounter,
+    pub(super) live_joined: OptionalCounter,
 }
 
-impl Gauge {
+impl OptionalCounter {
     fn new(handle: &Handle, type_id: i32, name: &str, streams: &str, value: i64) -> Self {
         let mut label = format!("{name}: {streams}");
         // Shortens a label that is too long, without splitting a character.
         let end = (0..=LABEL_LENGTH_MAX).rev().find(|&at| label.is_char_boundary(at));
         label.truncate(end.unwrap_or(0));
-        let adding = handle.add_counter(CounterTypeId(type_id), &[], &label);
-        Self { value, adding: Some(adding), counter: None }
+        let pending = handle.add_counter(CounterTypeId(type_id), &[], &label);
+        Self { value, pending: Some(pending), counter: None }
     }
 
     pub(super) const fn get(&self) -> i64 {
@@ -50,8 +50,8 @@ impl Gauge {
     }
 
     fn poll(&mut self) {
-        let Some(adding) = &mut self.adding else { return };
-        match adding.poll() {
+        let Some(pending) = &mut self.pending else { return };
+        match pending.poll() {
             Ok(None) => return,
             Ok(Some(mut counter)) => {
                 counter.set(self.value);
@@ -59,7 +59,7 @@ impl Gauge {
             }
             Err(_) => {}
         }
-        self.adding = None;
+        self.pending = None;
     }
 }
 
@@ -68,7 +68,7 @@ impl Counters {
     pub(super) fn new(handle: &Handle, streams: &str) -> Self {
         let add = |type_id, name: &str, value| {
             let name = format!("Persistent Subscription {name}");
-            Gauge::new(handle, type_id, &name, streams, value)
+            OptionalCounter::new(handle, type_id, &name, streams, value)
         };
         Self {
             state: add(114, "State", 0),
@@ -81,8 +81,8 @@ impl Counters {
     /// Takes the counters that the driver has added since the last call.
     pub(super) fn poll(&mut self) {
         let Self { state, join_difference, live_left, live_joined } = self;
-        for gauge in [state, join_difference, live_left, live_joined] {
-            gauge.poll();
+        for counter in [state, join_difference, live_left, live_joined] {
+            counter.poll();
         }
     }
 }

@@ -67,7 +67,7 @@ pub enum PersistentSubscriptionError {
 
 /// Why a step has not succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Problem {
+pub(super) enum StepError {
     /// The subscription starts again after a pause: it first requests the description of the
     /// recording. The text is the cause.
     Retry(String),
@@ -75,13 +75,13 @@ pub(super) enum Problem {
     Fatal(PersistentSubscriptionError),
 }
 
-impl From<PersistentSubscriptionError> for Problem {
+impl From<PersistentSubscriptionError> for StepError {
     fn from(error: PersistentSubscriptionError) -> Self {
         Self::Fatal(error)
     }
 }
 
-impl From<RequestError> for Problem {
+impl From<RequestError> for StepError {
     fn from(error: RequestError) -> Self {
         match error {
             RequestError::Timeout { .. } | RequestError::Disconnected { .. } => {
@@ -92,7 +92,7 @@ impl From<RequestError> for Problem {
     }
 }
 
-impl From<AddError> for Problem {
+impl From<AddError> for StepError {
     fn from(error: AddError) -> Self {
         let may_succeed_later = is_temporary(&error) || error.is_no_space();
         if may_succeed_later || matches!(error, AddError::Timeout { .. }) {
@@ -102,7 +102,7 @@ impl From<AddError> for Problem {
     }
 }
 
-impl From<ResponseReplayError> for Problem {
+impl From<ResponseReplayError> for StepError {
     fn from(error: ResponseReplayError) -> Self {
         match error {
             ResponseReplayError::Request(error) => error.into(),

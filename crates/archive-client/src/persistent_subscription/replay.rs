@@ -13,7 +13,7 @@ use wire::uri::{ChannelUri, key};
 use crate::answer::{ReplaySession, Request};
 use crate::archive_client::ArchiveClient;
 use crate::parameters::ReplayParameters;
-use crate::persistent_subscription::error::Problem;
+use crate::persistent_subscription::error::StepError;
 use crate::persistent_subscription::stream::Stream;
 use crate::response_replay::ResponseReplay;
 
@@ -38,7 +38,7 @@ pub(super) struct ReplayStart {
     /// The subscription, if it is added before the replay is requested. `new` then sets it.
     stream: Option<Stream>,
     request: Option<ReplayRequest>,
-    /// When to give up if the driver has not added the subscription, or has not opened its port.
+    /// Time by which the driver must have added the subscription and opened its port.
     deadline: Nanos,
 }
 
@@ -62,11 +62,11 @@ impl ReplayStart {
         archive: &mut ArchiveClient,
         handle: &Handle,
         now: Now,
-    ) -> Result<Option<Replay>, Problem> {
+    ) -> Result<Option<Replay>, StepError> {
         let Some(mut request) = self.request.take() else {
             self.request = self.request_replay(archive)?;
             if self.request.is_none() && now.mono >= self.deadline {
-                return Err(Problem::Retry("the replay channel has no port".to_string()));
+                return Err(StepError::Retry("the replay channel has no port".to_string()));
             }
             return Ok(None);
         };
@@ -85,7 +85,7 @@ impl ReplayStart {
     fn request_replay(
         &mut self,
         archive: &mut ArchiveClient,
-    ) -> Result<Option<ReplayRequest>, Problem> {
+    ) -> Result<Option<ReplayRequest>, StepError> {
         let (id, position) = (self.recording_id, Some(self.position));
         let parameters = ReplayParameters { position, ..ReplayParameters::default() };
         let channel = match self.stream.as_mut().map(Stream::subscription).transpose()? {
@@ -104,9 +104,9 @@ impl ReplayStart {
 
 impl ReplayRequest {
     /// Returns the replay once the archive has started it.
-    fn poll(&mut self, archive: &mut ArchiveClient) -> Result<Option<ReplaySession>, Problem> {
+    fn poll(&mut self, archive: &mut ArchiveClient) -> Result<Option<ReplaySession>, StepError> {
         match self {
-            Self::OnControlStream(request) => Ok(archive.take_open(*request, "replay")?),
+            Self::OnControlStream(request) => Ok(archive.take_or_fail(*request, "replay")?),
             Self::ForResponseChannel(replay) => Ok(replay.poll(archive)?),
         }
     }

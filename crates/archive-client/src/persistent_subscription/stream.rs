@@ -36,7 +36,7 @@ impl Stream {
 
     /// The image of the publisher with this session id, or of the first publisher. `None` until the
     /// publisher is connected.
-    pub(super) fn join(
+    pub(super) fn poll_image(
         &mut self,
         session_id: Option<SessionId>,
     ) -> Result<Option<&mut Image>, AddError> {

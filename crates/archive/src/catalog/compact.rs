@@ -15,7 +15,7 @@ impl Catalog {
     /// # Errors
     /// See [`CatalogError`].
     pub fn compact(mut self) -> Result<u64, CatalogError> {
-        let content = self.checked_content()?;
+        let content = self.verified_content()?;
         let mut compacted = content[..HEADER_LENGTH].to_vec();
         for entry in self.entries.values() {
             let at = entry.offset as usize;
@@ -35,7 +35,7 @@ impl Catalog {
         if self.end - kept_length < self.capacity / 2 {
             return Ok(());
         }
-        let content = self.checked_content()?;
+        let content = self.verified_content()?;
         let mut kept: Vec<_> = self.entries.values_mut().chain(self.retired.values_mut()).collect();
         kept.sort_by_key(|entry| entry.offset);
         let mut compacted = content[..HEADER_LENGTH].to_vec();
@@ -66,7 +66,7 @@ impl Catalog {
         while let Some(Ok(Some(frame))) = content.get(offset..self.end as usize).map(Frame::decode)
         {
             let id = frame.descriptor.recording_id;
-            if frame.state == RecordingState::Deleted && !self.has(id) {
+            if frame.state == RecordingState::Deleted && !self.contains(id) {
                 ids.insert(id);
             }
             offset += frame.length;
@@ -86,7 +86,7 @@ mod tests {
     use crate::testing::{DIRECTORY, Disk};
 
     #[test]
-    fn only_recordings_in_service_remain_and_ids_are_not_used_again() {
+    fn compaction_keeps_only_valid_recordings_and_does_not_reuse_ids() {
         for has_wal in [false, true] {
             let disk = Disk::new();
             let (files, directory) = (disk.files(), Path::new(DIRECTORY));

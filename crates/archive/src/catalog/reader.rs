@@ -34,7 +34,7 @@ impl CatalogEntry {
         let has_zeros = [stripped_channel, original_channel, source_identity]
             .iter()
             .any(|text| text.contains('\0'));
-        self.recording.id >= 0 && self.recording.is_sound() && !has_zeros
+        self.recording.id >= 0 && self.recording.has_valid_numbers() && !has_zeros
     }
 
     /// The algorithm of the entry's checksum. `None` if the entry has no checksum, or a wrong one.
@@ -94,7 +94,7 @@ impl CatalogReader {
     /// Reads the next entry; `None` at the end of the catalog.
     fn read_entry(&mut self) -> Result<Option<CatalogEntry>, CatalogError> {
         let offset = self.offset;
-        let damaged = |cause: String| CatalogError::Entry { offset, cause };
+        let entry_error = |cause: String| CatalogError::Entry { offset, cause };
         let available = self.length.saturating_sub(offset);
         if available < HEADER_LENGTH as u64 {
             return Ok(None);
@@ -105,10 +105,10 @@ impl CatalogReader {
         word.copy_from_slice(&bytes[LENGTH_OFFSET..LENGTH_OFFSET + 4]);
         let length = i64::from(i32::from_le_bytes(word)) + HEADER_LENGTH as i64;
         let length = u64::try_from(length).ok().filter(|length| *length <= available);
-        let length = length.ok_or_else(|| damaged("its length is out of range".to_string()))?;
+        let length = length.ok_or_else(|| entry_error("its length is out of range".to_string()))?;
         bytes.resize(length as usize, 0);
         read_exact_at(&*self.file, &mut bytes, offset)?;
-        let frame = Frame::decode(&bytes).map_err(|error| damaged(error.to_string()))?;
+        let frame = Frame::decode(&bytes).map_err(|error| entry_error(error.to_string()))?;
         let Some(frame) = frame else { return Ok(None) };
         self.offset += length;
         let (state, checksum) = (frame.state, frame.checksum);

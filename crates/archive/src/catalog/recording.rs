@@ -91,8 +91,8 @@ impl Recording {
     /// If so, the catalog entry may be changed in place. A power cut can then leave old values in
     /// some of these fields and new values in others, and the entry is still valid. Only the start
     /// and stop positions must change together. They do, because they lie in the same disk sector.
-    pub(super) fn has_properties_of(&self, other: &Self) -> bool {
-        let with_own_state = Self {
+    pub(super) fn has_same_properties(&self, other: &Self) -> bool {
+        let other_with_same_state = Self {
             control_session_id: self.control_session_id,
             correlation_id: self.correlation_id,
             stop_timestamp: self.stop_timestamp,
@@ -101,7 +101,7 @@ impl Recording {
             session_id: self.session_id,
             ..other.clone()
         };
-        *self == with_own_state
+        *self == other_with_same_state
     }
 
     /// The recording in the form in which messages and the catalog file contain it.
@@ -128,7 +128,7 @@ impl Recording {
     }
 
     /// Whether the numbers are in range, so that calculations with them cannot overflow.
-    pub(super) fn is_sound(&self) -> bool {
+    pub(super) fn has_valid_numbers(&self) -> bool {
         let is_power_of_two = |length: i32| length.count_ones() == 1;
         let is_aligned = |position: i64| position >= 0 && position % 32 == 0;
         wire::position::is_term_length(self.term_buffer_length)

@@ -44,8 +44,8 @@ impl Catalog {
     /// software may have written it.
     pub(super) fn read_retired(&mut self, frame: &Frame<'_>, offset: u64) {
         let recording = Recording::from(frame.descriptor);
-        if recording.id >= 0 && recording.is_sound() {
-            self.exclude_id(&recording);
+        if recording.id >= 0 && recording.has_valid_numbers() {
+            self.raise_next_id_above(&recording);
             let entry = Entry { offset, frame_length: frame.length, recording };
             self.retired.insert(entry.recording.id, entry);
         }

@@ -95,9 +95,9 @@ fn recordings_survive_a_restart_and_ids_are_never_used_again() {
 }
 
 /// If syncs are disabled, a power cut can keep the last entry of the file and lose the update of
-/// the next id in the header. "Out of service" in the names of tests means DELETED or INVALID.
+/// the next id in the header.
 #[test]
-fn ids_of_entries_out_of_service_are_not_used_again_if_the_header_is_older() {
+fn ids_of_deleted_or_invalid_entries_are_not_reused_if_the_header_is_outdated() {
     for state in [RecordingState::Deleted, RecordingState::Invalid] {
         let disk = Disk::new();
         let mut catalog = open(&disk).unwrap();
@@ -111,7 +111,7 @@ fn ids_of_entries_out_of_service_are_not_used_again_if_the_header_is_older() {
 }
 
 #[test]
-fn an_entry_that_becomes_longer_moves_those_after_it() {
+fn later_entries_are_moved_if_an_entry_becomes_longer() {
     let disk = Disk::new();
     let mut catalog = open(&disk).unwrap();
     for _ in 0..3 {
@@ -130,14 +130,14 @@ fn an_entry_that_becomes_longer_moves_those_after_it() {
 #[test]
 fn a_rewrite_is_refused_if_the_disk_returns_wrong_bits() {
     let long = format!("aeron:ipc?alias={}", "x".repeat(500));
-    let filled = |disk: &Disk| {
+    let catalog_with_entries = |disk: &Disk| {
         let mut catalog = open(disk).unwrap();
         (0..3).for_each(|id| assert_eq!(catalog.add(recording()).unwrap(), id));
         catalog
     };
-    let written = {
+    let expected = {
         let disk = Disk::new();
-        filled(&disk).update(1, |it| it.original_channel = long.clone()).unwrap();
+        catalog_with_entries(&disk).update(1, |it| it.original_channel = long.clone()).unwrap();
         disk.read(FILE_NAME)
     };
     // First case: a bit is wrong in the file itself, outside entry 1, which the test updates. Each
@@ -154,7 +154,7 @@ fn a_rewrite_is_refused_if_the_disk_returns_wrong_bits() {
         entry_2 + 90,
     ] {
         let disk = Disk::new();
-        let mut catalog = filled(&disk);
+        let mut catalog = catalog_with_entries(&disk);
         let before = disk.read(FILE_NAME);
         disk.write(FILE_NAME, offset as u64, &[before[offset] ^ 2]);
         let refused = catalog.update(1, |it| it.original_channel = long.clone());
@@ -163,14 +163,14 @@ fn a_rewrite_is_refused_if_the_disk_returns_wrong_bits() {
             "{offset}"
         );
         disk.write(FILE_NAME, offset as u64, &[before[offset]]);
-        assert_eq!(disk.read(FILE_NAME), before, "{offset}: a refused update wrote");
+        assert_eq!(disk.read(FILE_NAME), before, "{offset}: a refused update changed the file");
         catalog.update(1, |it| it.original_channel = long.clone()).unwrap();
-        assert_eq!(disk.read(FILE_NAME), written);
+        assert_eq!(disk.read(FILE_NAME), expected);
     }
     // Second case: a bit is wrong in only one read. Each round flips it at another offset.
     for corrupted_before in 0..16 {
         let disk = Disk::new();
-        let mut catalog = filled(&disk);
+        let mut catalog = catalog_with_entries(&disk);
         // The offset of the flipped bit depends on how many reads were corrupted before.
         disk.corrupt_reads(corrupted_before);
         (0..corrupted_before).for_each(|_| drop(disk.read(FILE_NAME)));
@@ -181,7 +181,7 @@ fn a_rewrite_is_refused_if_the_disk_returns_wrong_bits() {
             "{corrupted_before}: {refused:?}"
         );
         catalog.update(1, |it| it.original_channel = long.clone()).unwrap();
-        assert_eq!(disk.read(FILE_NAME), written, "{corrupted_before}");
+        assert_eq!(disk.read(FILE_NAME), expected, "{corrupted_before}");
     }
 }
 
@@ -202,7 +202,7 @@ fn a_full_catalog_grows_by_half_until_the_entry_fits() {
 /// missing.
 #[test]
 fn a_torn_last_entry_is_removed_and_the_others_are_kept() {
-    let whole = {
+    let intact = {
         let disk = Disk::new();
         let mut catalog = open(&disk).unwrap();
         catalog.add(recording()).unwrap();
@@ -212,7 +212,7 @@ fn a_torn_last_entry_is_removed_and_the_others_are_kept() {
     };
     // Each bit that is set in `missing` stands for a missing line of the last entry.
     for missing in 0_u32..16 {
-        let mut torn = whole.clone();
+        let mut torn = intact.clone();
         for line in (0..4).filter(|line| missing & (1 << line) != 0) {
             torn[288 + line * 64..][..64].fill(0);
         }
@@ -283,13 +283,13 @@ fn find_last_returns_the_newest_matching_recording() {
     assert_eq!(catalog.find_last(2, |it| it.session_id == 2), None);
 }
 
-/// Checks the catalogs that a power cut could leave at any moment after the first `prepared` events
-/// of the journal.
-fn check_power_cuts(journal: &Journal, prepared: usize, check: impl Fn(&Catalog)) {
+/// Checks the catalogs that a power cut could leave at any moment after the first `setup_events`
+/// events of the journal.
+fn check_power_cuts(journal: &Journal, setup_events: usize, check: impl Fn(&Catalog)) {
     let (mut state, mut rng) = (sim::crash::Disk::default(), Rng::new(1, "catalog"));
     for (number, event) in journal.events().iter().enumerate() {
         state.apply(event);
-        if number + 1 < prepared {
+        if number + 1 < setup_events {
             continue;
         }
         for cut in state.cuts(32, &mut rng) {
@@ -305,7 +305,7 @@ fn with_alias(alias: &str) -> Recording {
 }
 
 #[test]
-fn a_power_cut_while_a_channel_changes_leaves_the_old_or_the_new_one() {
+fn a_power_cut_during_a_channel_update_leaves_the_old_or_the_new_channel() {
     // With these channels, a sector ends within the channels of the last entry.
     let old = with_alias(&"x".repeat(60));
     for alias in ["y".repeat(10), "y".repeat(60), "y".repeat(500)] {
@@ -316,9 +316,9 @@ fn a_power_cut_while_a_channel_changes_leaves_the_old_or_the_new_one() {
             assert_eq!(catalog.add(old.clone()).unwrap(), id);
         }
         catalog.settle().unwrap();
-        let prepared = journal.len();
+        let setup_events = journal.len();
         catalog.update(1, |it| *it = new.clone()).unwrap();
-        check_power_cuts(&journal, prepared, |catalog| {
+        check_power_cuts(&journal, setup_events, |catalog| {
             assert_eq!(catalog.get(0), Some(&old));
             // Entry 1 has the id 1, but `old` and `new` have the id 0.
             let changed = Recording { id: 0, ..catalog.get(1).unwrap().clone() };
@@ -329,7 +329,7 @@ fn a_power_cut_while_a_channel_changes_leaves_the_old_or_the_new_one() {
 }
 
 #[test]
-fn a_power_cut_while_a_recording_is_put_back_into_service_changes_all_or_nothing() {
+fn a_power_cut_while_a_recording_is_marked_valid_again_changes_all_or_nothing() {
     let (disk, journal) = Disk::with_journal();
     let mut catalog = open(&disk).unwrap();
     // The first entry is so long that the header of the second one is the last part of a sector.
@@ -338,9 +338,9 @@ fn a_power_cut_while_a_recording_is_put_back_into_service_changes_all_or_nothing
     }
     catalog.remove(1, RecordingState::Invalid).unwrap();
     catalog.settle().unwrap();
-    let prepared = journal.len();
+    let setup_events = journal.len();
     catalog.revive(1, |it| it.stop_position = it.start_position).unwrap();
-    check_power_cuts(&journal, prepared, |catalog| match catalog.get(1) {
+    check_power_cuts(&journal, setup_events, |catalog| match catalog.get(1) {
         Some(recording) => assert_eq!(recording.stop_position, recording.start_position),
         // The recording is still marked INVALID, and still has no stop position.
         None => assert!(catalog.retired().next().unwrap().is_active()),

@@ -10,7 +10,7 @@ impl Catalog {
     /// A disk may return wrong bits, and the rewrite would make them permanent. So two reads must
     /// be equal, and the header and the valid entries must match those in memory. With a
     /// write-ahead log, the content is kept in memory, so that no second read is needed.
-    pub(super) fn checked_content(&self) -> Result<Vec<u8>, CatalogError> {
+    pub(super) fn verified_content(&self) -> Result<Vec<u8>, CatalogError> {
         let mut content = self.file.content()?;
         if !self.file.is_logged() {
             let second_read = self.file.content()?;

@@ -80,7 +80,7 @@ impl Conductor {
 
     /// Called when a replay or the scrub could not read a recording. Reports the recording if it is
     /// corrupt.
-    pub(super) fn on_corrupt_read(&mut self, recording_id: i64, refusal: &Refusal, now: Now) {
+    pub(super) fn on_failed_read(&mut self, recording_id: i64, refusal: &Refusal, now: Now) {
         let Some(position) = refusal.corrupt_at else { return };
         let Some(recording) = self.catalog.get(recording_id) else { return };
         let end = self.recorded_position(recording_id).unwrap_or(recording.stop_position);
@@ -128,7 +128,7 @@ impl Conductor {
             );
             return Err(Refusal::invalid_position(text));
         }
-        self.expect_no_deletion(recording_id)?;
+        self.check_no_deletion(recording_id)?;
         let (segments, tail) = self.segments_beyond(&recording, position)?;
         self.catalog.revive(recording_id, |it| {
             it.stop_position = position;
@@ -161,7 +161,8 @@ impl Conductor {
     /// The scrub runs only with header checksums (`coracle.archive.wal`) and a replay checksum
     /// (`aeron.archive.replay.checksum`): it needs both to detect corruption.
     pub(super) fn step_scrub(&mut self, now: Now) -> Nanos {
-        if !self.store.has_sums || self.config.storage.replay_checksum.is_none() {
+        let has_header_checksums = self.store.has_sums;
+        if !has_header_checksums || self.config.storage.replay_checksum.is_none() {
             return Nanos::MAX;
         }
         if self.corruption.scrub.due <= now.mono {
@@ -183,17 +184,17 @@ impl Conductor {
         let from = if id == recording_id { position } else { 0 };
         let from = from.max(recording.start_position);
         let end = self.recorded_position(id).unwrap_or(recording.stop_position);
-        let is_known = self.corrupt_at(id).is_some_and(|corrupt_at| corrupt_at <= from);
+        let is_known_corrupt = self.corrupt_at(id).is_some_and(|corrupt_at| corrupt_at <= from);
         // By default the scrub continues with the next recording. After a successful read, the code
         // below returns to this one.
         (self.corruption.scrub.recording_id, self.corruption.scrub.position) = (id + 1, 0);
-        if from >= end || is_known {
+        if from >= end || is_known_corrupt {
             return;
         }
         let term_length = i64::from(recording.term_buffer_length);
-        let term_rest = term_length - (from & (term_length - 1));
+        let term_remaining = term_length - (from & (term_length - 1));
         let max_length = SCRUB_LENGTH.max(i64::from(recording.mtu_length));
-        let length = usize::try_from(max_length.min(term_rest).min(end - from)).unwrap_or(0);
+        let length = usize::try_from(max_length.min(term_remaining).min(end - from)).unwrap_or(0);
         // Creates a new reader for each part: a reader keeps its segment open, but the files may
         // have changed since the last part.
         let mut reader = Reader::new(recording, self.config.storage.replay_checksum);
@@ -206,7 +207,7 @@ impl Conductor {
                 (self.corruption.scrub.recording_id, self.corruption.scrub.position) =
                     (id, from + length);
             }
-            Err(refusal) => self.on_corrupt_read(id, &refusal, now),
+            Err(refusal) => self.on_failed_read(id, &refusal, now),
         }
     }
 }

@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_has_its_session_its_id_and_its_values() {
+    fn a_request_is_logged_with_its_ids_and_main_fields() {
         let start = Request::StartRecordingRequest2(StartRecordingRequest2 {
             control_session_id: 5,
             correlation_id: 9,
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_ok_or_an_error_with_its_cause() {
+    fn a_response_is_logged_as_ok_or_with_its_error() {
         assert_eq!(response(5, 9, Ok(3)), "session 5, request 9: ok, 3");
         let refusal = Refusal::new(ArchiveErrorCode::UnknownRecording, "unknown recording 7");
         let expected = "session 5, request 9: error UNKNOWN_RECORDING: unknown recording 7";

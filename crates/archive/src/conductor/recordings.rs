@@ -13,7 +13,7 @@ use client::{Counter, CounterReader, Image, Pending, Subscription};
 use wire::time::Now;
 
 use super::Conductor;
-use crate::pace::Pace;
+use crate::pace::RateLimiter;
 
 /// A subscription whose images are recorded.
 pub(super) struct RecordingSubscription {
@@ -34,9 +34,9 @@ pub(super) struct RecordingSubscription {
     correlation_id: i64,
     is_auto_stop: bool,
     /// The recording to extend; `None` starts a new one.
-    extends: Option<i64>,
+    recording_to_extend: Option<i64>,
     /// The rate limit that the channel requests for each recording.
-    pace: Option<Pace>,
+    rate_limiter: Option<RateLimiter>,
     state: SubscriptionState,
 }
 
@@ -77,7 +77,7 @@ impl Conductor {
             done += self.step_subscription(id, now);
         }
         let mut next = i64::MIN;
-        while let Some((&id, active)) = self.active.range(next..).next() {
+        while let Some((&id, active)) = self.active_recordings.range(next..).next() {
             next = id + 1;
             if active.is_starting() {
                 done += self.step_start(id, now);

@@ -1,7 +1,9 @@
 //! Checks replay requests before the replay begins, and issues replay tokens.
 
 use client::CounterId;
-use wire::archive::request::{BoundedReplayRequest, ReplayRequest as PlainReplay, Request};
+use wire::archive::request::{
+    BoundedReplayRequest, ReplayRequest as UnboundedReplayRequest, Request,
+};
 use wire::archive::response::ArchiveErrorCode;
 use wire::position::{Position, TermId};
 use wire::time::{Nanos, Now};
@@ -16,10 +18,10 @@ use crate::replayer::{Bound, RecordedEnd, ReplayRequest};
 
 /// This `length` in a request replays up to the end of the recording, including data that is
 /// recorded during the replay.
-const FOLLOW: i64 = -1;
+const REPLAY_ALL_AND_FOLLOW: i64 = -1;
 /// This `length` in a request replays the data that is already recorded when the replay begins.
 /// With a bounding counter, the replay ends at the value that the counter has at that time.
-const ALL_AND_STOP: i64 = -2;
+const REPLAY_ALL_AND_STOP: i64 = -2;
 
 /// Lets a client send a replay request on another publication than that of its session.
 pub(super) struct ReplayToken {
@@ -29,7 +31,7 @@ pub(super) struct ReplayToken {
     deadline: Nanos,
 }
 
-/// The fields that plain and bounded replay requests have in common.
+/// The fields that unbounded and bounded replay requests have in common.
 struct RequestedReplay<'a> {
     recording_id: i64,
     position: i64,
@@ -76,7 +78,7 @@ impl Conductor {
     pub(super) fn replay(
         &mut self,
         requester: Requester,
-        request: &PlainReplay<'_>,
+        request: &UnboundedReplayRequest<'_>,
         now: Now,
     ) -> Answer {
         let parameters = RequestedReplay {
@@ -136,23 +138,24 @@ impl Conductor {
         }
         let recording = self.recording(parameters.recording_id)?.clone();
         let position_counter = self.position_counter(recording.id);
-        let recorded_now = self.recorded_position(recording.id).unwrap_or(recording.stop_position);
+        let recorded_position =
+            self.recorded_position(recording.id).unwrap_or(recording.stop_position);
         let position = start_position(&recording, parameters.position)?;
-        let limit_now = bound.as_ref().map_or(recorded_now, |bound| bound.value);
+        let current_limit = bound.as_ref().map_or(recorded_position, |bound| bound.value);
         let can_limit_grow = bound.is_some() || recording.is_active();
-        if can_limit_grow && position > limit_now {
-            let text = format!("replay position {position} is beyond the limit {limit_now}");
+        if can_limit_grow && position > current_limit {
+            let text = format!("replay position {position} is beyond the limit {current_limit}");
             return Err(Refusal::invalid_position(text));
         }
         let max_length =
             if can_limit_grow { i64::MAX - position } else { recording.stop_position - position };
         let length = match parameters.length {
-            FOLLOW => max_length,
-            ALL_AND_STOP if limit_now - position == 0 => {
+            REPLAY_ALL_AND_FOLLOW => max_length,
+            REPLAY_ALL_AND_STOP if current_limit - position == 0 => {
                 let text = format!("recording {} has nothing to replay", recording.id);
                 return Err(Refusal::new(ArchiveErrorCode::EmptyRecording, text));
             }
-            ALL_AND_STOP => limit_now - position,
+            REPLAY_ALL_AND_STOP => current_limit - position,
             length => length.min(max_length),
         };
         if length < 0 {
@@ -170,7 +173,7 @@ impl Conductor {
             limit: position.saturating_add(length),
             recorded: match position_counter {
                 Some(counter) => RecordedEnd::Live(counter),
-                None => RecordedEnd::Ended(recorded_now),
+                None => RecordedEnd::Ended(recorded_position),
             },
             bound,
             stream_id: parameters.stream_id,

@@ -24,8 +24,8 @@
 mod steps;
 
 use archive_client::{
-    ArchiveClient, Config as SourceConfig, Connecting, FixedCredentials, Recording as Described,
-    ReplaySession, Request,
+    ArchiveClient, Config as SourceConfig, Connecting, FixedCredentials,
+    Recording as SourceRecording, ReplaySession, Request,
 };
 use client::{ExclusivePublication, Pending};
 use runtime::event_log::codes::archive as codes;
@@ -79,7 +79,7 @@ pub(super) enum ReplicationEnd {
 
 enum Phase {
     Connect(Box<Connecting>),
-    Describe(Request<Option<Described>>),
+    Describe(Request<Option<SourceRecording>>),
     SourcePosition(Request<Option<Position>>),
     Subscribe,
     /// Over response channels: requests a replay token from the source. With this token, the source
@@ -118,7 +118,7 @@ enum PublishState {
 /// State of the transition from the replay to the live stream.
 struct Join {
     /// Recorded position of the source, from its last response.
-    target: Option<i64>,
+    source_position: Option<i64>,
     position_request: Option<Request<Option<Position>>>,
     /// Number of requests in a row that have timed out.
     timeouts: u32,
@@ -126,7 +126,7 @@ struct Join {
     /// requested.
     was_live_at_request: bool,
     /// Whether the live destination was added to the subscription.
-    is_added: bool,
+    is_live_added: bool,
     next_request: Nanos,
 }
 
@@ -141,7 +141,7 @@ pub(super) struct Replication {
     phase: Phase,
     source: Option<ArchiveClient>,
     /// The source recording, as the source archive describes it.
-    source_recording: Option<Described>,
+    source_recording: Option<SourceRecording>,
     /// Position at which the replay begins; -1 until it is known.
     position: i64,
     subscription_id: Option<i64>,
@@ -149,14 +149,14 @@ pub(super) struct Replication {
     replay_destination: Option<String>,
     is_destination_added: bool,
     /// Changes of destinations that the driver has not confirmed yet.
-    changes: Vec<Pending<()>>,
+    destination_changes: Vec<Pending<()>>,
     /// The separate publication for the replay request, kept until the source has responded.
     publication: Option<ExclusivePublication>,
     replay: Option<ReplaySession>,
     /// Time at which the present phase fails; `Nanos::MAX` if it has no deadline of its own.
     deadline: Nanos,
     /// Whether a client has requested to stop the replication.
-    is_stopped: bool,
+    is_stop_requested: bool,
 }
 
 impl Conductor {
@@ -243,11 +243,11 @@ impl Conductor {
             subscription_id: None,
             replay_destination: None,
             is_destination_added: false,
-            changes: Vec::new(),
+            destination_changes: Vec::new(),
             publication: None,
             replay: None,
             deadline: Nanos::MAX,
-            is_stopped: false,
+            is_stop_requested: false,
         });
         Ok(Some(id))
     }
@@ -259,8 +259,8 @@ impl Conductor {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if request.dst_recording_id != NONE {
             self.recording(request.dst_recording_id)?;
-            self.expect_inactive(request.dst_recording_id)?;
-            self.expect_no_truncation(request.dst_recording_id)?;
+            self.check_inactive(request.dst_recording_id)?;
+            self.check_no_truncation(request.dst_recording_id)?;
         }
         let configured = self.config.control.replication_channel.as_bytes();
         let requested = request.replication_channel;
@@ -329,8 +329,8 @@ impl Conductor {
         if !control.response_channel.is_empty() {
             return control.response_channel.clone();
         }
-        let own = channel::parse(control.channel.as_bytes()).ok();
-        let endpoint = own.as_ref().and_then(|uri| uri.value(key::ENDPOINT)).unwrap_or("");
+        let control_uri = channel::parse(control.channel.as_bytes()).ok();
+        let endpoint = control_uri.as_ref().and_then(|uri| uri.value(key::ENDPOINT)).unwrap_or("");
         let host = endpoint.rsplit_once(':').map_or("localhost", |(host, _)| host);
         format!("aeron:udp?endpoint={host}:0")
     }
@@ -341,7 +341,7 @@ impl Conductor {
             let text = format!("unknown replication {id}");
             return Err(Refusal::new(ArchiveErrorCode::UnknownReplication, text));
         };
-        replication.is_stopped = true;
+        replication.is_stop_requested = true;
         Ok(Some(0))
     }
 
@@ -349,7 +349,7 @@ impl Conductor {
     pub(super) fn step_replications(&mut self, now: Now) -> (usize, Nanos) {
         let (mut done, mut due) = (0, Nanos::MAX);
         for mut replication in std::mem::take(&mut self.replications) {
-            let result = if replication.is_stopped {
+            let result = if replication.is_stop_requested {
                 Err(ReplicationEnd::Done)
             } else {
                 replication.step(self, now)

@@ -11,7 +11,7 @@ use wire::time::Now;
 use wire::uri::key;
 
 use super::replays::token_of;
-use super::source::Inbound;
+use super::source::RawRequest;
 use super::{Conductor, event_log};
 use crate::catalog::Recording;
 use crate::channel;
@@ -55,7 +55,7 @@ impl Conductor {
         count
     }
 
-    fn on_request(&mut self, inbound: &Inbound, now: Now) {
+    fn on_request(&mut self, inbound: &RawRequest, now: Now) {
         let request = match Request::decode(&inbound.bytes) {
             Ok(Some(request)) => request,
             // Newer clients may send messages that this version does not know.
@@ -96,7 +96,7 @@ impl Conductor {
             if matches!(request, Request::KeepAliveRequest(_)) {
                 return Ok(None);
             }
-            self.perform(requester, &request, now)
+            self.dispatch(requester, &request, now)
         });
         self.answer(requester, answer);
     }
@@ -145,7 +145,7 @@ impl Conductor {
     /// Queues the response to a request. If syncs are enabled, a success response is sent only once
     /// all changes of the catalog are durable.
     pub(super) fn answer(&mut self, requester: Requester, answer: Answer) {
-        let barrier = self.sync.barrier(&mut self.catalog);
+        let barrier = self.catalog_sync.barrier(&mut self.catalog);
         let Requester { session_id, correlation_id, .. } = requester;
         match answer {
             Ok(Some(relevant_id)) => self.confirm(session_id, correlation_id, relevant_id, barrier),
@@ -157,7 +157,7 @@ impl Conductor {
     fn on_connect_request(
         &mut self,
         request: &AuthConnectRequest<'_>,
-        inbound: &Inbound,
+        inbound: &RawRequest,
         now: Now,
     ) {
         let control = &self.config.control;
@@ -204,7 +204,7 @@ impl Conductor {
         self.sessions.insert(session_id, session);
     }
 
-    fn perform(&mut self, requester: Requester, request: &Request<'_>, now: Now) -> Answer {
+    fn dispatch(&mut self, requester: Requester, request: &Request<'_>, now: Now) -> Answer {
         match request {
             Request::StartRecordingRequest(it) => {
                 self.start_recording(requester, it.stream_id, it.source_location, false, it.channel)
@@ -250,24 +250,24 @@ impl Conductor {
             Request::TaggedReplicateRequest(it) => self.replicate_tagged(requester, it, now),
             Request::ReplicateRequest2(it) => self.replicate(requester, it, now),
             Request::StopReplicationRequest(it) => self.stop_replication(it.replication_id),
-            _ => self.perform_listing(requester, request, now),
+            _ => self.dispatch_query(requester, request, now),
         }
     }
 
-    fn perform_listing(&mut self, requester: Requester, request: &Request<'_>, now: Now) -> Answer {
+    fn dispatch_query(&mut self, requester: Requester, request: &Request<'_>, now: Now) -> Answer {
         match request {
             Request::ListRecordingsRequest(it) => {
-                let (next, rest) = (it.from_recording_id, it.record_count);
+                let (next_id, remaining) = (it.from_recording_id, it.record_count);
                 self.list(
                     requester,
-                    ListingKind::Recordings { next, rest, filter: RecordingFilter::Any },
+                    ListingKind::Recordings { next_id, remaining, filter: RecordingFilter::Any },
                 )
             }
             Request::ListRecordingsForUriRequest(it) => {
                 let fragment = it.channel.to_vec();
                 let filter = RecordingFilter::Matching { stream_id: it.stream_id, fragment };
-                let (next, rest) = (it.from_recording_id, it.record_count);
-                self.list(requester, ListingKind::Recordings { next, rest, filter })
+                let (next_id, remaining) = (it.from_recording_id, it.record_count);
+                self.list(requester, ListingKind::Recordings { next_id, remaining, filter })
             }
             Request::ListRecordingRequest(it) => self.list_recording(requester, it.recording_id),
             Request::ListRecordingSubscriptionsRequest(it) => {
@@ -300,11 +300,11 @@ impl Conductor {
                 let stop = self.recording(it.recording_id)?.stop_position;
                 Ok(Some(self.recorded_position(it.recording_id).unwrap_or(stop)))
             }
-            _ => self.perform_on_segments(requester, request, now),
+            _ => self.dispatch_segment_request(requester, request, now),
         }
     }
 
-    fn perform_on_segments(
+    fn dispatch_segment_request(
         &mut self,
         requester: Requester,
         request: &Request<'_>,
@@ -329,7 +329,7 @@ impl Conductor {
             Request::MigrateSegmentsRequest(it) => {
                 self.migrate(requester, it.src_recording_id, it.dst_recording_id)
             }
-            // `on_request`, `perform` and `perform_listing` have handled all others.
+            // `on_request`, `dispatch` and `dispatch_query` have handled all others.
             _ => Ok(None),
         }
     }
@@ -338,7 +338,7 @@ impl Conductor {
         self.catalog.get(recording_id).ok_or_else(|| Refusal::unknown_recording(recording_id))
     }
 
-    fn expect_no_listing(&self, requester: Requester) -> Result<(), Refusal> {
+    fn check_no_listing(&self, requester: Requester) -> Result<(), Refusal> {
         let session = self.sessions.get(&requester.session_id);
         if session.is_some_and(|session| session.listing.is_some()) {
             let text = "a listing is already active in this session";
@@ -348,11 +348,11 @@ impl Conductor {
     }
 
     fn list(&mut self, requester: Requester, kind: ListingKind) -> Answer {
-        self.expect_no_listing(requester)?;
-        if let ListingKind::Recordings { rest, .. } = &kind
-            && *rest < 0
+        self.check_no_listing(requester)?;
+        if let ListingKind::Recordings { remaining, .. } = &kind
+            && *remaining < 0
         {
-            return Err(Refusal::generic(format!("record count {rest} is negative")));
+            return Err(Refusal::generic(format!("record count {remaining} is negative")));
         }
         let correlation_id = requester.correlation_id;
         self.begin_listing(requester.session_id, Listing { correlation_id, kind });
@@ -360,7 +360,7 @@ impl Conductor {
     }
 
     fn list_recording(&mut self, requester: Requester, recording_id: i64) -> Answer {
-        self.expect_no_listing(requester)?;
+        self.check_no_listing(requester)?;
         let Requester { session_id, correlation_id, .. } = requester;
         let message = recording_descriptor(&self.catalog, recording_id, session_id, correlation_id);
         let message = message.unwrap_or_else(|| {
@@ -368,7 +368,7 @@ impl Conductor {
             response(session_id, correlation_id, recording_id, code, "")
         });
         let messages = VecDeque::from([message]);
-        self.list(requester, ListingKind::Encoded { messages, is_short: false })
+        self.list(requester, ListingKind::Encoded { messages, needs_end_response: false })
     }
 
     fn list_subscriptions(
@@ -378,7 +378,7 @@ impl Conductor {
         stream_id: Option<i32>,
         fragment: &[u8],
     ) -> Answer {
-        self.expect_no_listing(requester)?;
+        self.check_no_listing(requester)?;
         let Requester { session_id, correlation_id, .. } = requester;
         let max_count = usize::try_from(count).unwrap_or(0);
         let first = usize::try_from(index).unwrap_or(usize::MAX);
@@ -403,12 +403,12 @@ impl Conductor {
             .collect();
         // If there are fewer entries than requested, a final response follows them. A client that
         // requests no entries gets only this response.
-        let is_short = max_count == 0 || messages.len() < max_count;
-        self.list(requester, ListingKind::Encoded { messages, is_short })
+        let needs_end_response = max_count == 0 || messages.len() < max_count;
+        self.list(requester, ListingKind::Encoded { messages, needs_end_response })
     }
 
     fn update_channel(&mut self, requester: Requester, recording_id: i64, text: &[u8]) -> Answer {
-        self.expect_no_listing(requester)?;
+        self.check_no_listing(requester)?;
         if self.catalog.get(recording_id).is_none() {
             // Sends a response with the code RECORDING_UNKNOWN.
             return self.list_recording(requester, recording_id);

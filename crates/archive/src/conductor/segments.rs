@@ -23,7 +23,7 @@ use crate::control::outbox::Signal;
 use crate::control::refusal::Refusal;
 use crate::frame::{HEADER_LENGTH, Header};
 use crate::header_checksums;
-use crate::payload::Window;
+use crate::payload::FileWindow;
 use crate::recovery::create_empty;
 use crate::segment::{self, Segment};
 
@@ -73,7 +73,7 @@ impl Deletion {
 }
 
 impl Conductor {
-    pub(super) fn expect_no_deletion(&self, recording_id: i64) -> Result<(), Refusal> {
+    pub(super) fn check_no_deletion(&self, recording_id: i64) -> Result<(), Refusal> {
         if self.deletions.iter().any(|it| it.recording_id == recording_id) {
             let text = format!("files of recording {recording_id} are being deleted");
             return Err(Refusal::generic(text));
@@ -81,17 +81,17 @@ impl Conductor {
         Ok(())
     }
 
-    /// Like [`Conductor::expect_no_deletion`], for a request that changes only the end of a
+    /// Like [`Conductor::check_no_deletion`], for a request that changes only the end of a
     /// recording. Such a request need not wait while segments before the start are deleted, unless
     /// the recording is empty: a replication may then move the start back.
-    pub(super) fn expect_no_truncation(&self, recording_id: i64) -> Result<(), Refusal> {
+    pub(super) fn check_no_truncation(&self, recording_id: i64) -> Result<(), Refusal> {
         let recording = self.catalog.get(recording_id);
         let has_frames = recording.is_some_and(|it| it.start_position != it.stop_position);
-        let mut own = self.deletions.iter().filter(|it| it.recording_id == recording_id);
-        if has_frames && own.all(|it| it.is_detached) {
+        let mut deletions = self.deletions.iter().filter(|it| it.recording_id == recording_id);
+        if has_frames && deletions.all(|it| it.is_detached) {
             return Ok(());
         }
-        self.expect_no_deletion(recording_id)
+        self.check_no_deletion(recording_id)
     }
 
     /// Deletes segments in the background, and the end of another one if `tail` is given. Returns
@@ -116,7 +116,7 @@ impl Conductor {
         let checksum_paths =
             segments.iter().map(|it| header_checksums::path(directory, recording_id, it.base));
         let paths = paths.into_iter().chain(checksum_paths).collect();
-        let barrier = self.sync.barrier(&mut self.catalog);
+        let barrier = self.catalog_sync.barrier(&mut self.catalog);
         let stage = Stage::Waiting;
         let first_base =
             self.catalog.get(recording_id).map(|it| it.layout().base(it.start_position));
@@ -134,7 +134,7 @@ impl Conductor {
         for (ticket, outcome) in outcomes {
             let has_ticket = |it: &Deletion| match it.stage {
                 Stage::Waiting => false,
-                Stage::Removing(of) | Stage::Syncing(of) => of == ticket,
+                Stage::Removing(awaited) | Stage::Syncing(awaited) => awaited == ticket,
             };
             if let Some(index) = self.deletions.iter().position(has_ticket) {
                 self.on_deletion_outcome(index, outcome, now);
@@ -144,7 +144,7 @@ impl Conductor {
             done += 1;
             self.on_deleted(index);
         }
-        let completed = self.sync.completed();
+        let completed = self.catalog_sync.completed();
         for index in 0..self.deletions.len() {
             let deletion = &mut self.deletions[index];
             if matches!(deletion.stage, Stage::Waiting) && deletion.barrier <= completed {
@@ -237,12 +237,12 @@ impl Conductor {
         position: i64,
         now: Now,
     ) -> Answer {
-        // `get` finds only recordings in service. When the archive starts, it takes corrupt ones
-        // out of service.
+        // `get` finds only valid recordings. When the archive starts, it marks corrupt ones as
+        // invalid.
         if self.catalog.get(recording_id).is_none() {
             return self.truncate_corrupt(requester, recording_id, position, now);
         }
-        self.expect_inactive(recording_id)?;
+        self.check_inactive(recording_id)?;
         let recording = self.recording(recording_id)?.clone();
         let (start, stop) = (recording.start_position, recording.stop_position);
         if position < start || stop < position || position % 32 != 0 {
@@ -251,14 +251,14 @@ impl Conductor {
             );
             return Err(Refusal::invalid_position(text));
         }
-        self.expect_no_truncation(recording_id)?;
-        // A recording in service may be corrupt too, if a replay or the scrub (see `corruption.rs`)
+        self.check_no_truncation(recording_id)?;
+        // A valid recording may be corrupt too, if a replay or the scrub (see `corruption.rs`)
         // has found corruption since the archive started. At the position of the corruption,
-        // `expect_frame` is not called: the segment may be missing or too short.
+        // `check_frame_boundary` is not called: the segment may be missing or too short.
         let is_corrupt = self.corrupt_at(recording_id) == Some(position);
         let is_between = position != start && position != stop;
         if is_between && !is_corrupt && recording.layout().offset(position) != 0 {
-            self.expect_frame(&recording, position)?;
+            self.check_frame_boundary(&recording, position)?;
         }
         let (segments, tail) = self.segments_beyond(&recording, position)?;
         self.replayer.stop_all(Some(recording_id));
@@ -283,18 +283,18 @@ impl Conductor {
         // segment is needed.
         let first = if position == start || offset == 0 { base } else { base + 1 };
         segments.retain(|it| it.base >= first);
-        let is_cut = position != start && position != stop && offset != 0;
+        let has_tail = position != start && position != stop && offset != 0;
         let length = layout.segment_length.cast_unsigned();
-        Ok((segments, is_cut.then_some(SegmentTail { base, offset, length })))
+        Ok((segments, has_tail.then_some(SegmentTail { base, offset, length })))
     }
 
     /// Checks that a frame begins at `position`, or that the last frame ends there. The last frame
     /// may end below the stop position in the catalog, if a power cut has removed later frames.
-    fn expect_frame(&self, recording: &Recording, position: i64) -> Result<(), Refusal> {
+    fn check_frame_boundary(&self, recording: &Recording, position: i64) -> Result<(), Refusal> {
         let layout = recording.layout();
         let name = segment::file_name(recording.id, layout.base(position));
         let file = self.store.files.open(&self.store.directory.join(name))?;
-        let mut window = Window::new(&*file, file.length()?, vec![0; READ_LENGTH]);
+        let mut window = FileWindow::new(&*file, file.length()?, vec![0; READ_LENGTH]);
         let mut frame_at = |at: i64| -> Result<Option<Header>, Refusal> {
             let header = window.bytes(layout.offset(at), HEADER_LENGTH)?.and_then(Header::read);
             Ok(header.filter(|it| it.is_at(recording.frame_location(at)) && it.frame_length > 0))
@@ -317,16 +317,16 @@ impl Conductor {
     }
 
     pub(super) fn purge(&mut self, requester: Requester, recording_id: i64) -> Answer {
-        // A corrupt recording can be purged even if it is out of service.
+        // A corrupt recording can be purged even if it is marked as invalid.
         if self.corrupt_at(recording_id).is_none() {
             self.recording(recording_id)?;
         }
-        self.expect_inactive(recording_id)?;
+        self.check_inactive(recording_id)?;
         if self.replayer.is_replaying(recording_id) {
             let text = format!("recording {recording_id} is being replayed");
             return Err(Refusal::new(ArchiveErrorCode::ActiveRecording, text));
         }
-        self.expect_no_deletion(recording_id)?;
+        self.check_no_deletion(recording_id)?;
         let segments = self.segments(recording_id)?;
         self.catalog.remove(recording_id, RecordingState::Deleted)?;
         // `i64::MIN`, because nothing of the recording remains.
@@ -348,8 +348,8 @@ impl Conductor {
             );
             return Err(Refusal::generic(text));
         }
-        let reading = self.replayer.lowest_position(recording_id);
-        if reading.is_some_and(|position| layout.base(position) < new_start) {
+        let replay_position = self.replayer.lowest_position(recording_id);
+        if replay_position.is_some_and(|position| layout.base(position) < new_start) {
             let text = format!("a replay is still reading below position {new_start}");
             return Err(Refusal::generic(text));
         }
@@ -360,7 +360,7 @@ impl Conductor {
     pub(super) fn delete_detached(&mut self, requester: Requester, recording_id: i64) -> Answer {
         let recording = self.recording(recording_id)?;
         let lowest = recording.layout().base(recording.start_position);
-        self.expect_no_deletion(recording_id)?;
+        self.check_no_deletion(recording_id)?;
         let mut segments = self.segments(recording_id)?;
         segments.retain(|it| it.base < lowest);
         Ok(Some(self.delete_segments(requester, recording_id, &segments, None)))
@@ -373,7 +373,7 @@ impl Conductor {
         new_start: i64,
     ) -> Answer {
         self.recording(recording_id)?;
-        self.expect_no_deletion(recording_id)?;
+        self.check_no_deletion(recording_id)?;
         self.detach(recording_id, new_start)?;
         self.delete_detached(requester, recording_id)
     }
@@ -383,7 +383,7 @@ impl Conductor {
     pub(super) fn attach(&mut self, recording_id: i64) -> Answer {
         let recording = self.recording(recording_id)?.clone();
         // The detached segments may be about to be deleted.
-        self.expect_no_deletion(recording_id)?;
+        self.check_no_deletion(recording_id)?;
         let layout = recording.layout();
         let mut start = recording.start_position;
         let segments = self.segments(recording_id)?;
@@ -445,10 +445,10 @@ impl Conductor {
     ) -> Answer {
         let source = self.recording(source_id)?.clone();
         let target = self.recording(target_id)?.clone();
-        self.expect_inactive(source_id)?;
-        self.expect_no_deletion(source_id)?;
-        self.expect_no_deletion(target_id)?;
-        let boundary = expect_same_stream(&source, &target)?;
+        self.check_inactive(source_id)?;
+        self.check_no_deletion(source_id)?;
+        self.check_no_deletion(target_id)?;
+        let boundary = meeting_position(&source, &target)?;
         let layout = source.layout();
         if !layout.is_base(boundary) || !target.layout().is_base(boundary) {
             let text = format!(
@@ -459,9 +459,10 @@ impl Conductor {
         // The session id field of a frame contains the checksum of the payload, or the session id
         // if the frame was recorded without a checksum. To recognise frames without a checksum,
         // readers of the target need the session ids of all moved frames.
-        for session_id in self.history.sessions_of(source_id).into_iter().chain([source.session_id])
+        for session_id in
+            self.history.session_ids_of(source_id).into_iter().chain([source.session_id])
         {
-            self.history.add_session(target_id, session_id)?;
+            self.history.store_session_id(target_id, session_id)?;
         }
         let (mut base, end) = (layout.base(source.start_position), source.stop_position);
         // From now on the target has files.
@@ -485,12 +486,12 @@ impl Conductor {
         })?;
         // Without a write-ahead log, the two entries may become durable in any order. At least one
         // of them has to cover the moved segments at any time, so the first change is synced here.
-        if self.sync.is_sync_enabled() {
+        if self.catalog_sync.is_sync_enabled() {
             self.catalog.settle()?;
         }
         self.catalog.update(source_id, |it| it.stop_position = it.start_position)?;
-        let rest = self.segments(source_id)?;
-        self.delete_segments(requester, source_id, &rest, None);
+        let leftover_segments = self.segments(source_id)?;
+        self.delete_segments(requester, source_id, &leftover_segments, None);
         Ok(Some(i64::try_from(moved.len()).unwrap_or(i64::MAX)))
     }
 
@@ -534,7 +535,7 @@ impl Conductor {
 }
 
 /// Checks that one recording continues the other. Returns the position at which they meet.
-fn expect_same_stream(source: &Recording, target: &Recording) -> Result<i64, Refusal> {
+fn meeting_position(source: &Recording, target: &Recording) -> Result<i64, Refusal> {
     if !source.is_compatible(target) {
         return Err(Refusal::generic(
             "the recordings differ in segment length, term length, initial term id, stream id or \

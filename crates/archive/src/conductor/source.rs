@@ -11,7 +11,7 @@ use wire::position::Position;
 const FRAGMENT_LIMIT: usize = 10;
 
 /// A request before it is decoded.
-pub(crate) struct Inbound {
+pub(crate) struct RawRequest {
     /// The image on which the request arrived. All requests of a session arrive on the same image,
     /// except replay requests with a token.
     pub(crate) image: CorrelationId,
@@ -20,7 +20,7 @@ pub(crate) struct Inbound {
     pub(crate) bytes: Vec<u8>,
 }
 
-impl Inbound {
+impl RawRequest {
     fn is_connect(&self) -> bool {
         MessageHeader::decode(&self.bytes)
             .is_ok_and(|header| header.template_id == AuthConnectRequest::TEMPLATE_ID)
@@ -43,7 +43,7 @@ impl RequestSource {
     /// Appends new requests to `inbound`, and images that have closed to `closed_images`.
     pub(crate) fn poll(
         &mut self,
-        inbound: &mut Vec<Inbound>,
+        inbound: &mut Vec<RawRequest>,
         closed_images: &mut Vec<CorrelationId>,
     ) {
         let assemblers = &mut self.assemblers;
@@ -82,13 +82,13 @@ fn poll_image(
     image: &mut Image,
     assembler: &mut ImageAssembler,
     limit: usize,
-    inbound: &mut Vec<Inbound>,
+    inbound: &mut Vec<RawRequest>,
 ) -> usize {
     let (id, first) = (image.correlation_id(), inbound.len());
     let count = image.poll(limit, |fragment| {
         assembler.on_fragment(fragment, |message| {
             let bytes = message.payload().to_vec();
-            inbound.push(Inbound { image: id, description: String::new(), bytes });
+            inbound.push(RawRequest { image: id, description: String::new(), bytes });
         });
     });
     for request in inbound[first..].iter_mut().filter(|request| request.is_connect()) {

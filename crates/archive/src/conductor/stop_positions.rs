@@ -12,7 +12,7 @@ use super::Conductor;
 use crate::catalog::CatalogError;
 
 /// Interval between attempts to write.
-const INTERVAL: Nanos = Nanos::from_millis(100);
+const RETRY_INTERVAL: Nanos = Nanos::from_millis(100);
 
 /// Stop positions that could not be written into the catalog yet.
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl Conductor {
             let text = format!("recording {recording_id}: cannot write its stop position: {error}");
             self.log_error(&text, now);
             self.pending_stops.stops.insert(recording_id, stop);
-            self.pending_stops.due = now.mono + INTERVAL;
+            self.pending_stops.due = now.mono + RETRY_INTERVAL;
         }
     }
 
@@ -53,7 +53,7 @@ impl Conductor {
                     Err(_) => drop(self.pending_stops.stops.insert(recording_id, stop)),
                 }
             }
-            self.pending_stops.due = now.mono + INTERVAL;
+            self.pending_stops.due = now.mono + RETRY_INTERVAL;
         }
         self.pending_stops.due
     }

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_and_those_after_it_wait_for_its_sync() {
+    fn a_message_that_waits_for_a_sync_blocks_later_messages() {
         let mut outbox = Outbox::default();
         // The last argument is the barrier.
         outbox.push_ok(1, 10, 0, 2);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_that_is_too_long_has_overflowed() {
+    fn the_queue_overflows_beyond_its_capacity() {
         let mut outbox = Outbox::default();
         for correlation_id in 0..=CAPACITY as i64 {
             outbox.push_ok(1, correlation_id, 0, 0);

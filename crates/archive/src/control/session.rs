@@ -20,7 +20,7 @@
 //! and authenticate, and later the time for which sends may fail.
 
 use client::{AddError, Counter, ErrorCode, ExclusivePublication, Handle, OfferError, Pending};
-use runtime::point::{Point, strikes};
+use runtime::point::{Point, should_inject};
 use wire::archive::CONTROL_PROTOCOL_VERSION;
 use wire::archive::response::{ArchiveErrorCode, Challenge, ControlResponseCode, Ping};
 use wire::bytes::SemanticVersion;
@@ -38,7 +38,7 @@ use crate::listing::Listing;
 const RESEND_INTERVAL: Nanos = Nanos::from_millis(200);
 /// Interval at which the response publication is requested again while the driver has no storage
 /// space.
-const SPACE_INTERVAL: Nanos = Nanos::from_millis(100);
+const NO_SPACE_RETRY_INTERVAL: Nanos = Nanos::from_millis(100);
 /// Maximum number of queued messages sent to one client in one cycle.
 const SEND_LIMIT: usize = 16;
 
@@ -79,7 +79,7 @@ pub(crate) struct SessionContext<'a> {
     pub(crate) client: &'a Handle,
     pub(crate) authenticator: &'a mut dyn Authenticator,
     /// Number of the last completed sync of the catalog.
-    pub(crate) completed: u64,
+    pub(crate) completed_sync: u64,
     pub(crate) connect_timeout: Nanos,
     pub(crate) ping_interval: Nanos,
     pub(crate) now: Now,
@@ -227,7 +227,7 @@ impl Session {
 
     /// Runs one cycle. Returns the amount of work done.
     pub(crate) fn do_work(&mut self, context: &mut SessionContext<'_>) -> usize {
-        self.take_counter();
+        self.poll_counter();
         let now = context.now;
         let mut done = match &mut self.phase {
             Phase::Adding(_) => self.await_publication(context),
@@ -264,7 +264,7 @@ impl Session {
         done
     }
 
-    fn take_counter(&mut self) {
+    fn poll_counter(&mut self) {
         let Some(pending) = &mut self.counter_pending else { return };
         match pending.poll() {
             Ok(None) => {}
@@ -300,7 +300,7 @@ impl Session {
             }
             Err(AddError::Refused { code, .. }) if code == ErrorCode::STORAGE_SPACE => {
                 self.phase = Phase::NoSpace;
-                self.next_attempt = context.now.mono + SPACE_INTERVAL;
+                self.next_attempt = context.now.mono + NO_SPACE_RETRY_INTERVAL;
                 1
             }
             Err(_) => {
@@ -420,46 +420,50 @@ impl Session {
 
     fn send_queued(&mut self, context: &SessionContext<'_>) -> usize {
         let mut done = 0;
-        // `strikes` injects a fault in simulation tests, and otherwise returns false.
-        while done < SEND_LIMIT && !strikes(Point::AnswersLeft) {
-            let Some(bytes) = self.outbox.front(context.completed) else { break };
-            let sent = match &mut self.publication {
+        // `should_inject` injects a fault in simulation tests, and otherwise returns false.
+        while done < SEND_LIMIT && !should_inject(Point::AnswersLeft) {
+            let Some(bytes) = self.outbox.front(context.completed_sync) else { break };
+            let result = match &mut self.publication {
                 Some(publication) => send(publication, bytes),
                 None => SendResult::Closed,
             };
-            if !matches!(sent, SendResult::BackPressured) {
+            if !matches!(result, SendResult::BackPressured) {
                 self.outbox.pop();
                 done += 1;
             }
-            self.on_sent(&sent, context.now, context.connect_timeout);
-            if !matches!(sent, SendResult::Sent) {
+            self.on_send_result(&result, context.now, context.connect_timeout);
+            if !matches!(result, SendResult::Sent) {
                 return done;
             }
         }
         if context.now.mono >= self.next_ping {
             self.next_ping = context.now.mono + context.ping_interval;
-            let sent = self.send(&encode(&Ping { control_session_id: self.id() }));
-            self.on_sent(&sent, context.now, context.connect_timeout);
+            let result = self.send(&encode(&Ping { control_session_id: self.id() }));
+            self.on_send_result(&result, context.now, context.connect_timeout);
             done += 1;
         }
         done
     }
 
     /// Sends one message of a listing, bypassing the outbox; returns whether it was sent.
-    pub(crate) fn send_listed(&mut self, bytes: &[u8], context: &SessionContext<'_>) -> bool {
-        let sent = self.send(bytes);
-        self.on_sent(&sent, context.now, context.connect_timeout);
-        matches!(sent, SendResult::Sent)
+    pub(crate) fn send_listing_message(
+        &mut self,
+        bytes: &[u8],
+        context: &SessionContext<'_>,
+    ) -> bool {
+        let result = self.send(bytes);
+        self.on_send_result(&result, context.now, context.connect_timeout);
+        matches!(result, SendResult::Sent)
     }
 
     /// Whether a listing may send its messages. It has to wait until the outbox is empty.
-    pub(crate) fn may_list(&self) -> bool {
+    pub(crate) fn may_send_listing(&self) -> bool {
         matches!(self.phase, Phase::Active) && self.outbox.is_empty()
     }
 
     /// Sets the deadline at the first failed send, and removes it at the next successful one.
-    fn on_sent(&mut self, sent: &SendResult, now: Now, timeout: Nanos) {
-        match sent {
+    fn on_send_result(&mut self, result: &SendResult, now: Now, timeout: Nanos) {
+        match result {
             SendResult::Sent => self.deadline = None,
             SendResult::BackPressured => {
                 self.deadline.get_or_insert(now.mono + timeout);

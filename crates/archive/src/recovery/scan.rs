@@ -7,17 +7,17 @@ use super::{End, EndedBy};
 use crate::catalog::Recording;
 use crate::frame::{HEADER_LENGTH, Header};
 use crate::header_checksums::ChecksumReader;
-use crate::payload::{PAGE, PayloadCheck, PayloadStatus, SECTOR, Window, has_zero_unit};
+use crate::payload::{FileWindow, PAGE, PayloadCheck, PayloadStatus, SECTOR, has_zero_unit};
 use crate::segment::Segment;
 
 pub(super) struct Scanner<'a> {
     recording: &'a Recording,
     segment: Segment,
-    window: Window<'a>,
+    window: FileWindow<'a>,
     checksums: Option<ChecksumReader>,
-    /// Position up to which the segment was once synced. Unlike [`Scanner::synced`], this position
-    /// is also known if the header checksums are outdated. `i64::MIN` if unknown.
-    once_synced: i64,
+    /// The synced position in the segment's `.rec.sum` file. Unlike [`Scanner::synced`], this
+    /// position is also known if the header checksums are outdated. `i64::MIN` if unknown.
+    stored_synced_position: i64,
     ended_by: EndedBy,
 }
 
@@ -31,16 +31,16 @@ impl<'a> Scanner<'a> {
     pub(super) const fn new(
         recording: &'a Recording,
         segment: Segment,
-        window: Window<'a>,
+        window: FileWindow<'a>,
         checksums: Option<ChecksumReader>,
-        once_synced: Option<i64>,
+        stored_synced_position: Option<i64>,
         ended_by: EndedBy,
     ) -> Self {
-        let once_synced = match once_synced {
+        let stored_synced_position = match stored_synced_position {
             Some(position) => position,
             None => i64::MIN,
         };
-        Self { recording, segment, window, checksums, once_synced, ended_by }
+        Self { recording, segment, window, checksums, stored_synced_position, ended_by }
     }
 
     pub(super) fn into_buffer(self) -> Vec<u8> {
@@ -68,7 +68,7 @@ impl<'a> Scanner<'a> {
         if first.end == End::Full || first.end == End::Empty && synced <= first.position {
             return Ok(first);
         }
-        self.window.forget();
+        self.window.clear();
         let second = self.scan(from, check)?;
         Ok(if second.position > first.position { second } else { first })
     }
@@ -89,7 +89,7 @@ impl<'a> Scanner<'a> {
             let offset = (at - base).cast_unsigned();
             let header = self.window.bytes(offset, HEADER_LENGTH)?.and_then(Header::read);
             let Some(header) = header else { break };
-            if header.is_sound(recording.frame_location(at), term, mtu)
+            if header.is_valid_at(recording.frame_location(at), term, mtu)
                 && let Some(frame) = self.window.bytes(offset, header.stored_length())?
                 && check.check(frame, &header) != PayloadStatus::Unknown
             {
@@ -122,7 +122,7 @@ impl<'a> Scanner<'a> {
                 break End::Empty;
             };
             let (term, mtu) = (recording.term_buffer_length, recording.mtu_length);
-            if !header.is_sound(recording.frame_location(position), term, mtu) {
+            if !header.is_valid_at(recording.frame_location(position), term, mtu) {
                 break End::Unsound;
             }
             let Some(frame) = self.window.bytes(at, header.stored_length())? else {
@@ -139,7 +139,7 @@ impl<'a> Scanner<'a> {
                 // have the session id of an earlier image, because Aeron's archive stores only the
                 // last one. That is impossible if the header has a checksum: Coracle has then
                 // recorded the frame, and Coracle stores all session ids.
-                let is_damaged = !check.may_have_unknown_sessions()
+                let is_damaged = !check.may_have_unknown_session_ids()
                     || checksums.is_some_and(|it| it.has_checksum(position));
                 let is_after_unknown = matches!(last, Some((.., PayloadStatus::Unknown)));
                 let is_lost = match self.ended_by {
@@ -178,7 +178,9 @@ impl<'a> Scanner<'a> {
     /// Whether a power cut may have removed a page of the last frame, which has no valid checksum
     /// and begins at `start`.
     fn is_torn(&mut self, start: i64, header: &Header) -> io::Result<bool> {
-        if self.ended_by == EndedBy::Kill || start + header.aligned_length() <= self.once_synced {
+        if self.ended_by == EndedBy::Kill
+            || start + header.aligned_length() <= self.stored_synced_position
+        {
             return Ok(false);
         }
         let offset = (start - self.segment.base).cast_unsigned();

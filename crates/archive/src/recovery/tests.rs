@@ -55,7 +55,7 @@ impl Fixture {
 
     /// Writes a data frame. Its length is that of the header (32 bytes) and the payload, rounded up
     /// to a multiple of 32: a payload of 100 bytes makes a frame of 160 bytes.
-    fn data(&mut self, payload: &[u8]) -> &mut Self {
+    fn write_data(&mut self, payload: &[u8]) -> &mut Self {
         let mut frame = test_frame(self.recording.frame_location(self.position), 99, payload);
         if let Some(checksum) = self.checksum {
             store_checksums(&mut frame, checksum);
@@ -64,7 +64,7 @@ impl Fixture {
         self
     }
 
-    fn padding(&mut self, length: i32) -> &mut Self {
+    fn write_padding(&mut self, length: i32) -> &mut Self {
         let frame = test_padding(self.recording.frame_location(self.position), 99, length);
         self.write_frame(&frame, length.into());
         self
@@ -75,15 +75,15 @@ impl Fixture {
         let layout = self.recording.layout();
         let end = layout.base(self.position) + SEGMENT;
         while self.position < end {
-            self.data(b"x");
+            self.write_data(b"x");
             let rest = i64::from(TERM) - self.position % i64::from(TERM);
-            self.padding(rest as i32);
+            self.write_padding(rest as i32);
         }
         self
     }
 
     /// Finds the end of the recording as after a kill of the archive, which loses no written data.
-    fn recover_killed(&self) -> Result<Recovered, RecoveryError> {
+    fn recover_after_kill(&self) -> Result<Recovered, RecoveryError> {
         let (files, mut buffer) = (self.disk.files(), vec![0; 65_536]);
         let (directory, killed) = (Path::new(DIRECTORY), EndedBy::Kill);
         let (recording, checksum) = (&self.recording, self.checksum);
@@ -124,14 +124,14 @@ fn a_recording_without_files_ends_where_it_began() {
 #[test]
 fn a_recording_ends_after_its_last_frame() {
     let mut fixture = Fixture::new(69_632);
-    fixture.data(&[1; 100]).data(&[2; 3_000]).data(b"");
+    fixture.write_data(&[1; 100]).write_data(&[2; 3_000]).write_data(b"");
     assert_eq!(fixture.recover_and_apply(), fixture.position);
 }
 
 #[test]
 fn a_padding_frame_at_the_end_needs_only_its_header() {
     let mut fixture = Fixture::new(0);
-    fixture.data(&[1; 100]).padding(TERM - 160);
+    fixture.write_data(&[1; 100]).write_padding(TERM - 160);
     assert_eq!(fixture.recover_and_apply(), i64::from(TERM));
 }
 
@@ -144,7 +144,7 @@ fn the_segment_after_a_full_one_is_created_if_it_is_missing() {
 }
 
 #[test]
-fn a_recording_with_an_empty_last_segment_ends_at_its_base() {
+fn a_recording_ends_at_the_beginning_of_an_empty_last_segment() {
     let mut fixture = Fixture::new(0);
     fixture.fill_segment();
     fixture.disk.write("3-131072.rec", 0, &[0; SEGMENT as usize]);
@@ -155,14 +155,14 @@ fn a_recording_with_an_empty_last_segment_ends_at_its_base() {
 #[test]
 fn an_empty_segment_after_one_with_a_hole_is_removed() {
     let mut fixture = Fixture::new(0);
-    fixture.data(&[1; 100]);
+    fixture.write_data(&[1; 100]);
     fixture.disk.write("3-131072.rec", 0, &[0; SEGMENT as usize]);
     assert_eq!(fixture.recover_and_apply(), 160);
     assert_eq!(fixture.disk.names(), ["3-0.rec"]);
 }
 
 #[test]
-fn a_missing_segment_below_an_empty_one_is_named() {
+fn a_missing_segment_below_an_empty_one_is_reported() {
     let mut fixture = Fixture::new(0);
     fixture.fill_segment();
     fixture.disk.write("3-262144.rec", 0, &[0; SEGMENT as usize]);
@@ -173,25 +173,28 @@ fn a_missing_segment_below_an_empty_one_is_named() {
 #[test]
 fn a_last_frame_that_lacks_a_page_is_removed() {
     let mut fixture = Fixture::new(0);
-    fixture.data(&[1; 100]);
-    let kept = fixture.position;
-    fixture.data(&[2; 8_000]);
+    fixture.write_data(&[1; 100]);
+    let expected_end = fixture.position;
+    fixture.write_data(&[2; 8_000]);
     fixture.disk.write("3-0.rec", 4_096, &[0; 4_096]);
-    assert_eq!(fixture.recover_and_apply(), kept);
+    assert_eq!(fixture.recover_and_apply(), expected_end);
     let bytes = fixture.disk.read("3-0.rec");
-    assert!(bytes[kept as usize..].iter().all(|&byte| byte == 0), "the torn frame was not removed");
+    assert!(
+        bytes[expected_end as usize..].iter().all(|&byte| byte == 0),
+        "the torn frame was not removed"
+    );
     assert_eq!(bytes.len(), SEGMENT as usize);
 }
 
 #[test]
-fn a_hole_ends_a_recording_even_when_later_frames_are_there() {
+fn a_recording_ends_at_a_hole_even_if_frames_follow() {
     let mut fixture = Fixture::new(0);
-    fixture.data(&[1; 100]);
-    let kept = fixture.position;
-    fixture.data(&[2; 100]).data(&[3; 100]);
-    fixture.disk.write("3-0.rec", kept as u64, &[0; 160]);
-    assert_eq!(fixture.recover_and_apply(), kept);
-    assert!(fixture.disk.read("3-0.rec")[kept as usize..].iter().all(|&byte| byte == 0));
+    fixture.write_data(&[1; 100]);
+    let expected_end = fixture.position;
+    fixture.write_data(&[2; 100]).write_data(&[3; 100]);
+    fixture.disk.write("3-0.rec", expected_end as u64, &[0; 160]);
+    assert_eq!(fixture.recover_and_apply(), expected_end);
+    assert!(fixture.disk.read("3-0.rec")[expected_end as usize..].iter().all(|&byte| byte == 0));
 }
 
 /// The header of the last frame names another position, or another stream.
@@ -199,9 +202,9 @@ fn a_hole_ends_a_recording_even_when_later_frames_are_there() {
 fn a_recording_ends_before_a_frame_of_another_position_or_stream() {
     for change in [0_usize, 1, 2] {
         let mut fixture = Fixture::new(0);
-        fixture.data(&[1; 100]);
-        let kept = fixture.position;
-        let mut location = fixture.recording.frame_location(kept);
+        fixture.write_data(&[1; 100]);
+        let expected_end = fixture.position;
+        let mut location = fixture.recording.frame_location(expected_end);
         match change {
             0 => location.term_id += 1,
             1 => location.term_offset += 32,
@@ -210,7 +213,7 @@ fn a_recording_ends_before_a_frame_of_another_position_or_stream() {
         let frame = test_frame(location, 99, &[7; 64]);
         fixture.write_frame(&frame, frame.len() as i64);
         assert_eq!(fixture.recover().end, End::Unsound);
-        assert_eq!(fixture.recover_and_apply(), kept);
+        assert_eq!(fixture.recover_and_apply(), expected_end);
     }
 }
 
@@ -220,12 +223,12 @@ fn a_recording_ends_before_a_frame_with_an_invalid_length() {
     // term.
     for length in [i32::MIN, -32, -1, 1, 31, 8_193, 65_537, i32::MAX] {
         let mut fixture = Fixture::new(0);
-        fixture.data(&[1; 100]);
-        let kept = fixture.position;
-        let mut frame = test_frame(fixture.recording.frame_location(kept), 99, &[7; 64]);
+        fixture.write_data(&[1; 100]);
+        let expected_end = fixture.position;
+        let mut frame = test_frame(fixture.recording.frame_location(expected_end), 99, &[7; 64]);
         frame[..4].copy_from_slice(&length.to_le_bytes());
         fixture.write_frame(&frame, frame.len() as i64);
-        assert_eq!(fixture.recover_and_apply(), kept, "{length}");
+        assert_eq!(fixture.recover_and_apply(), expected_end, "{length}");
     }
 }
 
@@ -235,11 +238,11 @@ fn a_torn_frame_with_a_checksum_is_removed_wherever_bytes_are_missing() {
     for torn_byte in [40_u64, 600, 4_500] {
         let mut fixture = Fixture::new(0);
         fixture.checksum = Some(Checksum::Crc32c);
-        fixture.data(&[1; 100]);
-        let kept = fixture.position;
-        fixture.data(&[2; 8_000]);
-        fixture.disk.write("3-0.rec", kept as u64 + torn_byte, &[0; 16]);
-        assert_eq!(fixture.recover_and_apply(), kept, "{torn_byte}");
+        fixture.write_data(&[1; 100]);
+        let expected_end = fixture.position;
+        fixture.write_data(&[2; 8_000]);
+        fixture.disk.write("3-0.rec", expected_end as u64 + torn_byte, &[0; 16]);
+        assert_eq!(fixture.recover_and_apply(), expected_end, "{torn_byte}");
     }
 }
 
@@ -247,20 +250,20 @@ fn a_torn_frame_with_a_checksum_is_removed_wherever_bytes_are_missing() {
 fn a_payload_of_zeros_with_a_checksum_is_kept() {
     let mut fixture = Fixture::new(0);
     fixture.checksum = Some(Checksum::Crc32c);
-    fixture.data(&[0; 8_000]);
+    fixture.write_data(&[0; 8_000]);
     assert_eq!(fixture.recover_and_apply(), fixture.position);
 }
 
 #[test]
 fn frames_without_checksums_are_kept_when_checksums_are_enabled_later() {
     let mut fixture = Fixture::new(0);
-    fixture.data(&[1; 100]).data(&[2; 100]);
+    fixture.write_data(&[1; 100]).write_data(&[2; 100]);
     fixture.checksum = Some(Checksum::Crc32c);
     assert_eq!(fixture.recover_and_apply(), fixture.position);
 }
 
 #[test]
-fn spares_are_removed_and_nothing_else() {
+fn remove_spares_removes_only_prepared_segments() {
     let fixture = Fixture::new(0);
     fixture.disk.write("3-0.rec", 0, b"");
     fixture.disk.write("3-131072.rec.next", 0, b"");
@@ -273,21 +276,26 @@ fn spares_are_removed_and_nothing_else() {
 fn a_page_of_zeros_is_kept_after_a_kill_and_removed_after_a_power_cut() {
     for filled in [0, 10, 3_000] {
         let mut fixture = Fixture::new(0);
-        fixture.data(&[1; 100]);
+        fixture.write_data(&[1; 100]);
         let before = fixture.position;
         let mut payload = [0; 8_000];
         payload[..filled].fill(7);
-        fixture.data(&payload);
-        assert_eq!(fixture.recover_killed().unwrap().stop_position, fixture.position, "{filled}");
+        fixture.write_data(&payload);
+        assert_eq!(
+            fixture.recover_after_kill().unwrap().stop_position,
+            fixture.position,
+            "{filled}"
+        );
         assert_eq!(fixture.recover().stop_position, before, "{filled}");
         let (files, position) = (fixture.disk.files(), fixture.position);
-        let note =
-            header_checksums::note_synced(&*files, Path::new(DIRECTORY), 3, 0, position).unwrap();
-        note.sync(SyncKind::All).unwrap();
+        let checksum_file =
+            header_checksums::store_synced_position(&*files, Path::new(DIRECTORY), 3, 0, position)
+                .unwrap();
+        checksum_file.sync(SyncKind::All).unwrap();
         assert_eq!(
             fixture.recover_and_apply(),
             fixture.position,
-            "a noted sync proves that the frame is complete"
+            "the stored synced position proves that the frame is complete"
         );
     }
 }
@@ -297,25 +305,25 @@ fn a_page_of_zeros_is_kept_after_a_kill_and_removed_after_a_power_cut() {
 #[test]
 fn a_recording_ends_before_a_block_whose_first_frame_has_no_length() {
     let mut fixture = Fixture::new(0);
-    fixture.data(&[1; 100]);
+    fixture.write_data(&[1; 100]);
     let before = fixture.position;
-    fixture.data(&[2; 5_000]).data(&[3; 100]);
+    fixture.write_data(&[2; 5_000]).write_data(&[3; 100]);
     fixture.disk.write("3-0.rec", before as u64, &[0; 4]);
-    let recovered = fixture.recover_killed().unwrap();
+    let recovered = fixture.recover_after_kill().unwrap();
     assert_eq!((recovered.stop_position, recovered.end), (before, End::Empty));
     recovered.apply(&*fixture.disk.files(), Path::new(DIRECTORY), &fixture.recording).unwrap();
     assert!(fixture.disk.read("3-0.rec")[before as usize..].iter().all(|&byte| byte == 0));
 }
 
 #[test]
-fn after_a_kill_a_damaged_frame_before_others_is_corrupt() {
+fn after_a_kill_a_damaged_header_before_valid_frames_is_reported_as_corruption() {
     let mut fixture = Fixture::new(0);
-    fixture.data(&[1; 100]);
+    fixture.write_data(&[1; 100]);
     let damaged = fixture.position;
-    fixture.data(&[2; 100]).data(&[3; 100]);
+    fixture.write_data(&[2; 100]).write_data(&[3; 100]);
     // Byte 8 of the header belongs to the term offset.
     fixture.disk.write("3-0.rec", damaged as u64 + 8, &[0xff]);
-    let corruption = fixture.recover_killed().unwrap_err().corruption().unwrap();
+    let corruption = fixture.recover_after_kill().unwrap_err().corruption().unwrap();
     assert_eq!((corruption.position, corruption.end), (damaged, fixture.position));
 }
 

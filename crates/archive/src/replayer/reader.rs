@@ -17,7 +17,7 @@ use crate::counters::IoTotals;
 use crate::frame::{HEADER_LENGTH, Header};
 use crate::header_checksums::ChecksumReader;
 use crate::history;
-use crate::payload::{PayloadCheck, PayloadStatus, Window, is_likely_unchecked};
+use crate::payload::{FileWindow, PayloadCheck, PayloadStatus, probably_has_no_checksum};
 use crate::segment;
 use crate::writer::Store;
 
@@ -45,10 +45,10 @@ const WINDOW_LENGTH: usize = 64 << 10;
 pub(crate) struct Reader {
     pub(crate) recording: Recording,
     /// `None` without a replay checksum: then only the fields of frame headers are checked.
-    check: Option<PayloadCheck>,
-    /// Whether `check` has the session ids from `archive.history`, which are read only when they
-    /// are needed.
-    has_sessions: bool,
+    payload_check: Option<PayloadCheck>,
+    /// Whether `payload_check` has the session ids from `archive.history`, which are read only when
+    /// they are needed.
+    has_read_history: bool,
     open: Option<OpenSegment>,
     pub(crate) buffer: AlignedBytes,
     /// Bytes read since the owner last took this value, and the time that the reads took.
@@ -57,19 +57,19 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) fn new(recording: Recording, checksum: Option<Checksum>) -> Self {
-        let check = checksum.map(|checksum| PayloadCheck::new(&recording, Some(checksum)));
+        let payload_check = checksum.map(|checksum| PayloadCheck::new(&recording, Some(checksum)));
         let (open, buffer, read) = (None, AlignedBytes::default(), IoTotals::default());
-        Self { recording, check, has_sessions: false, open, buffer, read }
+        Self { recording, payload_check, has_read_history: false, open, buffer, read }
     }
 
     /// Reads the header at `position`. The caller checks whether a frame begins there.
     pub(crate) fn header(&mut self, store: &Store, position: i64) -> Result<Header, Refusal> {
         let mut bytes = vec![0; HEADER_LENGTH];
-        self.fill(store, position, &mut bytes)?;
+        self.read_bytes(store, position, &mut bytes)?;
         if !self.header_matches(position, &bytes) {
             // Reads again: perhaps only the read was wrong, not the stored data.
             self.open = None;
-            self.fill(store, position, &mut bytes)?;
+            self.read_bytes(store, position, &mut bytes)?;
             if !self.header_matches(position, &bytes) {
                 return Err(self.corrupt(position, "frame header does not match its checksum"));
             }
@@ -127,11 +127,11 @@ impl Reader {
         target: &mut [u8],
         end: i64,
     ) -> Result<Part, Refusal> {
-        self.fill(store, position, target)?;
+        self.read_bytes(store, position, target)?;
         let mut at = 0;
         while position + (at as i64) < end {
             let Some(header) = Header::read(&target[at..]) else { break };
-            self.check(store, &header, &target[at..], position + at as i64, end)?;
+            self.check_frame(store, &header, &target[at..], position + at as i64, end)?;
             if header.is_padding() {
                 if at == 0 {
                     return Ok(Part::Padding(header.aligned_length()));
@@ -152,7 +152,7 @@ impl Reader {
 
     /// Checks the frame at `position`. `frame` has the bytes that were read from there on. If they
     /// end within the frame, the payload is not checked.
-    fn check(
+    fn check_frame(
         &mut self,
         store: &Store,
         header: &Header,
@@ -162,16 +162,16 @@ impl Reader {
     ) -> Result<(), Refusal> {
         let recording = &self.recording;
         let (term, mtu) = (recording.term_buffer_length, recording.mtu_length);
-        if !header.is_sound(recording.frame_location(position), term, mtu) {
+        if !header.is_valid_at(recording.frame_location(position), term, mtu) {
             return Err(self.corrupt(position, "invalid frame header"));
         }
-        if self.check.is_none() {
+        if self.payload_check.is_none() {
             return Ok(());
         }
         if !self.header_matches(position, frame) {
             return Err(self.corrupt(position, "frame header does not match its checksum"));
         }
-        let Some(check) = &mut self.check else { return Ok(()) };
+        let Some(check) = &mut self.payload_check else { return Ok(()) };
         if header.stored_length() <= frame.len()
             && check.check(frame, header) == PayloadStatus::Unknown
             && self.is_damaged(store, header, position, end)?
@@ -192,12 +192,15 @@ impl Reader {
         end: i64,
     ) -> Result<bool, Refusal> {
         let (recording, base) = (&self.recording, self.recording.layout().base(position));
-        let (Some(check), Some(open)) = (&mut self.check, &self.open) else { return Ok(false) };
-        if !std::mem::replace(&mut self.has_sessions, true) {
-            let sessions = history::sessions(&*store.files, &store.directory, recording.id)?;
-            check.add_sessions(&sessions);
+        let (Some(check), Some(open)) = (&mut self.payload_check, &self.open) else {
+            return Ok(false);
+        };
+        if !std::mem::replace(&mut self.has_read_history, true) {
+            let session_ids =
+                history::read_session_ids(&*store.files, &store.directory, recording.id)?;
+            check.add_session_ids(&session_ids);
         }
-        if check.has_session(header.session_id) {
+        if check.has_session_id(header.session_id) {
             return Ok(false);
         }
         // A frame with a header checksum was recorded by Coracle, which stores the session ids of
@@ -205,16 +208,16 @@ impl Reader {
         // payload checksum that does not match.
         let has_checksum =
             open.checksums.as_ref().is_some_and(|checksums| checksums.has_checksum(position));
-        if has_checksum || !check.may_have_unknown_sessions() {
+        if has_checksum || !check.may_have_unknown_session_ids() {
             return Ok(true);
         }
         let length = open.file.length()?;
-        let mut window = Window::new(&*open.file, length, vec![0; WINDOW_LENGTH]);
+        let mut window = FileWindow::new(&*open.file, length, vec![0; WINDOW_LENGTH]);
         let positions = (base, position, end);
-        if !is_likely_unchecked(&mut window, recording, positions, check)? {
+        if !probably_has_no_checksum(&mut window, recording, positions, check)? {
             return Ok(true);
         }
-        check.add_sessions(&[header.session_id]);
+        check.add_session_ids(&[header.session_id]);
         Ok(false)
     }
 
@@ -225,7 +228,12 @@ impl Reader {
 
     /// Fills `target` with the recorded bytes from `position` on. First opens the segment if
     /// necessary.
-    fn fill(&mut self, store: &Store, position: i64, target: &mut [u8]) -> Result<(), Refusal> {
+    fn read_bytes(
+        &mut self,
+        store: &Store,
+        position: i64,
+        target: &mut [u8],
+    ) -> Result<(), Refusal> {
         let (layout, id) = (self.recording.layout(), self.recording.id);
         let base = layout.base(position);
         let failed = |error: io::Error| {
@@ -241,7 +249,7 @@ impl Reader {
             let path = store.directory.join(segment::file_name(id, base));
             let file = store.files.open(&path).map_err(failed)?;
             let mut checksums = None;
-            if self.check.is_some() {
+            if self.payload_check.is_some() {
                 checksums = ChecksumReader::open(&*store.files, &store.directory, id, base)
                     .map_err(failed)?;
             }
@@ -273,8 +281,8 @@ pub fn read_all(
     let term_length = i64::from(recording.term_buffer_length);
     let mut all = Vec::new();
     while position < stop {
-        let term_rest = term_length - (position & (term_length - 1));
-        let length = usize::try_from(term_rest.min(stop - position)).unwrap_or(0);
+        let term_remaining = term_length - (position & (term_length - 1));
+        let length = usize::try_from(term_remaining.min(stop - position)).unwrap_or(0);
         let next = reader.next(store, position, length, stop).map_err(|it| it.message)?;
         match next {
             Part::Block(length) => {

@@ -2,7 +2,7 @@
 
 use client::{AddError, ErrorCode, ExclusivePublication, Handle, OfferError, Pending};
 use memory::counters::CounterReader;
-use runtime::point::{Point, strikes};
+use runtime::point::{Point, should_inject};
 use wire::counters::CounterId;
 use wire::frame::{SESSION_ID_OFFSET, STREAM_ID_OFFSET};
 use wire::position::{SessionId, StreamId};
@@ -19,7 +19,7 @@ use crate::writer::Store;
 
 /// How long to wait before the publication is requested again if the driver has no space for its
 /// log. The driver logs an error for each attempt.
-const SPACE_INTERVAL: Nanos = Nanos::from_millis(500);
+const NO_SPACE_RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
 
 /// Maximum number of bytes that are read directly into the log buffer of the publication at a time.
 /// With this limit, the frames are still in the processor's cache when they are checked.
@@ -170,7 +170,7 @@ impl Replay {
         // The replay has ended if the code below does not set another state.
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Adding(pending) => {
-                (self.add(pending, store, client, now, events), self.has_ended())
+                (self.await_publication(pending, store, client, now, events), self.has_ended())
             }
             State::NoSpace(retry_at) if now.mono < retry_at => {
                 self.state = State::NoSpace(retry_at);
@@ -208,7 +208,7 @@ impl Replay {
         client.add_exclusive_publication(&self.request.channel, StreamId(self.request.stream_id))
     }
 
-    fn add(
+    fn await_publication(
         &mut self,
         mut pending: Pending<ExclusivePublication>,
         store: &Store,
@@ -235,8 +235,10 @@ impl Replay {
                 self.state = State::Adding(self.add_publication(client));
                 return 1;
             }
-            Err(error) if error.is_no_space() && now.mono + SPACE_INTERVAL < self.deadline => {
-                self.state = State::NoSpace(now.mono + SPACE_INTERVAL);
+            Err(error)
+                if error.is_no_space() && now.mono + NO_SPACE_RETRY_INTERVAL < self.deadline =>
+            {
+                self.state = State::NoSpace(now.mono + NO_SPACE_RETRY_INTERVAL);
                 return 1;
             }
             Err(error) => {
@@ -357,13 +359,13 @@ impl Replay {
         store: &Store,
         end: i64,
     ) -> Result<usize, Refusal> {
-        // `strikes` injects a fault in simulation tests, and otherwise returns false.
-        if publication.available_window() <= 0 || strikes(Point::ReplayLeft) {
+        // `should_inject` injects a fault in simulation tests, and otherwise returns false.
+        if publication.available_window() <= 0 || should_inject(Point::ReplayLeft) {
             return Ok(0);
         }
         let next = match self.refused_length {
             0 => self.read_next(publication, store, end)?,
-            ready => Part::Block(ready),
+            refused_length => Part::Block(refused_length),
         };
         let offered = match next {
             Part::Block(length) => self.offer_block(publication, store, length, end),
@@ -449,9 +451,11 @@ impl Replay {
     /// Number of bytes that this pass may read from the position of the replay on.
     fn readable_length(&self) -> usize {
         let term_length = i64::from(self.reader.recording.term_buffer_length);
-        let term_rest = term_length - (self.position & (term_length - 1));
-        let recorded_rest = self.recorded_end() - self.position;
-        usize::try_from(term_rest.min(recorded_rest)).unwrap_or(0).min(self.request.buffer_length)
+        let term_remaining = term_length - (self.position & (term_length - 1));
+        let recorded_remaining = self.recorded_end() - self.position;
+        usize::try_from(term_remaining.min(recorded_remaining))
+            .unwrap_or(0)
+            .min(self.request.buffer_length)
     }
 
     /// Reads the next few data frames, or a padding frame, into the reader's buffer. The last frame

@@ -1,4 +1,4 @@
-//! Keeps the prepared segments ("spares") of recordings that have just ended. A recording prepares
+//! Keeps the prepared segments of recordings that have just ended. A recording prepares
 //! its next segment while it still fills the current one: see [`writer`](super).
 //!
 //! A member of a cluster stops recording its log when an election begins, and extends the recording
@@ -28,7 +28,7 @@ pub(super) enum NextSegment {
 }
 
 /// The prepared segment of a recording that has ended.
-pub(crate) struct Spare {
+pub(crate) struct PreparedSegment {
     pub(super) recording_id: i64,
     /// Base position of the segment.
     pub(super) base: i64,
@@ -37,7 +37,7 @@ pub(crate) struct Spare {
     pub(super) segment: NextSegment,
 }
 
-impl Spare {
+impl PreparedSegment {
     fn awaits(&self, ticket: Ticket) -> bool {
         matches!(self.segment, NextSegment::Preparing(awaited) if awaited == ticket)
     }
@@ -49,39 +49,39 @@ impl Spare {
     }
 }
 
-/// The spares that are kept, each with the time when it is removed.
+/// The prepared segments that are kept, each with the time when it is removed.
 #[derive(Default)]
-pub(crate) struct KeptSpares {
-    spares: Vec<(Nanos, Spare)>,
+pub(crate) struct KeptSegments {
+    segments: Vec<(Nanos, PreparedSegment)>,
 }
 
-impl KeptSpares {
-    pub(crate) fn keep(&mut self, spare: Spare, now: Nanos) {
-        self.spares.push((now + KEEP_TIME, spare));
+impl KeptSegments {
+    pub(crate) fn keep(&mut self, prepared: PreparedSegment, now: Nanos) {
+        self.segments.push((now + KEEP_TIME, prepared));
     }
 
-    /// Returns the spare of a recording that is extended.
-    pub(crate) fn take(&mut self, recording_id: i64) -> Option<Spare> {
-        let index = self.spares.iter().position(|(_, it)| it.recording_id == recording_id)?;
-        Some(self.spares.swap_remove(index).1)
+    /// Returns the prepared segment of a recording that is extended.
+    pub(crate) fn take(&mut self, recording_id: i64) -> Option<PreparedSegment> {
+        let index = self.segments.iter().position(|(_, it)| it.recording_id == recording_id)?;
+        Some(self.segments.swap_remove(index).1)
     }
 
     /// Handles the result of preparing a segment, if its recording has ended in the meantime.
     pub(crate) fn on_prepared(&mut self, ticket: Ticket, outcome: io::Result<Arc<dyn File>>) {
-        let index = self.spares.iter().position(|(_, spare)| spare.awaits(ticket));
+        let index = self.segments.iter().position(|(_, prepared)| prepared.awaits(ticket));
         let Some(index) = index else { return };
         match outcome {
-            Ok(file) => self.spares[index].1.segment = NextSegment::Ready(file),
+            Ok(file) => self.segments[index].1.segment = NextSegment::Ready(file),
             // There is no file to keep. An extended recording requests the segment again.
-            Err(_) => drop(self.spares.swap_remove(index)),
+            Err(_) => drop(self.segments.swap_remove(index)),
         }
     }
 
-    /// Removes the spares that have been kept long enough. Returns when to call again.
+    /// Removes the segments that have been kept long enough. Returns when to call again.
     pub(crate) fn remove_old(&mut self, background: &mut dyn Background, now: Nanos) -> Nanos {
-        for (_, spare) in self.spares.extract_if(.., |(removed_at, _)| *removed_at <= now) {
-            spare.remove(background);
+        for (_, prepared) in self.segments.extract_if(.., |(removed_at, _)| *removed_at <= now) {
+            prepared.remove(background);
         }
-        self.spares.iter().map(|(removed_at, _)| *removed_at).min().unwrap_or(Nanos::MAX)
+        self.segments.iter().map(|(removed_at, _)| *removed_at).min().unwrap_or(Nanos::MAX)
     }
 }

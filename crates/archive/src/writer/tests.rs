@@ -47,14 +47,14 @@ impl Fixture {
     }
 
     /// Writes a data frame. With a payload of up to 32 bytes, it takes 64 bytes.
-    fn data(&mut self, writer: &mut Writer, payload: &[u8]) -> io::Result<()> {
+    fn write_data(&mut self, writer: &mut Writer, payload: &[u8]) -> io::Result<()> {
         let frame = test_frame(recording().frame_location(writer.position()), 99, payload);
         writer.write(&frame, frame.len() as i64, &mut *self.background)
     }
 
     /// Fills the rest of the term with a padding frame. Two terms fill a segment. The writer
     /// requests the next segment once the first term is full.
-    fn pad(&mut self, writer: &mut Writer) -> io::Result<()> {
+    fn write_padding(&mut self, writer: &mut Writer) -> io::Result<()> {
         let rest = i64::from(TERM) - writer.position() % i64::from(TERM);
         let frame = test_padding(recording().frame_location(writer.position()), 99, rest as i32);
         writer.write(&frame, rest, &mut *self.background)
@@ -84,11 +84,11 @@ impl Fixture {
 }
 
 #[test]
-fn data_frames_are_stored_unchanged_and_padding_as_its_header() {
+fn data_frames_are_stored_whole_but_only_the_header_of_padding_is_stored() {
     let mut fixture = Fixture::new(None);
     let mut writer = fixture.open(0);
-    fixture.data(&mut writer, b"hello").unwrap();
-    fixture.pad(&mut writer).unwrap();
+    fixture.write_data(&mut writer, b"hello").unwrap();
+    fixture.write_padding(&mut writer).unwrap();
     let bytes = fixture.disk.read("3-0.rec");
     assert_eq!(bytes.len(), SEGMENT as usize);
     assert_eq!(bytes[..64], test_frame(recording().frame_location(0), 99, b"hello"));
@@ -101,7 +101,7 @@ fn data_frames_are_stored_unchanged_and_padding_as_its_header() {
 fn the_stored_frame_has_its_checksum_in_place_of_the_session_id() {
     let mut fixture = Fixture::new(Some(Checksum::Crc32));
     let mut writer = fixture.open(0);
-    fixture.data(&mut writer, b"hello").unwrap();
+    fixture.write_data(&mut writer, b"hello").unwrap();
     let header = Header::read(&fixture.disk.read("3-0.rec")).unwrap();
     // The checksum covers the payload and the zeros up to the end of the aligned frame.
     let mut body = b"hello".to_vec();
@@ -113,15 +113,19 @@ fn the_stored_frame_has_its_checksum_in_place_of_the_session_id() {
 fn the_prepared_segment_is_renamed_when_the_current_one_is_full() {
     let mut fixture = Fixture::new(None);
     let mut writer = fixture.open(0);
-    fixture.pad(&mut writer).unwrap();
+    fixture.write_padding(&mut writer).unwrap();
     assert_eq!(fixture.disk.names(), ["3-0.rec"]);
     fixture.finish_background_jobs(&mut writer).unwrap();
     assert_eq!(fixture.disk.names(), ["3-0.rec", "3-131072.rec.next"]);
-    assert_eq!(fixture.recovered_end(), i64::from(TERM), "the prepared segment must not count");
-    fixture.pad(&mut writer).unwrap();
+    assert_eq!(
+        fixture.recovered_end(),
+        i64::from(TERM),
+        "recovery must ignore the prepared segment"
+    );
+    fixture.write_padding(&mut writer).unwrap();
     assert_eq!(fixture.disk.names(), ["3-0.rec", "3-131072.rec"]);
     assert!(writer.is_ready());
-    fixture.data(&mut writer, b"next").unwrap();
+    fixture.write_data(&mut writer, b"next").unwrap();
     assert_eq!(fixture.recovered_end(), SEGMENT + 64);
 }
 
@@ -129,13 +133,13 @@ fn the_prepared_segment_is_renamed_when_the_current_one_is_full() {
 fn a_writer_with_a_full_segment_waits_for_the_next_one() {
     let mut fixture = Fixture::new(None);
     let mut writer = fixture.open(0);
-    fixture.pad(&mut writer).unwrap();
-    fixture.pad(&mut writer).unwrap();
+    fixture.write_padding(&mut writer).unwrap();
+    fixture.write_padding(&mut writer).unwrap();
     assert!(!writer.is_ready());
-    assert!(fixture.data(&mut writer, b"too early").is_err());
+    assert!(fixture.write_data(&mut writer, b"too early").is_err());
     fixture.finish_background_jobs(&mut writer).unwrap();
     assert!(writer.is_ready());
-    fixture.data(&mut writer, b"now").unwrap();
+    fixture.write_data(&mut writer, b"now").unwrap();
     assert_eq!(fixture.recovered_end(), SEGMENT + 64);
 }
 
@@ -148,25 +152,25 @@ fn a_sync_covers_both_segments_and_the_directory_after_a_roll() {
     assert!(writer.take_unsynced(&mut files), "the first segment is new in its directory");
     assert_eq!(files.len(), 1);
     files.clear();
-    fixture.pad(&mut writer).unwrap();
+    fixture.write_padding(&mut writer).unwrap();
     fixture.finish_background_jobs(&mut writer).unwrap();
-    fixture.pad(&mut writer).unwrap();
+    fixture.write_padding(&mut writer).unwrap();
     assert!(writer.take_unsynced(&mut files));
     assert_eq!(files.len(), 2);
     assert!(!writer.is_unsynced());
-    fixture.data(&mut writer, b"x").unwrap();
+    fixture.write_data(&mut writer, b"x").unwrap();
     files.clear();
     assert!(!writer.take_unsynced(&mut files));
     assert_eq!(files.len(), 1);
 }
 
 #[test]
-fn a_failed_write_leaves_the_position_where_it_was() {
+fn a_failed_write_does_not_advance_the_position() {
     let mut fixture = Fixture::new(None);
     let mut writer = fixture.open(0);
-    fixture.data(&mut writer, b"kept").unwrap();
+    fixture.write_data(&mut writer, b"kept").unwrap();
     fixture.disk.fail_writes(1);
-    assert!(fixture.data(&mut writer, b"lost").is_err());
+    assert!(fixture.write_data(&mut writer, b"lost").is_err());
     assert_eq!(writer.position(), 64);
     assert_eq!(fixture.recovered_end(), 64);
 }
@@ -176,14 +180,14 @@ fn an_extension_removes_old_frames_and_segments_beyond_its_start() {
     let mut fixture = Fixture::new(None);
     let mut writer = fixture.open(0);
     for _ in 0..3 {
-        fixture.data(&mut writer, b"stale").unwrap();
+        fixture.write_data(&mut writer, b"stale").unwrap();
     }
     fixture.disk.write("3-131072.rec", 0, &[1; 64]);
     drop(writer);
     let mut writer = fixture.open(64);
     assert_eq!(fixture.disk.names(), ["3-0.rec"]);
     assert_eq!(fixture.recovered_end(), 64);
-    fixture.data(&mut writer, b"fresh").unwrap();
+    fixture.write_data(&mut writer, b"fresh").unwrap();
     assert_eq!(fixture.recovered_end(), 128);
 }
 
@@ -191,7 +195,7 @@ fn an_extension_removes_old_frames_and_segments_beyond_its_start() {
 fn a_prepared_segment_that_is_not_needed_is_removed() {
     let mut fixture = Fixture::new(None);
     let mut writer = fixture.open(0);
-    fixture.pad(&mut writer).unwrap();
+    fixture.write_padding(&mut writer).unwrap();
     fixture.finish_background_jobs(&mut writer).unwrap();
     writer.close(&mut *fixture.background);
     fixture.disk.outcomes(&mut *fixture.background);
@@ -202,18 +206,18 @@ fn a_prepared_segment_that_is_not_needed_is_removed() {
 fn an_extension_uses_the_segment_that_the_earlier_writer_has_prepared() {
     let mut fixture = Fixture::new(None);
     let mut writer = fixture.open(0);
-    fixture.pad(&mut writer).unwrap();
+    fixture.write_padding(&mut writer).unwrap();
     let position = writer.position();
-    let mut spares = KeptSpares::default();
-    spares.keep(writer.into_spare().unwrap(), Nanos(0));
+    let mut kept_segments = KeptSegments::default();
+    kept_segments.keep(writer.into_prepared_segment().unwrap(), Nanos(0));
     // The background job completes only after the earlier writer has ended.
     for (ticket, outcome) in fixture.disk.outcomes(&mut *fixture.background) {
         let Outcome::Opened(file) = outcome else { panic!("no segment") };
-        spares.on_prepared(ticket, Ok(file));
+        kept_segments.on_prepared(ticket, Ok(file));
     }
     let mut writer = fixture.open(position);
-    writer.take_over(spares.take(3).unwrap(), &mut *fixture.background);
-    fixture.pad(&mut writer).unwrap();
+    writer.reuse_prepared_segment(kept_segments.take(3).unwrap(), &mut *fixture.background);
+    fixture.write_padding(&mut writer).unwrap();
     assert!(writer.is_ready());
     assert_eq!(fixture.disk.names(), ["3-0.rec", "3-131072.rec"]);
 }
@@ -221,22 +225,22 @@ fn an_extension_uses_the_segment_that_the_earlier_writer_has_prepared() {
 #[test]
 fn a_prepared_segment_is_removed_if_its_recording_is_not_extended_or_was_truncated() {
     let mut fixture = Fixture::new(None);
-    let mut spares = KeptSpares::default();
+    let mut kept_segments = KeptSegments::default();
     let mut writer = fixture.open(0);
-    fixture.pad(&mut writer).unwrap();
-    spares.keep(writer.into_spare().unwrap(), Nanos(0));
-    let removal_due = spares.remove_old(&mut *fixture.background, Nanos(0));
+    fixture.write_padding(&mut writer).unwrap();
+    kept_segments.keep(writer.into_prepared_segment().unwrap(), Nanos(0));
+    let removal_due = kept_segments.remove_old(&mut *fixture.background, Nanos(0));
     fixture.disk.outcomes(&mut *fixture.background);
     assert_eq!(fixture.disk.names(), ["3-0.rec", "3-131072.rec.next"]);
-    assert_eq!(spares.remove_old(&mut *fixture.background, removal_due), Nanos::MAX);
+    assert_eq!(kept_segments.remove_old(&mut *fixture.background, removal_due), Nanos::MAX);
     fixture.disk.outcomes(&mut *fixture.background);
     assert_eq!(fixture.disk.names(), ["3-0.rec"]);
 
     // The recording is truncated to 0, so the segment prepared for 2 * SEGMENT is not the next one.
     let mut writer = fixture.open(SEGMENT);
-    fixture.pad(&mut writer).unwrap();
-    let spare = writer.into_spare().unwrap();
-    fixture.open(0).take_over(spare, &mut *fixture.background);
+    fixture.write_padding(&mut writer).unwrap();
+    let prepared_segment = writer.into_prepared_segment().unwrap();
+    fixture.open(0).reuse_prepared_segment(prepared_segment, &mut *fixture.background);
     fixture.disk.outcomes(&mut *fixture.background);
     assert_eq!(fixture.disk.names(), ["3-0.rec"]);
 }

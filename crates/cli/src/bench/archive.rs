@@ -1,6 +1,6 @@
 //! `coracle bench archive`: recording and replaying streams of one host.
 
-use super::pairs::{Case, RATE, Runner};
+use super::pairs::{Case, RATE_COLUMNS, Runner};
 use super::report::Run;
 use super::side::{Options, driver_properties};
 use crate::Failure;
@@ -12,7 +12,7 @@ pub(crate) const CASES: [Case; 2] = [
                    publisher (exclusive, IPC, offer); all threads yield; after a warm-up with \
                    256 MiB of messages, the recording of 1 GiB is measured; sync level 0, terms of \
                    64 MiB",
-        columns: RATE,
+        columns: RATE_COLUMNS,
         measure: |runner| {
             let counts = [("warm-up-count", "262144".to_string()), ("count", COUNT.to_string())];
             measure(runner, "record", &counts)
@@ -24,7 +24,7 @@ pub(crate) const CASES: [Case; 2] = [
                    client; all threads yield; a recording of 1 GiB is replayed twice over IPC, and \
                    the second replay is measured, from the request to the last message; sync level \
                    0, terms of 64 MiB",
-        columns: RATE,
+        columns: RATE_COLUMNS,
         measure: |runner| {
             let channel = ("replay-channel", "aeron:ipc".to_string());
             measure(runner, "replay", &[("count", COUNT.to_string()), channel])

@@ -86,7 +86,7 @@ static LENGTH_CASES: [Case; 2] = [
         columns: latency::COLUMNS,
         measure: |runner| {
             let length = given_length(runner);
-            let LoadResult { run, latencies, .. } = load(runner, SetUp::AnyLength, length, 1)?;
+            let LoadResult { run, latencies, .. } = load(runner, Setup::AnyLength, length, 1)?;
             Ok(Run { values: latencies, ..run })
         },
     },
@@ -96,7 +96,7 @@ static LENGTH_CASES: [Case; 2] = [
         columns: THROUGHPUT_COLUMNS,
         measure: |runner| {
             let length = given_length(runner);
-            throughput_values(load(runner, SetUp::AnyLength, length, messages_in_flight(length))?)
+            throughput_values(load(runner, Setup::AnyLength, length, messages_in_flight(length))?)
         },
     },
 ];
@@ -130,7 +130,7 @@ const THROUGHPUT_COLUMNS: &[Column] = &[
 ];
 
 /// Number of ports of one member: ingress, consensus, log, catch-up and archive, in this order.
-const PORTS: u32 = 5;
+const PORTS_PER_MEMBER: u32 = 5;
 /// Length of the messages that are sent at a fixed rate, if the user gives none.
 const FIXED_RATE_LENGTH: u32 = 100;
 
@@ -146,7 +146,7 @@ type OptionList = Vec<(&'static str, String)>;
 
 /// How a cluster is set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SetUp {
+enum Setup {
     /// The default options of each side. The two sides are Coracle and Aeron.
     Defaults,
     /// Tuned for round trips on a machine with few cores.
@@ -160,7 +160,7 @@ enum SetUp {
     Throughput(&'static str),
 }
 
-impl SetUp {
+impl Setup {
     /// The channel of the log of a cluster with this number of members. Short term buffers stay in
     /// the CPU cache. But the leader soon overwrites them, so a slow follower would lose the
     /// stream, and the run would measure fewer members. So with short term buffers the leader waits
@@ -206,15 +206,15 @@ impl SetUp {
 /// The idle strategy of all threads, except in members with default options. On a machine with few
 /// cores, a thread that waits on its sockets leaves the core to busy threads. Aeron cannot wait on
 /// its sockets, and every idle strategy that sleeps makes it slower.
-const fn idle(is_coracle: bool, set_up: SetUp) -> &'static str {
-    match set_up {
+const fn idle(is_coracle: bool, setup: Setup) -> &'static str {
+    match setup {
         _ if !is_coracle => "yield",
-        SetUp::Throughput(_) => "eager-wait",
-        SetUp::Defaults | SetUp::RoundTrip | SetUp::AnyLength | SetUp::FixedRate => "wait",
+        Setup::Throughput(_) => "eager-wait",
+        Setup::Defaults | Setup::RoundTrip | Setup::AnyLength | Setup::FixedRate => "wait",
     }
 }
 
-/// Driver options for every set-up except `Defaults`, and for all clients. Both Coracle and Aeron
+/// Driver options for every setup except `Defaults`, and for all clients. Both Coracle and Aeron
 /// accept these property names.
 fn tuned_driver() -> OptionList {
     [
@@ -234,7 +234,7 @@ fn tuned_driver() -> OptionList {
 /// 300 ranges of 40 ports. All are below 32768, because Linux assigns the ports from there on to
 /// other programs.
 fn port(member: u32, index: u32) -> u32 {
-    20_000 + std::process::id() % 300 * 40 + member * PORTS + index
+    20_000 + std::process::id() % 300 * 40 + member * PORTS_PER_MEMBER + index
 }
 
 fn endpoint(member: u32, index: u32) -> String {
@@ -244,15 +244,16 @@ fn endpoint(member: u32, index: u32) -> String {
 /// `id,ingress,consensus,log,catchup,archive` of each of `count` members.
 fn members(count: u32) -> String {
     let entry = |member| {
-        let endpoints: Vec<String> = (0..PORTS).map(|index| endpoint(member, index)).collect();
+        let endpoints: Vec<String> =
+            (0..PORTS_PER_MEMBER).map(|index| endpoint(member, index)).collect();
         format!("{member},{}", endpoints.join(","))
     };
     (0..count).map(entry).collect::<Vec<_>>().join("|")
 }
 
-fn member_options(runner: &Runner<'_>, set_up: SetUp, member: u32) -> OptionList {
+fn member_options(runner: &Runner<'_>, setup: Setup, member: u32) -> OptionList {
     let shape = &runner.config.shape;
-    let archive = format!("aeron:udp?endpoint={}", endpoint(member, PORTS - 1));
+    let archive = format!("aeron:udp?endpoint={}", endpoint(member, PORTS_PER_MEMBER - 1));
     let any_port = || "aeron:udp?endpoint=127.0.0.1:0".to_string();
     let mut options = vec![
         ("dir", runner.memory_directory().join(format!("aeron-{member}")).display().to_string()),
@@ -265,22 +266,22 @@ fn member_options(runner: &Runner<'_>, set_up: SetUp, member: u32) -> OptionList
         ("aeron.archive.control.channel", archive),
         ("aeron.archive.replication.channel", any_port()),
         ("aeron.archive.recording.events.enabled", "false".to_string()),
-        ("aeron.cluster.ingress.channel", set_up.session_channel(shape, &[])),
+        ("aeron.cluster.ingress.channel", setup.session_channel(shape, &[])),
         ("aeron.cluster.replication.channel", any_port()),
     ];
-    match set_up {
-        SetUp::Defaults => options.push(("idle", "default".to_string())),
-        SetUp::RoundTrip | SetUp::AnyLength | SetUp::FixedRate | SetUp::Throughput(_) => {
+    match setup {
+        Setup::Defaults => options.push(("idle", "default".to_string())),
+        Setup::RoundTrip | Setup::AnyLength | Setup::FixedRate | Setup::Throughput(_) => {
             options.extend(tuned_driver());
             options.extend([
-                ("idle", idle(runner.is_coracle(), set_up).to_string()),
+                ("idle", idle(runner.is_coracle(), setup).to_string()),
                 ("aeron.archive.file.sync.level", shape.sync_level.to_string()),
                 ("aeron.archive.catalog.file.sync.level", shape.sync_level.to_string()),
-                ("aeron.cluster.log.channel", set_up.log_channel(shape.members)),
+                ("aeron.cluster.log.channel", setup.log_channel(shape.members)),
                 // Raises the default limit of 10 sessions if more are needed.
                 ("aeron.cluster.max.sessions", shape.sessions.max(10).to_string()),
             ]);
-            if runner.is_coracle() && matches!(set_up, SetUp::Throughput(_)) {
+            if runner.is_coracle() && matches!(setup, Setup::Throughput(_)) {
                 // These limits make no difference to Aeron.
                 options.extend(FRAGMENT_LIMITS.map(|name| (name, "1024".to_string())));
             }
@@ -289,32 +290,32 @@ fn member_options(runner: &Runner<'_>, set_up: SetUp, member: u32) -> OptionList
     options
 }
 
-fn start_members(runner: &mut Runner<'_>, set_up: SetUp) -> Result<Vec<ProcessIndex>, Failure> {
+fn start_members(runner: &mut Runner<'_>, setup: Setup) -> Result<Vec<ProcessIndex>, Failure> {
     let members = runner.config.shape.members;
-    let start = |member| runner.start("member", &member_options(runner, set_up, member));
+    let start = |member| runner.start("member", &member_options(runner, setup, member));
     (0..members).map(start).collect()
 }
 
 /// Options that all client programs share. A client has tuned options even if the members have
 /// their defaults, because only the members are measured.
-fn client_options(runner: &Runner<'_>, set_up: SetUp, length: u32) -> OptionList {
+fn client_options(runner: &Runner<'_>, setup: Setup, length: u32) -> OptionList {
     let shape = &runner.config.shape;
     let members = 0..shape.members;
     let ingress = members.map(|member| format!("{member}={}", endpoint(member, 0)));
     let mut options = vec![
         ("dir", runner.memory_directory().join("aeron-client").display().to_string()),
-        ("idle", idle(runner.is_coracle(), set_up).to_string()),
+        ("idle", idle(runner.is_coracle(), setup).to_string()),
         ("length", length.to_string()),
         ("ingress", ingress.collect::<Vec<_>>().join(",")),
-        ("ingress-channel", set_up.session_channel(shape, &[])),
-        ("egress", set_up.session_channel(shape, &["endpoint=127.0.0.1:0"])),
+        ("ingress-channel", setup.session_channel(shape, &[])),
+        ("egress", setup.session_channel(shape, &["endpoint=127.0.0.1:0"])),
         // `load` and `at_rate` append this option again, with the number that the user has chosen.
         // The later value overrides this one.
         ("sessions", "1".to_string()),
         ("aeron.dir.delete.on.start", "true".to_string()),
     ];
     options.extend(tuned_driver());
-    options.extend(runner.span_options());
+    options.extend(runner.duration_options());
     options
 }
 
@@ -328,13 +329,13 @@ struct LoadResult {
 /// Runs a client that keeps `window` messages in flight.
 fn load(
     runner: &mut Runner<'_>,
-    set_up: SetUp,
+    setup: Setup,
     length: u32,
     window: u32,
 ) -> Result<LoadResult, Failure> {
-    let members = start_members(runner, set_up)?;
+    let members = start_members(runner, setup)?;
     let times = runner.memory_directory().join("times");
-    let mut options = client_options(runner, set_up, length);
+    let mut options = client_options(runner, setup, length);
     options.extend([
         ("sessions", runner.config.shape.sessions.to_string()),
         ("window", window.to_string()),
@@ -353,10 +354,10 @@ fn load(
 /// # Errors
 /// A process fails.
 pub(crate) fn at_rate(runner: &mut Runner<'_>, rate: u32) -> Result<Run, Failure> {
-    start_members(runner, SetUp::FixedRate)?;
+    start_members(runner, Setup::FixedRate)?;
     let counts = runner.memory_directory().join("counts");
     let length = runner.config.length.unwrap_or(FIXED_RATE_LENGTH);
-    let mut options = client_options(runner, SetUp::FixedRate, length);
+    let mut options = client_options(runner, Setup::FixedRate, length);
     options.extend([
         ("sessions", runner.config.shape.sessions.to_string()),
         ("rate", rate.to_string()),
@@ -381,7 +382,7 @@ fn largest_node_mib(runner: &Runner<'_>, members: &[ProcessIndex]) -> Result<f64
 }
 
 fn round_trip(runner: &mut Runner<'_>, length: u32) -> Result<Run, Failure> {
-    let LoadResult { run, latencies, .. } = load(runner, SetUp::RoundTrip, length, 1)?;
+    let LoadResult { run, latencies, .. } = load(runner, Setup::RoundTrip, length, 1)?;
     Ok(Run { values: latencies, ..run })
 }
 
@@ -396,7 +397,7 @@ const WINDOW_100_B: TunedWindow = TunedWindow { term: "4m", messages: 4096 };
 const WINDOW_1_KIB: TunedWindow = TunedWindow { term: "2m", messages: 2048 };
 
 fn throughput(runner: &mut Runner<'_>, length: u32, tuned: &TunedWindow) -> Result<Run, Failure> {
-    let result = load(runner, SetUp::Throughput(tuned.term), length, tuned.messages)?;
+    let result = load(runner, Setup::Throughput(tuned.term), length, tuned.messages)?;
     throughput_values(result)
 }
 
@@ -422,10 +423,10 @@ fn throughput_values(result: LoadResult) -> Result<Run, Failure> {
 
 fn cold_start(runner: &mut Runner<'_>) -> Result<Run, Failure> {
     let client =
-        runner.start_and_wait("first-echo", &client_options(runner, SetUp::RoundTrip, 100))?;
+        runner.start_and_wait("first-echo", &client_options(runner, Setup::RoundTrip, 100))?;
     let before = runner.sample()?;
     let start = os::clock::now_mono();
-    let members = start_members(runner, SetUp::Defaults)?;
+    let members = start_members(runner, Setup::Defaults)?;
     runner.wait_for_line(client, "ECHO")?;
     let millis = (os::clock::now_mono() - start).0 as f64 / 1e6;
     let usage = runner.sample()?.since(before);
@@ -433,9 +434,9 @@ fn cold_start(runner: &mut Runner<'_>) -> Result<Run, Failure> {
 }
 
 fn failover(runner: &mut Runner<'_>) -> Result<Run, Failure> {
-    let members = start_members(runner, SetUp::Defaults)?;
+    let members = start_members(runner, Setup::Defaults)?;
     let kill_time_path = runner.memory_directory().join("killed");
-    let mut options = client_options(runner, SetUp::RoundTrip, 100);
+    let mut options = client_options(runner, Setup::RoundTrip, 100);
     options.extend([
         ("interval-us", "100".to_string()),
         ("killed", kill_time_path.display().to_string()),
@@ -449,9 +450,9 @@ fn failover(runner: &mut Runner<'_>) -> Result<Run, Failure> {
     let killed_at: Nanos = os::clock::now_mono();
     runner.kill(leader)?;
     // Renames the complete file, so that the client never reads a part of the number.
-    let draft = kill_time_path.with_extension("draft");
-    std::fs::write(&draft, killed_at.0.to_string())?;
-    std::fs::rename(&draft, &kill_time_path)?;
+    let temporary = kill_time_path.with_extension("tmp");
+    std::fs::write(&temporary, killed_at.0.to_string())?;
+    std::fs::rename(&temporary, &kill_time_path)?;
     let nanos: u64 = runner.wait_for_line(client, "OUTAGE")?.parse()?;
     Ok(Run { values: vec![nanos as f64 / 1e6], usage: runner.sample()?.since(before) })
 }
@@ -461,13 +462,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fewer_messages_are_in_flight_the_longer_they_are() {
+    fn longer_messages_mean_fewer_messages_in_flight() {
         let lengths = [0, 1, 256, 1024, 1 << 20, 8 << 20];
         assert_eq!(lengths.map(messages_in_flight), [4096, 4096, 4096, 1024, 1, 1]);
     }
 
     #[test]
-    fn every_member_has_ports_of_its_own() {
+    fn members_have_distinct_ports() {
         let members = members(7);
         let mut ports: Vec<&str> = members
             .split(['|', ','])
@@ -477,16 +478,16 @@ mod tests {
         ports.dedup();
         assert_eq!(ports.len(), 35);
         assert!(ports.iter().all(|port| port.parse::<u16>().unwrap() < 32_768));
-        assert!(members.ends_with(&endpoint(6, PORTS - 1)));
+        assert!(members.ends_with(&endpoint(6, PORTS_PER_MEMBER - 1)));
     }
 
     #[test]
     fn a_log_with_short_terms_waits_for_all_followers() {
-        let channel = |members| SetUp::FixedRate.log_channel(members);
+        let channel = |members| Setup::FixedRate.log_channel(members);
         assert_eq!(channel(1), "aeron:udp?term-length=4m");
         assert_eq!(channel(5), "aeron:udp?term-length=4m|fc=min,g:/4");
-        assert_eq!(SetUp::Throughput("2m").log_channel(3), "aeron:udp?term-length=2m|fc=min,g:/2");
-        assert_eq!(SetUp::RoundTrip.log_channel(3), "aeron:udp?term-length=64m");
+        assert_eq!(Setup::Throughput("2m").log_channel(3), "aeron:udp?term-length=2m|fc=min,g:/2");
+        assert_eq!(Setup::RoundTrip.log_channel(3), "aeron:udp?term-length=64m");
     }
 
     #[test]

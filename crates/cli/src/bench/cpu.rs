@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn others_have_no_negative_time_if_own_time_exceeds_the_busy_time() {
+    fn the_usage_of_other_processes_is_never_negative() {
         let before = machine_sample(BEFORE).unwrap();
         let after = Sample { own: 85, ..machine_sample(AFTER).unwrap() };
         assert!(after.since(before).others.abs() < f64::EPSILON);

@@ -57,7 +57,7 @@ fn publications(runner: &mut Runner<'_>, channel: &str) -> Result<Run, Failure> 
         ("aeron.counters.buffer.length", "16m".to_string()),
     ];
     runner.start_and_wait("driver", &[&driver_options[..], &driver_properties()].concat())?;
-    grow(runner, "add-publications", 5_000, channel)
+    measure_growth(runner, "add-publications", 5_000, channel)
 }
 
 fn recordings(runner: &mut Runner<'_>) -> Result<Run, Failure> {
@@ -73,12 +73,17 @@ fn recordings(runner: &mut Runner<'_>) -> Result<Run, Failure> {
         ("aeron.archive.catalog.file.sync.level", "0".to_string()),
     ];
     runner.start_and_wait("archive", &[&archive_options[..], &driver_properties()].concat())?;
-    grow(runner, "add-recordings", 10_000, "aeron:ipc?term-length=64k")
+    measure_growth(runner, "add-recordings", 10_000, "aeron:ipc?term-length=64k")
 }
 
 /// Runs a Coracle client that adds `count` publications or recordings. The client prints `GREW` and
 /// the medians for [`COLUMNS`], in nanoseconds.
-fn grow(runner: &mut Runner<'_>, role: &str, count: u32, channel: &str) -> Result<Run, Failure> {
+fn measure_growth(
+    runner: &mut Runner<'_>,
+    role: &str,
+    count: u32,
+    channel: &str,
+) -> Result<Run, Failure> {
     let options: &Options = &[
         ("dir", runner.memory_directory().join("aeron").display().to_string()),
         ("count", count.to_string()),

@@ -1,7 +1,7 @@
 //! `coracle bench ipc`: measures streams within one host, which use shared memory.
 
 use super::latency;
-use super::pairs::{Case, RATE, Runner};
+use super::pairs::{Case, RATE_COLUMNS, Runner};
 use super::report::Run;
 use super::side::{Options, driver_properties};
 use crate::Failure;
@@ -11,7 +11,7 @@ pub(crate) const CASES: [Case; 3] = [
         title: "ipc throughput, 32 B",
         topology: "driver, publisher (exclusive, offer) and subscriber, each in its own process; \
                    the clients spin; the driver has one thread, which backs off; terms of 64 MiB",
-        columns: RATE,
+        columns: RATE_COLUMNS,
         measure: |runner| throughput(runner, "publish"),
     },
     Case {
@@ -20,7 +20,7 @@ pub(crate) const CASES: [Case; 3] = [
                    Coracle's publisher offers 64 messages at a time (offer_batch); Aeron has no \
                    such method, so its publisher offers each message alone (offer); the clients \
                    spin; the driver has one thread, which backs off; terms of 64 MiB",
-        columns: RATE,
+        columns: RATE_COLUMNS,
         measure: |runner| {
             let publisher = if runner.is_coracle() { "publish-batches" } else { "publish" };
             throughput(runner, publisher)
@@ -61,8 +61,8 @@ fn options_for_client(runner: &Runner<'_>, options: &Options) -> Vec<(&'static s
 /// Measures the throughput of a publisher with this role.
 fn throughput(runner: &mut Runner<'_>, publisher: &str) -> Result<Run, Failure> {
     start_driver(runner)?;
-    let spans = runner.span_options();
-    let subscriber = runner.start_and_wait("subscribe", &options_for_client(runner, &spans))?;
+    let durations = runner.duration_options();
+    let subscriber = runner.start_and_wait("subscribe", &options_for_client(runner, &durations))?;
     // The role `publish` ignores the option.
     let batch = [("batch", "64".to_string())];
     runner.start(publisher, &options_for_client(runner, &batch))?;
@@ -71,7 +71,8 @@ fn throughput(runner: &mut Runner<'_>, publisher: &str) -> Result<Run, Failure> 
 
 fn round_trip(runner: &mut Runner<'_>) -> Result<Run, Failure> {
     start_driver(runner)?;
-    let back = [("back-channel", CHANNEL.to_string()), ("back-stream", "1002".to_string())];
-    runner.start_and_wait("pong", &options_for_client(runner, &back))?;
-    runner.round_trip(options_for_client(runner, &back))
+    let reply_options =
+        [("back-channel", CHANNEL.to_string()), ("back-stream", "1002".to_string())];
+    runner.start_and_wait("pong", &options_for_client(runner, &reply_options))?;
+    runner.round_trip(options_for_client(runner, &reply_options))
 }

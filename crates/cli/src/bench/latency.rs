@@ -88,9 +88,9 @@ pub(crate) fn write_counts(path: &Path, histogram: &Histogram<u64>) -> Result<()
 pub(crate) fn read_counts(path: &Path) -> Result<Histogram<u64>, Failure> {
     let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let mut histogram = histogram()?;
-    let (words, odd_bytes) = bytes.as_chunks::<8>();
-    let (pairs, odd_words) = words.as_chunks::<2>();
-    if !odd_bytes.is_empty() || !odd_words.is_empty() {
+    let (words, extra_bytes) = bytes.as_chunks::<8>();
+    let (pairs, extra_words) = words.as_chunks::<2>();
+    if !extra_bytes.is_empty() || !extra_words.is_empty() {
         return Err(format!("{}: the last count is incomplete", path.display()).into());
     }
     for [latency, count] in pairs {
@@ -119,11 +119,11 @@ mod tests {
         write(&path, &[5, -1]).unwrap();
         let negative = read(&path);
         std::fs::write(&path, [0; 9]).unwrap();
-        let cut_off = read(&path);
+        let truncated = read(&path);
         std::fs::remove_file(&path).unwrap();
         assert_eq!(read_back, [0.5, 0.9, 0.99, 0.999, 1.0]);
         assert!(negative.is_err());
-        assert!(cut_off.unwrap_err().to_string().ends_with("is incomplete"));
+        assert!(truncated.unwrap_err().to_string().ends_with("is incomplete"));
     }
 
     #[test]
@@ -134,11 +134,11 @@ mod tests {
         write_counts(&path, &counted).unwrap();
         let read_back = read_counts(&path).unwrap();
         write(&path, &[5, 1, 5]).unwrap();
-        let cut_off = read_counts(&path);
+        let truncated = read_counts(&path);
         std::fs::remove_file(&path).unwrap();
         assert_eq!((read_back.len(), values(&read_back)), (1000, values(&counted)));
         assert!((values(&counted)[1] - 900.0).abs() < 1.0);
-        assert!(cut_off.unwrap_err().to_string().ends_with("is incomplete"));
+        assert!(truncated.unwrap_err().to_string().ends_with("is incomplete"));
     }
 
     #[test]

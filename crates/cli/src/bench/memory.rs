@@ -61,7 +61,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn written_memory_counts() {
+    fn writing_to_the_heap_increases_private_bytes() {
         let before = private_bytes(std::process::id()).unwrap();
         // Twice the expected increase, because other tests may free memory in the meantime.
         let block = vec![1_u8; 32 << 20];

@@ -14,7 +14,7 @@ use super::{latency, memory};
 use crate::{Failure, output};
 
 /// Columns for the throughput of a stream.
-pub(crate) const RATE: &[Column] = &[
+pub(crate) const RATE_COLUMNS: &[Column] = &[
     Column { name: "M msgs/s", better: Better::More },
     Column { name: "MB/s", better: Better::More },
 ];
@@ -34,13 +34,13 @@ pub(crate) struct BenchConfig {
     /// Number of pairs.
     pub(crate) pairs: usize,
     /// How long to wait at most for other processes to become idle, before each pair.
-    pub(crate) patience: Nanos,
+    pub(crate) quiet_timeout: Nanos,
     /// Duration of a measurement.
-    pub(crate) span: Nanos,
+    pub(crate) duration: Nanos,
     /// Duration of the warm-up before each measurement.
     pub(crate) warm_up: Nanos,
     /// How many bytes of memory to write to before each measurement: see [`memory::touch`].
-    pub(crate) touch: usize,
+    pub(crate) touch_bytes: usize,
     /// Options of Coracle's processes, which override those of the case.
     pub(crate) coracle_options: Vec<(String, String)>,
     /// Options of Aeron's processes, which override those of the case.
@@ -51,7 +51,7 @@ pub(crate) struct BenchConfig {
     pub(crate) shape: ClusterShape,
     /// Text that is appended to the title of each case: the message length and the cluster that the
     /// user has chosen. Begins with a comma or is empty.
-    pub(crate) details: String,
+    pub(crate) title_suffix: String,
 }
 
 /// What to measure, and how.
@@ -82,7 +82,7 @@ impl Sides {
 /// A process of Coracle or Aeron fails.
 pub(crate) fn run(case: &Case, config: &BenchConfig) -> Result<(), Failure> {
     let Case { title, topology, columns, measure } = case;
-    output::print(format_args!("{title}{}\n{topology}\n", config.details))?;
+    output::print(format_args!("{title}{}\n{topology}\n", config.title_suffix))?;
     run_pairs(config, Sides::BOTH, columns, measure, |_| "")?;
     Ok(())
 }
@@ -99,14 +99,14 @@ pub(crate) fn run_pairs(
     measure: impl Fn(&mut Runner<'_>) -> Result<Run, Failure>,
     note: impl Fn(&Run) -> &'static str,
 ) -> Result<Vec<Pair>, Failure> {
-    output::print(format_args!("{}", report::head(columns)))?;
+    output::print(format_args!("{}", report::header(columns)))?;
     let run = |side| Runner::open(config, side).and_then(|mut runner| measure(&mut runner));
     let measure_coracle = || sides.coracle.then(|| run(Side::Coracle)).transpose();
     let roles = config.aeron.as_ref().filter(|_| sides.aeron);
     let measure_aeron = || roles.map(|roles| run(Side::Aeron(roles))).transpose();
     let mut pairs = Vec::new();
     for number in 1..=config.pairs {
-        wait_for_quiet(config.patience)?;
+        wait_for_quiet(config.quiet_timeout)?;
         // The first side alternates, so that a machine that gets warm or noisy favours neither.
         let (coracle, aeron) = if number % 2 == 1 {
             let coracle = measure_coracle()?;
@@ -116,7 +116,7 @@ pub(crate) fn run_pairs(
             (measure_coracle()?, aeron)
         };
         let pair = Pair { coracle, aeron };
-        output::print(format_args!("{}", report::pair(number, &pair, &note)))?;
+        output::print(format_args!("{}", report::pair_rows(number, &pair, &note)))?;
         pairs.push(pair);
     }
     output::print(format_args!("{}\n", report::summary(&pairs, columns)))?;
@@ -124,10 +124,10 @@ pub(crate) fn run_pairs(
 }
 
 /// Waits until the machine has been quiet for a second (see [`Usage::is_quiet`]), or until
-/// `patience` has passed.
-fn wait_for_quiet(patience: Nanos) -> Result<(), Failure> {
+/// `quiet_timeout` has passed.
+fn wait_for_quiet(quiet_timeout: Nanos) -> Result<(), Failure> {
     const SECOND: Nanos = Nanos::from_secs(1);
-    let mut left = patience;
+    let mut left = quiet_timeout;
     while left > Nanos(0) {
         let take_sample = || Sample::take([std::process::id()].into_iter());
         let before = take_sample()?;
@@ -173,7 +173,7 @@ impl Measurement {
         self.messages as f64 * 1e9 / self.nanos as f64
     }
 
-    /// The messages and bytes per second, both in millions, for the columns [`RATE`].
+    /// The messages and bytes per second, both in millions, for the columns [`RATE_COLUMNS`].
     pub(crate) fn rate(self) -> Run {
         // Messages per microsecond are the same as millions of messages per second.
         let micros = self.nanos as f64 / 1000.0;
@@ -199,7 +199,7 @@ impl<'a> Runner<'a> {
         let runner = Self { config, side, processes: Vec::new() };
         std::fs::create_dir_all(runner.memory_directory())?;
         std::fs::create_dir_all(runner.disk_directory())?;
-        memory::touch(config.touch);
+        memory::touch(config.touch_bytes);
         Ok(runner)
     }
 
@@ -317,9 +317,9 @@ impl<'a> Runner<'a> {
     }
 
     /// Options for roles that measure: the duration of warm-up and measurement, in milliseconds.
-    pub(crate) fn span_options(&self) -> [(&'static str, String); 2] {
+    pub(crate) fn duration_options(&self) -> [(&'static str, String); 2] {
         let millis = |span: Nanos| span.as_millis().to_string();
-        [("warm-up-ms", millis(self.config.warm_up)), ("measure-ms", millis(self.config.span))]
+        [("warm-up-ms", millis(self.config.warm_up)), ("measure-ms", millis(self.config.duration))]
     }
 
     /// Measures round trips with a process in the role `ping`, for the columns
@@ -332,7 +332,7 @@ impl<'a> Runner<'a> {
         mut options: Vec<(&'static str, String)>,
     ) -> Result<Run, Failure> {
         let times = self.memory_directory().join("times");
-        options.extend(self.span_options());
+        options.extend(self.duration_options());
         options.push(("out", times.display().to_string()));
         options.push(("samples", SAMPLES_MAX.to_string()));
         let ping = self.start("ping", &options)?;

@@ -97,7 +97,7 @@ impl RateResult {
 /// # Errors
 /// A process of Coracle or Aeron fails, or the file cannot be written.
 pub(crate) fn run(config: &BenchConfig, rates: &[u32], svg: Option<&Path>) -> Result<(), Failure> {
-    let title = format!("cluster latency at fixed rates{}", config.details);
+    let title = format!("cluster latency at fixed rates{}", config.title_suffix);
     output::print(format_args!("{title}\n{TOPOLOGY}\n\n"))?;
     let mut rates = rates.to_vec();
     rates.sort_unstable();
@@ -106,16 +106,18 @@ pub(crate) fn run(config: &BenchConfig, rates: &[u32], svg: Option<&Path>) -> Re
     let mut results = Vec::new();
     for rate in rates {
         if !sides.coracle && !sides.aeron {
-            output::print(format_args!("{rate} messages/s: left out\n"))?;
+            output::print(format_args!(
+                "{rate} messages/s: skipped, a lower rate was not achieved\n"
+            ))?;
             continue;
         }
         output::print(format_args!("{rate} messages/s\n"))?;
         let note = |run: &Run| if is_stable(rate, &run.values) { "" } else { "  not stable" };
         let measure = |runner: &mut pairs::Runner<'_>| cluster::at_rate(runner, rate);
         let pairs = pairs::run_pairs(config, sides, COLUMNS, measure, note)?;
-        let of_this_rate = medians(rate, &pairs);
-        sides = stable_sides(sides, &of_this_rate);
-        results.extend(of_this_rate);
+        let rate_results = medians(rate, &pairs);
+        sides = stable_sides(sides, &rate_results);
+        results.extend(rate_results);
         if let Some(path) = svg {
             std::fs::write(path, chart::draw(&title, &lines(&results)))
                 .map_err(|error| format!("{}: {error}", path.display()))?;
@@ -158,7 +160,7 @@ fn table(results: &[RateResult]) -> String {
     text.push('\n');
     for result in results {
         let name = format!("{:>9} {}", result.rate, result.side);
-        report::row(&mut text, &name, &result.values);
+        report::append_row(&mut text, &name, &result.values);
         text += if result.is_stable() { "\n" } else { "  not stable\n" };
     }
     text
@@ -169,13 +171,13 @@ fn lines(results: &[RateResult]) -> Vec<Line> {
     let mut lines = Vec::new();
     for (side, color) in [("Coracle", "#0072b2"), ("Aeron", "#d55e00")] {
         for (column, name, is_dashed) in CHART_COLUMNS {
-            let of_side = results.iter().filter(|result| result.side == side);
+            let side_results = results.iter().filter(|result| result.side == side);
             let point = |result: &RateResult| Point {
                 rate: result.rate,
                 micros: result.values.get(column).copied().unwrap_or(f64::NAN),
                 is_stable: result.is_stable(),
             };
-            let points: Vec<Point> = of_side.map(point).collect();
+            let points: Vec<Point> = side_results.map(point).collect();
             if !points.is_empty() {
                 lines.push(Line { name: format!("{side} {name}"), color, is_dashed, points });
             }
@@ -209,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_side_that_does_not_achieve_a_rate_is_left_out_at_higher_ones() {
+    fn a_side_that_does_not_achieve_a_rate_is_skipped_at_higher_rates() {
         let results = [result("Coracle", 1000, 985.0), result("Aeron", 1000, 970.0)];
         let next = stable_sides(Sides::BOTH, &results);
         assert_eq!(next, Sides { coracle: true, aeron: false });

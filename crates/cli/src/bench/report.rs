@@ -57,7 +57,7 @@ impl Pair {
 }
 
 /// The header line: the names of the columns.
-pub(crate) fn head(columns: &[Column]) -> String {
+pub(crate) fn header(columns: &[Column]) -> String {
     let mut text = format!("{:<18}", "pair");
     for column in columns {
         // Writing to a string cannot fail.
@@ -67,12 +67,12 @@ pub(crate) fn head(columns: &[Column]) -> String {
 }
 
 /// The rows of the pair with this number. Each row ends with the text that `note` returns for it.
-pub(crate) fn pair(number: usize, pair: &Pair, note: impl Fn(&Run) -> &'static str) -> String {
+pub(crate) fn pair_rows(number: usize, pair: &Pair, note: impl Fn(&Run) -> &'static str) -> String {
     let mut text = String::new();
     for (name, run) in [("Coracle", &pair.coracle), ("Aeron", &pair.aeron)] {
         let Some(run) = run else { continue };
         let Run { values, usage } = run;
-        row(&mut text, &format!("{number:>3} {name}"), values);
+        append_row(&mut text, &format!("{number:>3} {name}"), values);
         let Usage { own, others, stolen } = usage;
         let mark = if usage.is_quiet() { "" } else { "  noisy" };
         let note = note(run);
@@ -86,18 +86,18 @@ pub(crate) fn pair(number: usize, pair: &Pair, note: impl Fn(&Run) -> &'static s
 pub(crate) fn summary(pairs: &[Pair], columns: &[Column]) -> String {
     let quiet: Vec<Pair> = pairs.iter().filter(|pair| pair.is_quiet()).cloned().collect();
     let mut text = format!("median of all pairs ({})\n", pairs.len());
-    medians(&mut text, pairs, columns);
+    append_medians(&mut text, pairs, columns);
     if quiet.is_empty() {
         text += "no pair was quiet: other load used more than 0.20 cores in each\n";
     } else if quiet.len() < pairs.len() {
         let _ = writeln!(text, "median of the quiet pairs ({})", quiet.len());
-        medians(&mut text, &quiet, columns);
+        append_medians(&mut text, &quiet, columns);
     }
     text
 }
 
 /// Appends the median values of Coracle and of Aeron, and the median, lowest and highest ratio.
-fn medians(text: &mut String, pairs: &[Pair], columns: &[Column]) {
+fn append_medians(text: &mut String, pairs: &[Pair], columns: &[Column]) {
     let coracle_runs = pairs.iter().filter_map(|pair| pair.coracle.as_ref());
     let coracle: Vec<&[f64]> = coracle_runs.map(|run| run.values.as_slice()).collect();
     let aeron_runs = pairs.iter().filter_map(|pair| pair.aeron.as_ref());
@@ -107,7 +107,11 @@ fn medians(text: &mut String, pairs: &[Pair], columns: &[Column]) {
     let mut line = |name: &str, runs: &[&[f64]], statistic: fn(&[f64]) -> f64| {
         if !runs.is_empty() {
             let count = columns.len();
-            row(text, name, &(0..count).map(|at| statistic(&column(runs, at))).collect::<Vec<_>>());
+            append_row(
+                text,
+                name,
+                &(0..count).map(|at| statistic(&column(runs, at))).collect::<Vec<_>>(),
+            );
             text.push('\n');
         }
     };
@@ -144,7 +148,7 @@ fn median(sorted: &[f64]) -> f64 {
 }
 
 /// Appends the name of a row, and its value for each column. The caller ends the line.
-pub(crate) fn row(text: &mut String, name: &str, values: &[f64]) {
+pub(crate) fn append_row(text: &mut String, name: &str, values: &[f64]) {
     let _ = write!(text, "{name:<18}");
     for value in values {
         // A ratio is not finite if its divisor is 0.
@@ -188,11 +192,11 @@ mod tests {
     }
 
     #[test]
-    fn a_pair_is_printed_as_two_rows_with_the_load_of_others() {
+    fn a_pair_is_printed_as_two_rows_with_the_load_of_other_processes() {
         let note = |run: &Run| if run.values[0] < 25.0 { " !" } else { "" };
-        let text = pair(2, &pair_of_runs((30.0, 2.0), (20.0, 8.0), 0.5), note);
+        let text = pair_rows(2, &pair_of_runs((30.0, 2.0), (20.0, 8.0), 0.5), note);
         assert_eq!(
-            head(COLUMNS) + &text,
+            header(COLUMNS) + &text,
             "pair                  M msgs/s      p50 us   cores: own  others  stolen\n\
              \x20 2 Coracle              30.00        2.00         1.50    0.00    0.00\n\
              \x20 2 Aeron                20.00        8.00         1.50    0.50    0.00  noisy !\n"
@@ -225,7 +229,7 @@ mod tests {
     fn a_side_that_is_not_measured_has_no_rows_and_no_ratio() {
         let pair_of_aeron = Pair { coracle: None, ..pair_of_runs((1.0, 1.0), (20.0, 8.0), 0.0) };
         assert_eq!(pair_of_aeron.ratios(COLUMNS), None);
-        assert_eq!(pair(1, &pair_of_aeron, |_| "").lines().count(), 1);
+        assert_eq!(pair_rows(1, &pair_of_aeron, |_| "").lines().count(), 1);
         let text = summary(&[pair_of_aeron], COLUMNS);
         assert!(text.lines().count() == 2 && text.contains("Aeron"), "{text}");
     }

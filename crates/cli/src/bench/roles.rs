@@ -37,7 +37,7 @@ const FRAGMENT_LIMIT: usize = 256;
 /// down the measurement.
 const POLLS_PER_CLOCK_READ: u32 = 64;
 /// How often a process that serves others, such as a driver, checks whether its threads still run.
-const INTERVAL: Nanos = Nanos::from_millis(100);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(100);
 /// How long to wait at most for a connection or a recording.
 const WAIT_MAX: Nanos = Nanos::from_secs(20);
 
@@ -101,7 +101,7 @@ impl Options {
         T::try_from(number).map_err(|_| format!("{name}={number}: too large").into())
     }
 
-    fn span(&self, name: &str) -> Result<Nanos, Failure> {
+    fn duration(&self, name: &str) -> Result<Nanos, Failure> {
         Ok(Nanos::from_millis(self.number::<u32>(name)?.into()))
     }
 
@@ -115,17 +115,17 @@ impl Options {
     }
 
     /// The option `idle`, for the thread of a driver, archive, node or cluster client.
-    fn strategy(&self) -> Result<IdleStrategy, Failure> {
+    fn idle_strategy(&self) -> Result<IdleStrategy, Failure> {
         let idle = self.text("idle")?.parse::<node::Idle>();
         // `true`: the thread has sockets, on which it may wait.
         Ok(idle.map_err(|cause| format!("idle: {cause}"))?.strategy(true))
     }
 
     /// The option `idle`, for any other client.
-    fn pace(&self) -> Result<Pace, Failure> {
+    fn client_idle(&self) -> Result<ClientIdle, Failure> {
         match self.text("idle")? {
-            "spin" => Ok(Pace::Spin),
-            "yield" => Ok(Pace::Yield),
+            "spin" => Ok(ClientIdle::Spin),
+            "yield" => Ok(ClientIdle::Yield),
             other => Err(format!("idle={other}: expected spin or yield").into()),
         }
     }
@@ -181,12 +181,12 @@ fn is_option_of_any_part(name: &str) -> bool {
 
 /// How a client idles when a poll returns nothing, or when a publication does not accept a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Pace {
+enum ClientIdle {
     Spin,
     Yield,
 }
 
-impl Pace {
+impl ClientIdle {
     #[inline]
     fn idle(self) {
         match self {
@@ -215,13 +215,13 @@ fn wait_until(awaited: &str, mut condition: impl FnMut() -> bool) -> Result<(), 
 fn offer(
     publication: &mut ExclusivePublication,
     message: &[u8],
-    pace: Pace,
+    client_idle: ClientIdle,
 ) -> Result<(), OfferError> {
     loop {
         match publication.offer(message) {
             Ok(_) => return Ok(()),
             Err(OfferError::AdminAction | OfferError::BackPressured | OfferError::NotConnected) => {
-                pace.idle();
+                client_idle.idle();
             }
             Err(error) => return Err(error),
         }
@@ -233,7 +233,7 @@ fn offer(
 fn serve(threads: &[AgentThread]) -> Result<(), Failure> {
     println!("READY");
     while !threads.iter().any(AgentThread::is_finished) {
-        os::thread::sleep(INTERVAL);
+        os::thread::sleep(POLL_INTERVAL);
     }
     Err("a thread of this process has ended".into())
 }
@@ -255,9 +255,9 @@ mod tests {
     fn options_are_read_by_name() {
         let options = options(&["length=32", "idle=yield", "warm-up-ms=1500", "dir=/a=b"]).unwrap();
         assert_eq!(options.message().unwrap(), [0; 32]);
-        assert_eq!(options.pace().unwrap(), Pace::Yield);
-        assert_eq!(options.strategy().unwrap(), IdleStrategy::Yield);
-        assert_eq!(options.span("warm-up-ms").unwrap(), Nanos::from_millis(1500));
+        assert_eq!(options.client_idle().unwrap(), ClientIdle::Yield);
+        assert_eq!(options.idle_strategy().unwrap(), IdleStrategy::Yield);
+        assert_eq!(options.duration("warm-up-ms").unwrap(), Nanos::from_millis(1500));
         assert_eq!(options.text("dir").unwrap(), "/a=b");
         assert_eq!(options.text("channel").unwrap_err().to_string(), "channel: missing option");
         assert!(options.number::<u8>("warm-up-ms").is_err());
@@ -268,8 +268,8 @@ mod tests {
         let texts = ["dir=/x", "aeron.mtu.length=8k", "aeron.archive.file.sync.level=0"];
         assert_eq!(options(&texts).unwrap().driver_config().unwrap().terms.mtu, 8192);
         assert!(options(&["no value"]).is_err());
-        assert!(options(&["dir=/x", "aeron.unheard.of=1"]).unwrap().driver_config().is_err());
-        assert!(options(&["dir=/x", "coracle.unheard.of=1"]).unwrap().driver_config().is_err());
+        assert!(options(&["dir=/x", "aeron.no.such.option=1"]).unwrap().driver_config().is_err());
+        assert!(options(&["dir=/x", "coracle.no.such.option=1"]).unwrap().driver_config().is_err());
         let options = options(&[
             "dir=/x",
             "aeron.client.keepalive.interval=1s",
@@ -289,7 +289,7 @@ mod tests {
     #[test]
     fn an_unknown_role_is_refused() {
         let parent = format!("parent={}", std::os::unix::process::parent_id());
-        let refused = run_role("juggle", &[parent]).unwrap_err().to_string();
-        assert_eq!(refused, "unknown role juggle");
+        let refused = run_role("no-such-role", &[parent]).unwrap_err().to_string();
+        assert_eq!(refused, "unknown role no-such-role");
     }
 }

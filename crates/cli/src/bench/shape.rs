@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn titles_name_the_members_and_what_is_not_the_default() {
+    fn a_title_has_the_member_count_and_all_non_default_options() {
         assert_eq!(ClusterShape::default().to_string(), ", 3 members");
         let other = ClusterShape { members: 1, services: 2, sessions: 4, sync_level: 1 };
         assert_eq!(other.to_string(), ", 1 member, 2 services, 4 sessions, sync level 1");

@@ -206,7 +206,7 @@ impl WorkDirectory {
     ///
     /// # Errors
     /// The directory cannot be created.
-    pub(crate) fn make(base: &Path) -> io::Result<Self> {
+    pub(crate) fn create(base: &Path) -> io::Result<Self> {
         let path = base.join(format!("coracle-bench-{}", std::process::id()));
         std::fs::create_dir_all(&path)?;
         Ok(Self(path))

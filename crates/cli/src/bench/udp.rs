@@ -1,7 +1,7 @@
 //! `coracle bench udp`: measures streams between two drivers over the loopback interface.
 
 use super::latency;
-use super::pairs::{Case, RATE, Runner};
+use super::pairs::{Case, RATE_COLUMNS, Runner};
 use super::report::Run;
 use super::side::driver_properties;
 use crate::Failure;
@@ -12,31 +12,31 @@ pub(crate) const CASES: [Case; 3] = [
         topology: "two drivers, publisher (exclusive, offer) and subscriber, each in its own \
                    process; each driver has one thread; all threads yield; MTU 1408, windows and \
                    socket buffers of 2 MiB",
-        columns: RATE,
+        columns: RATE_COLUMNS,
         measure: throughput,
     },
     Case {
         title: "udp round trip, 32 B",
-        topology: ROUND_TRIP,
+        topology: ROUND_TRIP_TOPOLOGY,
         columns: latency::COLUMNS,
         measure: |runner| round_trip(runner, 32),
     },
     Case {
         title: "udp round trip, 100 B",
-        topology: ROUND_TRIP,
+        topology: ROUND_TRIP_TOPOLOGY,
         columns: latency::COLUMNS,
         measure: |runner| round_trip(runner, 100),
     },
 ];
 
-const ROUND_TRIP: &str = "two drivers and two clients, each in its own process; each driver has \
-                          one thread; all threads yield; one message in flight, exclusive \
-                          publications, offer";
+const ROUND_TRIP_TOPOLOGY: &str = "\
+    two drivers and two clients, each in its own process; each driver has one thread; all threads \
+    yield; one message in flight, exclusive publications, offer";
 
 /// Directory of the driver that `publish` and `ping` use.
-const SENDER_DIRECTORY: &str = "aeron-here";
+const SENDER_DIRECTORY: &str = "aeron-sender";
 /// Directory of the driver that `subscribe` and `pong` use.
-const RECEIVER_DIRECTORY: &str = "aeron-there";
+const RECEIVER_DIRECTORY: &str = "aeron-receiver";
 
 fn start_drivers(runner: &mut Runner<'_>) -> Result<(), Failure> {
     for name in [SENDER_DIRECTORY, RECEIVER_DIRECTORY] {
@@ -67,7 +67,8 @@ fn client_options(runner: &Runner<'_>, driver: &str, length: u32) -> Vec<(&'stat
 fn throughput(runner: &mut Runner<'_>) -> Result<Run, Failure> {
     start_drivers(runner)?;
     let options =
-        [client_options(runner, RECEIVER_DIRECTORY, 1024), runner.span_options().to_vec()].concat();
+        [client_options(runner, RECEIVER_DIRECTORY, 1024), runner.duration_options().to_vec()]
+            .concat();
     let subscriber = runner.start_and_wait("subscribe", &options)?;
     runner.start("publish", &client_options(runner, SENDER_DIRECTORY, 1024))?;
     Ok(runner.measure(subscriber)?.rate())

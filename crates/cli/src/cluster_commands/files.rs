@@ -1,7 +1,7 @@
 //! Commands that read or change the files of a member.
 //!
-//! A command returns the error [`No`] if it finds nothing to change, or if its check fails. The
-//! program then ends with exit code 1.
+//! A command returns the error [`NegativeResult`] if it finds nothing to change, or if its check
+//! fails. The program then ends with exit code 1.
 
 use std::io;
 use std::path::Path;
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::{LockedMember, cluster_directory};
 use crate::describe::{Slot, slots, visit_errors};
 use crate::member::Member;
-use crate::output::{No, Report, report_error};
+use crate::output::{NegativeResult, Report, report_error};
 use crate::recordings::{ReadOnlyFiles, add_driver_errors, add_error};
 use crate::{Failure, log_end};
 
@@ -87,9 +87,9 @@ fn read(directory: &Path) -> Result<RecordingLog, Failure> {
 /// Prints the snapshot and the log from which the member starts.
 ///
 /// # Errors
-/// [`No`] if the member cannot start, because the log begins after the newest complete snapshot. A
-/// snapshot is complete if the consensus module and every service have taken it. If there is no
-/// such snapshot, the log must begin at position 0.
+/// [`NegativeResult`] if the member cannot start, because the log begins after the newest complete
+/// snapshot. A snapshot is complete if the consensus module and every service have taken it. If
+/// there is no such snapshot, the log must begin at position 0.
 pub(super) fn recovery_plan(
     member: &Member,
     service_count: usize,
@@ -125,7 +125,7 @@ pub(super) fn recovery_plan(
     });
     let mut text = match &snapshot {
         Some(snapshot) => format!("snapshot at {position} in term {}\n", snapshot.term.0),
-        None => format!("no snapshot of {service_count} services\n"),
+        None => format!("no complete snapshot for {service_count} services\n"),
     };
     text += &match (&recording, end) {
         (Some(recording), Some((term, end))) => {
@@ -138,7 +138,7 @@ pub(super) fn recovery_plan(
     }
     let json = json!({"can_start": can_start, "snapshot": snapshot_json, "log": log_json});
     report.write(&json, &text)?;
-    if can_start { Ok(()) } else { Err(No.into()) }
+    if can_start { Ok(()) } else { Err(NegativeResult.into()) }
 }
 
 /// Opens `recording.log` for changes, through its write-ahead log if there is one.
@@ -158,19 +158,19 @@ fn open(locked: &LockedMember<'_>) -> Result<RecordingLog, Failure> {
 /// Sorts `recording.log`.
 ///
 /// # Errors
-/// [`No`] if the file was sorted already. Aeron's tool also reports that as a failure.
+/// [`NegativeResult`] if the file was sorted already. Aeron's tool also reports that as a failure.
 pub(super) fn sort(locked: &LockedMember<'_>, report: &mut Report<'_>) -> Result<(), Failure> {
     let is_changed = open(locked)?.sort()?;
     let text = if is_changed { "sorted" } else { "already sorted: nothing was changed" };
     report.write(&json!({"is_changed": is_changed}), text)?;
-    if is_changed { Ok(()) } else { Err(No.into()) }
+    if is_changed { Ok(()) } else { Err(NegativeResult.into()) }
 }
 
 /// Replaces the entries of `recording.log` by those of the newest snapshot, and sets the position
 /// of this snapshot to 0. The member then begins a new log from the snapshot.
 ///
 /// # Errors
-/// [`No`] if there is no valid snapshot, or if the file has no other entries.
+/// [`NegativeResult`] if there is no valid snapshot, or if the file has no other entries.
 pub(super) fn seed(locked: &LockedMember<'_>, report: &mut Report<'_>) -> Result<(), Failure> {
     let back_up = |content: &[u8]| back_up(locked.directory, content);
     let is_changed = open(locked)?.seed_from_snapshot(back_up)?;
@@ -180,7 +180,7 @@ pub(super) fn seed(locked: &LockedMember<'_>, report: &mut Report<'_>) -> Result
         "nothing was changed: there is no valid snapshot, or no other entry"
     };
     report.write(&json!({"is_changed": is_changed}), text)?;
-    if is_changed { Ok(()) } else { Err(No.into()) }
+    if is_changed { Ok(()) } else { Err(NegativeResult.into()) }
 }
 
 /// Writes the copy of the old `recording.log`. An earlier copy stays until the new one is complete.
@@ -199,39 +199,40 @@ fn back_up(directory: &Path, content: &[u8]) -> io::Result<()> {
 /// Marks all parts of the newest snapshot as invalid.
 ///
 /// # Errors
-/// [`No`] if there is no valid snapshot. Also fails, with another error and without changing
-/// anything, if the member needs this snapshot to start, because the log before it was deleted.
+/// [`NegativeResult`] if there is no valid snapshot. Also fails, with another error and without
+/// changing anything, if the member needs this snapshot to start, because the log before it was
+/// deleted.
 pub(super) fn invalidate_latest_snapshot(
     locked: &LockedMember<'_>,
     report: &mut Report<'_>,
 ) -> Result<(), Failure> {
     let mut log = open(locked)?;
     let snapshots = log.snapshots();
-    let of_module = snapshots.iter().filter(|entry| entry.service_id == -1);
-    let mut positions: Vec<i64> = of_module.map(|entry| entry.position.0).collect();
+    let module_snapshots = snapshots.iter().filter(|entry| entry.service_id == -1);
+    let mut positions: Vec<i64> = module_snapshots.map(|entry| entry.position.0).collect();
     positions.sort_unstable();
     positions.dedup();
     let Some(newest) = positions.pop() else {
         let text = "there is no valid snapshot";
         report.write(&json!({"log_position": null, "recording_ids": []}), text)?;
-        return Err(No.into());
+        return Err(NegativeResult.into());
     };
     // Only `seed` sets the position of a snapshot to 0. The log that begins with this snapshot does
     // not have the earlier events, so the member could not restore its state without the snapshot.
     if newest == 0 {
         return Err("nothing was changed: the log begins with this snapshot".into());
     }
-    let before = positions.last().copied().unwrap_or(0);
+    let previous = positions.last().copied().unwrap_or(0);
     // The archive of a member of Aeron may be elsewhere. Then the start of the log is unknown.
     let archive = locked.member.archive_directory.as_deref();
     let recorded = archive.and_then(|archive| log_end::read(locked.directory, archive).ok());
     if let Some((_, recording)) = recorded.flatten()
-        && recording.start_position > before
+        && recording.start_position > previous
     {
         let start = recording.start_position;
         let text = format!(
             "nothing was changed: the log begins at {start}, so the member could not start from \
-             {before}, where it would begin without the snapshot at {newest}"
+             {previous}, where it would begin without the snapshot at {newest}"
         );
         return Err(text.into());
     }
@@ -242,6 +243,7 @@ pub(super) fn invalidate_latest_snapshot(
         }
     }
     log.settle()?;
-    let text = format!("the snapshot at {newest} is invalid: the member starts from {before}");
+    let text =
+        format!("the snapshot at {newest} is now invalid: the member starts from {previous}");
     report.write(&json!({"log_position": newest, "recording_ids": invalid}), &text)
 }

@@ -21,11 +21,11 @@ use coracle::{Client, Wait as _};
 use serde_json::{Value, json};
 
 use crate::member::{Member, MemberSelector};
-use crate::output::{No, Report, printable};
+use crate::output::{NegativeResult, Report, printable};
 use crate::{Failure, control, describe};
 
 /// How often to check for an answer.
-const INTERVAL: Nanos = Nanos::from_millis(1);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(1);
 /// Time within which a running member writes its next heartbeat: members write one every second.
 const HEARTBEAT_TIMEOUT: Nanos = Nanos::from_secs(3);
 /// How often to check for that heartbeat.
@@ -69,7 +69,7 @@ pub(super) fn describe(member: &Member, now: Now, report: &mut Report<'_>) -> Re
 /// has closed.
 ///
 /// # Errors
-/// [`No`] if the member does not lead the cluster, or is not running.
+/// [`NegativeResult`] if the member does not lead the cluster, or is not running.
 pub(super) fn is_leader(
     selector: &MemberSelector,
     now: Now,
@@ -86,10 +86,10 @@ pub(super) fn is_leader(
         "this member leads the cluster".to_string()
     } else {
         let role = role.as_deref().unwrap_or("not running");
-        format!("this member does not lead, or its election has not closed yet: it is {role}")
+        format!("this member is not the leader, or its election is not complete: it is {role}")
     };
     report.write(&json!({"is_leader": is_leader, "role": role}), &text)?;
-    if is_leader { Ok(()) } else { Err(No.into()) }
+    if is_leader { Ok(()) } else { Err(NegativeResult.into()) }
 }
 
 /// Whether the process of the consensus module has ended. The counters do not show that at once if
@@ -118,7 +118,8 @@ fn has_died(member: &Member, selector: &MemberSelector) -> bool {
 /// Sends a request to the leader, as `coracle snapshot` and similar commands do.
 ///
 /// # Errors
-/// [`No`] if this member does not lead, or the leader's state does not allow the request.
+/// [`NegativeResult`] if this member does not lead, or the leader's state does not allow the
+/// request.
 pub(super) fn control(
     arguments: &control::Arguments,
     request: Toggle,
@@ -136,7 +137,7 @@ pub(super) fn control(
     };
     let name = toggle_name(request as i64);
     report.write(&json!({"request": name, "is_done": !is_refused, "text": text}), &text)?;
-    if is_refused { Err(No.into()) } else { Ok(()) }
+    if is_refused { Err(NegativeResult.into()) } else { Ok(()) }
 }
 
 /// Connects to the driver of a running member.
@@ -163,7 +164,7 @@ fn wait_for<T>(
         if os::clock::now().mono >= deadline {
             return Err(format!("no answer from the member after {timeout} s (--timeout)").into());
         }
-        os::thread::sleep(INTERVAL);
+        os::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -200,7 +201,7 @@ pub(super) fn list_members(
                     ToService::decode(message.payload())
                     && answer.correlation_id == correlation_id
                 {
-                    found = Some(members_of(&answer));
+                    found = Some(format_members(&answer));
                 }
             });
         });
@@ -215,15 +216,15 @@ pub(super) fn list_members(
 
 /// Returns the ids of the answering member and of the leader as JSON, and a list with each member
 /// as JSON and as text.
-fn members_of(answer: &ClusterMembersExtendedResponse<'_>) -> (Value, Vec<(Value, String)>) {
+fn format_members(answer: &ClusterMembersExtendedResponse<'_>) -> (Value, Vec<(Value, String)>) {
     let (leader, now_ns) = (answer.leader_member_id, answer.current_time_ns);
     let leader_id = (leader != -1).then_some(leader);
     let head = json!({"member_id": answer.member_id, "leader_member_id": leader_id});
-    let members = answer.active_members.iter().map(|it| member_of(&it, leader, now_ns));
+    let members = answer.active_members.iter().map(|it| format_member(&it, leader, now_ns));
     (head, members.collect())
 }
 
-fn member_of(member: &ClusterMember<'_>, leader_id: i32, now_ns: i64) -> (Value, String) {
+fn format_member(member: &ClusterMember<'_>, leader_id: i32, now_ns: i64) -> (Value, String) {
     let endpoint = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let known = |value: i64| (value != -1).then_some(value);
     let is_leader = member.member_id == leader_id;
@@ -277,7 +278,7 @@ fn find_counter(
 /// marks missing ones as invalid there.
 ///
 /// # Errors
-/// [`No`] if the member does not accept the request now.
+/// [`NegativeResult`] if the member does not accept the request now.
 pub(super) fn validate(
     member: &Member,
     timeout: u32,
@@ -288,13 +289,13 @@ pub(super) fn validate(
     let toggle = find_counter(&client, type_id, Some(member.cluster_id))?;
     let mut toggle = toggle.ok_or(ControlError::NoMember(member.cluster_id))?;
     if !toggle.replace(NEUTRAL, VALIDATE) {
-        let text = "the member is not in service, or executes another request";
+        let text = "the member is not active, or is executing another request";
         report.write(&json!({"is_started": false}), text)?;
-        return Err(No.into());
+        return Err(NegativeResult.into());
     }
     // The member resets the toggle when it begins the check.
     wait_for(timeout, || Ok((toggle.get() != VALIDATE).then_some(())))?;
-    let text = "the member checks its snapshots, and marks missing ones as invalid";
+    let text = "the member is checking its snapshots, and will mark missing ones as invalid";
     report.write(&json!({"is_started": true}), text)
 }
 
@@ -302,7 +303,7 @@ pub(super) fn validate(
 /// plus `delay`.
 ///
 /// # Errors
-/// [`No`] if no backup runs here.
+/// [`NegativeResult`] if no backup runs here.
 pub(super) fn backup_query(
     member: &Member,
     delay: Option<Nanos>,
@@ -312,7 +313,7 @@ pub(super) fn backup_query(
     let client = connect(member)?;
     let Some(mut counter) = find_counter(&client, BACKUP_QUERY_TYPE, None)? else {
         report.write(&json!({"next_query_time": null}), "no backup runs here")?;
-        return Err(No.into());
+        return Err(NegativeResult.into());
     };
     if let Some(delay) = delay {
         counter.set_release(now.epoch_millis().saturating_add(delay.0 / 1_000_000));

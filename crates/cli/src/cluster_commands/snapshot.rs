@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::cluster_directory;
 use crate::Failure;
 use crate::member::Member;
-use crate::output::{No, Report, printable};
+use crate::output::{NegativeResult, Report, printable};
 use crate::recordings::{ReadOnlyFiles, store};
 
 /// Longest message in Aeron, in bytes.
@@ -23,16 +23,16 @@ const MESSAGE_LENGTH_MAX: usize = 16 << 20;
 /// Prints the records of the newest valid snapshot.
 ///
 /// # Errors
-/// [`No`] if there is no valid snapshot.
+/// [`NegativeResult`] if there is no valid snapshot.
 pub(super) fn describe(member: &Member, report: &mut Report<'_>) -> Result<(), Failure> {
     let files: Arc<dyn Files> = Arc::new(ReadOnlyFiles);
     let snapshots = RecordingLog::read(&files, cluster_directory(member)?)?.snapshots();
     // The service id -1 is that of the consensus module.
-    let of_module = snapshots.iter().filter(|entry| entry.service_id == -1);
-    let Some(snapshot) = of_module.max_by_key(|entry| (entry.term, entry.position)) else {
+    let module_snapshots = snapshots.iter().filter(|entry| entry.service_id == -1);
+    let Some(snapshot) = module_snapshots.max_by_key(|entry| (entry.term, entry.position)) else {
         report.begin_list(&json!({"recording_id": null, "log_position": null}), "records")?;
         report.end_list("there is no valid snapshot")?;
-        return Err(No.into());
+        return Err(NegativeResult.into());
     };
     let id = snapshot.recording_id.0;
     let archive =

@@ -12,7 +12,7 @@ use coracle::wire::position::Position;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::output::No;
+use crate::output::NegativeResult;
 
 #[derive(clap::Parser)]
 struct CommandLine {
@@ -83,7 +83,7 @@ impl Fixture {
         let mut report = Report::new(&mut output, arguments.json);
         let code = match arguments.command.run(&mut report, os::clock::now()) {
             Ok(()) => 0,
-            Err(failure) if failure.is::<No>() => 1,
+            Err(failure) if failure.is::<NegativeResult>() => 1,
             Err(failure) => return Err(failure),
         };
         Ok((serde_json::from_slice(&output).unwrap(), code))
@@ -131,7 +131,7 @@ fn the_newest_snapshot_can_be_invalidated_until_none_is_left() {
 }
 
 #[test]
-fn a_snapshot_without_which_the_member_cannot_start_stays_valid() {
+fn a_snapshot_that_the_member_needs_to_start_cannot_be_invalidated() {
     // Without the snapshot at 128, the member would have to start from the one at 64. But the log
     // before 96 is deleted.
     let fixture = Fixture::new("needed", 96);

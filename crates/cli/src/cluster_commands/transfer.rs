@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::Failure;
 use crate::member::MemberSelector;
-use crate::output::{No, Report};
+use crate::output::{NegativeResult, Report};
 
 #[derive(clap::Args)]
 pub(super) struct Arguments {
@@ -19,7 +19,7 @@ pub(super) struct Arguments {
 /// Prints the new leader, or why there is none.
 ///
 /// # Errors
-/// [`No`] if the member has refused or abandoned the transfer.
+/// [`NegativeResult`] if the member has refused or abandoned the transfer.
 pub(super) fn run(arguments: &Arguments, report: &mut Report<'_>) -> Result<(), Failure> {
     let member = arguments.member.find()?;
     let control = ClusterControl::open(&member.aeron_directory, member.cluster_id)?;
@@ -38,5 +38,5 @@ pub(super) fn run(arguments: &Arguments, report: &mut Report<'_>) -> Result<(), 
         "text": text,
     });
     report.write(&json, &text)?;
-    leader.map(drop).ok_or_else(|| No.into())
+    leader.map(drop).ok_or_else(|| NegativeResult.into())
 }

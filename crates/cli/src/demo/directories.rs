@@ -11,9 +11,9 @@ use coracle::runtime::files::Files as _;
 use crate::output;
 
 /// Directory whose files Linux keeps in shared memory.
-const MEMORY: &str = "/dev/shm";
+const SHARED_MEMORY: &str = "/dev/shm";
 /// Bytes of shared memory that the drivers of three nodes and of the client may need.
-const MEMORY_MIN: u64 = 256 << 20;
+const SHARED_MEMORY_MIN: u64 = 256 << 20;
 
 /// The directories of a demo. Dropping this removes them, unless `keep` is set.
 pub(crate) struct DemoDirectories {
@@ -25,10 +25,10 @@ pub(crate) struct DemoDirectories {
 
 impl DemoDirectories {
     /// Creates both directories. Their names contain `purpose` and the id of this process.
-    pub(crate) fn make(purpose: &str, keep: bool) -> io::Result<Self> {
+    pub(crate) fn create(purpose: &str, keep: bool) -> io::Result<Self> {
         let name = format!("coracle-{purpose}-{}", std::process::id());
         let disk = std::env::temp_dir().join(&name);
-        let free_bytes = OsFiles.usable_space(Path::new(MEMORY)).unwrap_or(0);
+        let free_bytes = OsFiles.usable_space(Path::new(SHARED_MEMORY)).unwrap_or(0);
         let (memory, note) = memory_directory(&name, &disk, free_bytes);
         let directories = Self { disk, memory, keep, note };
         for directory in [&directories.disk, &directories.memory] {
@@ -63,13 +63,13 @@ impl DemoDirectories {
 /// Returns the directory for the drivers' files. If this directory is on disk, also returns the
 /// reason.
 fn memory_directory(name: &str, disk: &Path, free_bytes: u64) -> (PathBuf, Option<String>) {
-    if free_bytes >= MEMORY_MIN {
-        return (Path::new(MEMORY).join(name), None);
+    if free_bytes >= SHARED_MEMORY_MIN {
+        return (Path::new(SHARED_MEMORY).join(name), None);
     }
     let note = format!(
-        "{MEMORY} has only {} MiB free, {} are needed: the drivers' files are in {}",
+        "{SHARED_MEMORY} has only {} MiB free, {} are needed: the drivers' files are in {}",
         free_bytes >> 20,
-        MEMORY_MIN >> 20,
+        SHARED_MEMORY_MIN >> 20,
         disk.display()
     );
     (disk.join("memory"), Some(note))
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn dropping_the_directories_removes_them() {
-        let directories = DemoDirectories::make("directories", false).unwrap();
+        let directories = DemoDirectories::create("directories", false).unwrap();
         let (disk, memory) = (directories.disk.clone(), directories.memory.clone());
         std::fs::write(directories.output(1), "output").unwrap();
         assert!(directories.output(1).exists() && memory.exists());

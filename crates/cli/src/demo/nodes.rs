@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn an_unexpected_exit_is_reported_with_the_last_output() {
-        let directories = DemoDirectories::make("nodes", false).unwrap();
+        let directories = DemoDirectories::create("nodes", false).unwrap();
         let ports: Vec<u16> = (20_000..20_012).collect();
         // Instead of a node, `echo` prints the arguments and exits.
         let mut nodes = Nodes::new("echo".into(), &directories, &ports);

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_fall_due_one_by_one_once_started() {
+    fn requests_become_due_at_the_rate_after_the_start() {
         let mut pacer = Pacer::new(10, 4);
         assert_eq!((pacer.due(Nanos::from_secs(9)), pacer.span()), (0, Nanos::from_millis(2_500)));
         pacer.start(Nanos::from_secs(1));

@@ -7,25 +7,25 @@ use coracle::runtime::Nanos;
 use hdrhistogram::Histogram;
 
 use super::oracle::{Latencies, Totals};
-use super::script::{Facts, IN_FLIGHT_MIN, MEMBERS};
+use super::script::{IN_FLIGHT_MIN, MEMBERS, Milestones};
 use super::status::Book;
 use crate::orders::source::UNITS;
 use crate::stat::group_digits;
 
 /// Minimum time from the first order to the last answer, so that every stage of the demo has enough
 /// orders.
-pub(crate) const STREAM_MIN: Nanos = Nanos::from_secs(8);
+pub(crate) const SEND_DURATION_MIN: Nanos = Nanos::from_secs(8);
 
 /// Everything that the report contains.
 pub(crate) struct Report<'a> {
     /// How many orders and cancels the demo had to send.
     pub(crate) total: u64,
     pub(crate) totals: &'a Totals,
-    pub(crate) facts: &'a Facts,
+    pub(crate) milestones: &'a Milestones,
     pub(crate) latencies: &'a Latencies,
     /// Number of trades in the input file, and their volume in units of 1e-8; `None` for generated
     /// orders.
-    pub(crate) reported: Option<(usize, i64)>,
+    pub(crate) trades_in_file: Option<(usize, i64)>,
     /// Number of sessions that the client lost during the run.
     pub(crate) sessions_lost: u64,
     /// Why the script ended early; `None` if it reached its end.
@@ -34,7 +34,7 @@ pub(crate) struct Report<'a> {
 
 impl Report<'_> {
     /// Why the demo did not pass; empty if it passed.
-    pub(crate) fn reasons(&self) -> Vec<String> {
+    pub(crate) fn failure_reasons(&self) -> Vec<String> {
         let mut reasons: Vec<String> = self.failure.iter().cloned().collect();
         let Totals { unexpected, wrong, .. } = self.totals;
         if *unexpected > 0 {
@@ -46,7 +46,7 @@ impl Report<'_> {
         // After a failure, do not also report each stage that the script has not reached.
         if self.failure.is_none() {
             reasons.extend(self.unmet_requirements());
-            match &self.facts.books {
+            match &self.milestones.books {
                 Some(books) => reasons.extend(self.differences(books)),
                 None => reasons.push("the members were not compared".into()),
             }
@@ -56,7 +56,7 @@ impl Report<'_> {
 
     /// Which requirements on the stages and on the number of orders are not met.
     fn unmet_requirements(&self) -> Vec<String> {
-        let Facts { kill, failover, recovery, caught_up, .. } = self.facts;
+        let Milestones { kill, failover, recovery_position, catch_up_time, .. } = self.milestones;
         let unsent = self.total - self.totals.sent;
         let missing = self.totals.missing();
         let in_flight = kill.map_or(0, |kill| kill.in_flight);
@@ -70,16 +70,16 @@ impl Report<'_> {
             ),
             (failover.is_some(), "no new leader answered".into()),
             (
-                recovery.is_some_and(|it| it > 0),
+                recovery_position.is_some_and(|it| it > 0),
                 "the killed member did not start from a snapshot".into(),
             ),
-            (caught_up.is_some(), "the killed member did not catch up".into()),
+            (catch_up_time.is_some(), "the killed member did not catch up".into()),
             (
-                streamed >= STREAM_MIN,
+                streamed >= SEND_DURATION_MIN,
                 format!(
                     "orders were sent for {}, expected {}",
                     format_span(streamed),
-                    format_span(STREAM_MIN)
+                    format_span(SEND_DURATION_MIN)
                 ),
             ),
         ];
@@ -93,8 +93,8 @@ impl Report<'_> {
             reasons.push("the members' states differ".into());
         }
         for (id, book) in books.iter().enumerate() {
-            if book.doubled > 0 {
-                reasons.push(format!("member {id} executed {} orders twice", book.doubled));
+            if book.executed_twice > 0 {
+                reasons.push(format!("member {id} executed {} orders twice", book.executed_twice));
             }
             let sent = self.totals.sent;
             if book.executed != sent {
@@ -102,9 +102,8 @@ impl Report<'_> {
             }
             let expected = (self.totals.trades, self.totals.unknown + self.totals.refused);
             if (book.trades, book.rejected) != expected {
-                reasons.push(format!(
-                    "member {id} counts other trades or rejections than the answers report"
-                ));
+                reasons
+                    .push(format!("member {id} and the answers disagree on trades or rejections"));
             }
         }
         reasons
@@ -112,7 +111,7 @@ impl Report<'_> {
 
     /// Time from the first order to the last answer; `None` if some answers are missing.
     fn streamed(&self) -> Option<Nanos> {
-        let (start, end) = self.facts.streamed?;
+        let (start, end) = self.milestones.streamed?;
         Some(end? - start)
     }
 
@@ -127,8 +126,9 @@ impl Report<'_> {
     fn write(&self, text: &mut String) -> std::fmt::Result {
         let totals = self.totals;
         let cancels = totals.sent - totals.orders;
-        let books = self.facts.books;
-        let doubled = books.map(|books| books.iter().map(|book| book.doubled).max().unwrap_or(0));
+        let books = self.milestones.books;
+        let executed_twice =
+            books.map(|books| books.iter().map(|book| book.executed_twice).max().unwrap_or(0));
         writeln!(
             text,
             "\nsent          {:>8}: {} orders, {} cancels{}",
@@ -139,8 +139,8 @@ impl Report<'_> {
         )?;
         writeln!(text, "acknowledged  {:>8}", format_count(totals.acknowledged))?;
         writeln!(text, "lost          {:>8}", format_count(totals.missing()))?;
-        let doubled = doubled.map_or_else(|| "unknown".into(), format_count);
-        writeln!(text, "doubled       {doubled:>8}")?;
+        let executed_twice = executed_twice.map_or_else(|| "unknown".into(), format_count);
+        writeln!(text, "doubled       {executed_twice:>8}")?;
         let rejected = format_count(totals.unknown);
         writeln!(text, "rejected      {rejected:>8}: cancels of orders not in the book")?;
         if totals.refused > 0 {
@@ -149,7 +149,7 @@ impl Report<'_> {
         let to_decimal = |units: i128| units as f64 / UNITS as f64;
         let volume = to_decimal(totals.volume);
         writeln!(text, "trades        {:>8}: volume {volume:.8}", format_count(totals.trades))?;
-        if let Some((trades, volume)) = self.reported {
+        if let Some((trades, volume)) = self.trades_in_file {
             let (trades, volume) = (format_count(trades as u64), to_decimal(i128::from(volume)));
             writeln!(text, "  in the file {trades:>8}: volume {volume:.8}")?;
         }
@@ -165,21 +165,24 @@ impl Report<'_> {
     }
 
     fn write_failover(&self, text: &mut String) -> std::fmt::Result {
-        let Facts { kill, failover, recovery, caught_up, .. } = self.facts;
+        let Milestones { kill, failover, recovery_position, catch_up_time, .. } = self.milestones;
         if let Some(kill) = kill {
             let (member, in_flight) = (kill.member, kill.in_flight);
             writeln!(text, "killed        member {member}, the leader: {in_flight} unanswered")?;
             if let Some((new_leader, answered_at)) = failover {
                 let (took, lost) = (format_span(*answered_at - kill.at), self.sessions_lost);
-                writeln!(text, "failover      {took} to the first answer of member {new_leader}")?;
-                if let Some(elected) = self.facts.elected {
-                    let took = format_span(elected - kill.at);
-                    writeln!(text, "  of which    {took} until a new leader was in service")?;
+                writeln!(
+                    text,
+                    "failover      {took} to the first answer from member {new_leader}"
+                )?;
+                if let Some(elected_at) = self.milestones.elected_at {
+                    let took = format_span(elected_at - kill.at);
+                    writeln!(text, "  of which    {took} until a new leader was active")?;
                 }
                 writeln!(text, "sessions lost {lost:>8}")?;
             }
         }
-        if let (Some(position), Some(took)) = (recovery, caught_up) {
+        if let (Some(position), Some(took)) = (recovery_position, catch_up_time) {
             let (from, took) = (group_digits(*position), format_span(*took));
             writeln!(text, "caught up     from the snapshot at {from} and the log, in {took}")?;
         }
@@ -198,7 +201,7 @@ impl Report<'_> {
     }
 
     fn write_result(&self, text: &mut String) -> std::fmt::Result {
-        let reasons = self.reasons();
+        let reasons = self.failure_reasons();
         if reasons.is_empty() {
             return writeln!(text, "PASS");
         }
@@ -261,7 +264,7 @@ mod tests {
         }
     }
 
-    fn facts() -> Facts {
+    fn milestones() -> Milestones {
         let book = Book {
             hash: 0xabc,
             executed: 50_000,
@@ -270,12 +273,12 @@ mod tests {
             position: 7_654_321,
             ..Book::default()
         };
-        Facts {
+        Milestones {
             kill: Some(Kill { member: 1, at: Nanos::from_secs(7), in_flight: 150 }),
-            elected: Some(Nanos::from_millis(7_390)),
+            elected_at: Some(Nanos::from_millis(7_390)),
             failover: Some((2, Nanos::from_millis(7_420))),
-            recovery: Some(64_000),
-            caught_up: Some(Nanos::from_millis(300)),
+            recovery_position: Some(64_000),
+            catch_up_time: Some(Nanos::from_millis(300)),
             streamed: Some((Nanos::from_secs(2), Some(Nanos::from_secs(14)))),
             books: Some([book; MEMBERS]),
         }
@@ -283,7 +286,7 @@ mod tests {
 
     fn with_report<T>(
         totals: &Totals,
-        facts: &Facts,
+        milestones: &Milestones,
         read: impl FnOnce(&mut Report<'_>) -> T,
     ) -> T {
         let mut oracle = Oracle::new();
@@ -292,21 +295,21 @@ mod tests {
         read(&mut Report {
             total: 50_000,
             totals,
-            facts,
+            milestones,
             latencies: oracle.latencies(),
-            reported: Some((950, 160_000_000)),
+            trades_in_file: Some((950, 160_000_000)),
             sessions_lost: 0,
             failure: None,
         })
     }
 
-    fn reasons(totals: &Totals, facts: &Facts) -> Vec<String> {
-        with_report(totals, facts, |report| report.reasons())
+    fn failure_reasons(totals: &Totals, milestones: &Milestones) -> Vec<String> {
+        with_report(totals, milestones, |report| report.failure_reasons())
     }
 
     #[test]
     fn a_successful_run_passes_and_all_figures_are_printed() {
-        let text = with_report(&totals(), &facts(), |report| report.text());
+        let text = with_report(&totals(), &milestones(), |report| report.text());
         let expected = "
 sent            50,000: 30,000 orders, 20,000 cancels in 12.0 s
 acknowledged    50,000
@@ -316,8 +319,8 @@ rejected            40: cancels of orders not in the book
 trades             900: volume 1.50000000
   in the file      950: volume 1.60000000
 killed        member 1, the leader: 150 unanswered
-failover      420 ms to the first answer of member 2
-  of which    390 ms until a new leader was in service
+failover      420 ms to the first answer from member 2
+  of which    390 ms until a new leader was active
 sessions lost        0
 caught up     from the snapshot at 64,000 and the log, in 300 ms
 latency       p50 1,500 us  p90 1,500 us  p99 1,500 us  p99.9 1,500 us  max 1,500 us
@@ -335,52 +338,52 @@ PASS
         let fail = |change: fn(&mut Totals), reason: &str| {
             let mut totals = totals();
             change(&mut totals);
-            let found = reasons(&totals, &facts());
+            let found = failure_reasons(&totals, &milestones());
             assert!(found.iter().any(|found| found == reason), "{reason}: {found:?}");
         };
         fail(|it| it.acknowledged -= 3, "3 orders were never acknowledged");
         fail(|it| (it.sent, it.acknowledged) = (49_999, 49_999), "1 orders were not sent");
         fail(|it| it.unexpected = 2, "2 answers were repeated or belong to no order");
         fail(|it| it.wrong = 1, "1 answers differ from those of the demo's own order book");
-        fail(
-            |it| it.trades = 899,
-            "member 0 counts other trades or rejections than the answers report",
-        );
+        fail(|it| it.trades = 899, "member 0 and the answers disagree on trades or rejections");
     }
 
     #[test]
     fn each_difference_between_the_members_fails_the_demo() {
         let fail = |change: fn(&mut Book), reason: &str| {
-            let mut facts = facts();
-            change(&mut facts.books.as_mut().unwrap()[2]);
-            assert_eq!(reasons(&totals(), &facts), [reason]);
+            let mut milestones = milestones();
+            change(&mut milestones.books.as_mut().unwrap()[2]);
+            assert_eq!(failure_reasons(&totals(), &milestones), [reason]);
         };
         fail(|book| book.hash = 0xabd, "the members' states differ");
-        fail(|book| book.doubled = 1, "member 2 executed 1 orders twice");
+        fail(|book| book.executed_twice = 1, "member 2 executed 1 orders twice");
         fail(|book| book.executed = 49_999, "member 2 executed 49999 of 50000 orders");
         fail(
             |book| book.rejected = 41,
-            "member 2 counts other trades or rejections than the answers report",
+            "member 2 and the answers disagree on trades or rejections",
         );
     }
 
     #[test]
     fn each_missing_stage_of_the_script_fails_the_demo() {
-        let fail = |change: fn(&mut Facts), reason: &str| {
-            let mut facts = facts();
-            change(&mut facts);
-            assert_eq!(reasons(&totals(), &facts), [reason]);
+        let fail = |change: fn(&mut Milestones), reason: &str| {
+            let mut milestones = milestones();
+            change(&mut milestones);
+            assert_eq!(failure_reasons(&totals(), &milestones), [reason]);
         };
-        let in_flight = |it: &mut Facts| it.kill.as_mut().unwrap().in_flight = 99;
+        let in_flight = |it: &mut Milestones| it.kill.as_mut().unwrap().in_flight = 99;
         fail(in_flight, "99 orders were unanswered at the kill, expected 100");
         fail(|it| it.failover = None, "no new leader answered");
-        fail(|it| it.recovery = Some(0), "the killed member did not start from a snapshot");
-        fail(|it| it.caught_up = None, "the killed member did not catch up");
+        fail(
+            |it| it.recovery_position = Some(0),
+            "the killed member did not start from a snapshot",
+        );
+        fail(|it| it.catch_up_time = None, "the killed member did not catch up");
         let short_stream =
-            |it: &mut Facts| it.streamed = Some((Nanos(0), Some(Nanos::from_secs(7))));
+            |it: &mut Milestones| it.streamed = Some((Nanos(0), Some(Nanos::from_secs(7))));
         fail(short_stream, "orders were sent for 7,000 ms, expected 8,000 ms");
         fail(|it| it.books = None, "the members were not compared");
-        let failure = with_report(&totals(), &facts(), |report| {
+        let failure = with_report(&totals(), &milestones(), |report| {
             report.failure = Some("member 2 ended by itself".into());
             report.text()
         });

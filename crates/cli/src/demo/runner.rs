@@ -39,7 +39,7 @@ const STATUS_INTERVAL: Nanos = Nanos::from_millis(1);
 /// How often to check whether the nodes still run.
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(50);
 /// How long to sleep after a pass without any message.
-const IDLE: Nanos = Nanos::from_micros(50);
+const IDLE_SLEEP: Nanos = Nanos::from_micros(50);
 
 /// The orders to send.
 pub(crate) struct Input {
@@ -49,7 +49,7 @@ pub(crate) struct Input {
     pub(crate) pacer: Pacer,
     /// Number of trades in the input file, and their volume in units of 1e-8; `None` for generated
     /// orders.
-    pub(crate) reported: Option<(usize, i64)>,
+    pub(crate) trades_in_file: Option<(usize, i64)>,
 }
 
 /// A run of the demo. Fields are dropped in this order, so the client ends before its driver.
@@ -80,7 +80,7 @@ impl Demo {
     /// Finds ports, creates the directories, and starts the client's driver and the nodes.
     pub(crate) fn prepare(input: Input, keep: bool) -> Result<Self, Failure> {
         let started = clock::now().mono;
-        let directories = DemoDirectories::make("demo", keep)?;
+        let directories = DemoDirectories::create("demo", keep)?;
         let system = coracle::os::ports(None)?;
         let ports = ports::find(&*system.network, PORTS, system.seed)?;
         let (driver, client) = start_client(&directories, &system, &ports)?;
@@ -123,7 +123,7 @@ impl Demo {
         while self.script.stage() != Stage::Done && !is_stopped() && failure.is_none() {
             match self.pass(clock::now()) {
                 Ok(true) => {}
-                Ok(false) => sleep(IDLE),
+                Ok(false) => sleep(IDLE_SLEEP),
                 Err(error) => failure = Some(error.to_string()),
             }
         }
@@ -135,14 +135,14 @@ impl Demo {
         let report = Report {
             total: self.input.pacer.total(),
             totals: self.oracle.totals(),
-            facts: self.script.facts(),
+            milestones: self.script.milestones(),
             latencies: self.oracle.latencies(),
-            reported: self.input.reported,
+            trades_in_file: self.input.trades_in_file,
             sessions_lost: self.client.sessions_lost(),
             failure,
         };
         let printed = output::print(format_args!("{}", report.text()));
-        let has_passed = report.reasons().is_empty();
+        let has_passed = report.failure_reasons().is_empty();
         self.end();
         printed?;
         if has_passed { Ok(()) } else { Err("the demo has failed: see the report".into()) }
@@ -199,7 +199,7 @@ impl Demo {
     /// Checks the answers that have arrived. Returns the number of fragments read.
     fn poll(&mut self, now: Now) -> Result<usize, Failure> {
         let leader = self.connected_to();
-        let is_before_kill = self.script.facts().kill.is_none();
+        let is_before_kill = self.script.milestones().kill.is_none();
         let (oracle, mut answers) = (&mut self.oracle, 0);
         let polled = self.client.poll(ANSWERS_MAX, now, |number, payload| {
             oracle.on_answer(number, payload, now.mono, is_before_kill);
@@ -258,8 +258,8 @@ impl Demo {
 
     /// Prints how a stage ended.
     fn report_stage_end(&mut self, ended: Stage, now: Nanos) {
-        let facts = *self.script.facts();
-        let killed = facts.kill.map_or(0, |kill| kill.member);
+        let milestones = *self.script.milestones();
+        let killed = milestones.kill.map_or(0, |kill| kill.member);
         let text = match ended {
             Stage::Elect => {
                 let leader = self.connected_to().unwrap_or(0);
@@ -270,18 +270,18 @@ impl Demo {
             Stage::RequestSnapshot => "the leader was asked for a snapshot".into(),
             Stage::Snapshot => "every member has taken a snapshot".into(),
             Stage::FillWindow => {
-                let in_flight = facts.kill.map_or(0, |kill| kill.in_flight);
+                let in_flight = milestones.kill.map_or(0, |kill| kill.in_flight);
                 format!("killed member {killed}, the leader, with {in_flight} orders unanswered")
             }
             Stage::FailOver => {
-                let at = facts.kill.map_or(now, |kill| kill.at);
-                let by = facts.failover.map_or(0, |(by, _)| by);
+                let at = milestones.kill.map_or(now, |kill| kill.at);
+                let by = milestones.failover.map_or(0, |(by, _)| by);
                 let took = (now - at).as_millis();
                 format!("member {by} is the new leader: first answer {took} ms after the kill")
             }
             Stage::Down => format!("member {killed} is restarted"),
             Stage::CatchUp => {
-                let position = facts.recovery.unwrap_or(0);
+                let position = milestones.recovery_position.unwrap_or(0);
                 format!(
                     "member {killed} has caught up, from the snapshot at {position} and the log"
                 )

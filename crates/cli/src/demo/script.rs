@@ -14,9 +14,9 @@ pub(crate) const MEMBERS: usize = 3;
 /// How many orders must be in flight when the leader is killed.
 pub(crate) const IN_FLIGHT_MIN: usize = 100;
 /// Percentage of the orders after which a snapshot is requested.
-const SNAPSHOT_AT: u64 = 25;
+const SNAPSHOT_AT_PERCENT: u64 = 25;
 /// Percentage of the orders after which the leader is killed.
-const KILL_AT: u64 = 45;
+const KILL_AT_PERCENT: u64 = 45;
 /// How long the killed member stays down after the new leader's first answer.
 const DOWNTIME: Nanos = Nanos::from_secs(1);
 /// For how long the members' order books must stay unchanged before they are compared. A service
@@ -29,13 +29,13 @@ const UNCHANGED_MIN: Nanos = Nanos::from_millis(100);
 pub(crate) enum Stage {
     /// Waits for a leader, two followers and a client session. Then the client begins to send.
     Elect,
-    /// Waits until [`SNAPSHOT_AT`] percent of the orders are sent.
+    /// Waits until [`SNAPSHOT_AT_PERCENT`] of the orders are sent.
     Stream,
     /// Waits until the leader accepts the request for a snapshot.
     RequestSnapshot,
     /// Waits until every member has taken the snapshot.
     Snapshot,
-    /// Waits until [`KILL_AT`] percent of the orders are sent.
+    /// Waits until [`KILL_AT_PERCENT`] of the orders are sent.
     AfterSnapshot,
     /// Waits until [`IN_FLIGHT_MIN`] orders are in flight. Then the leader is killed.
     FillWindow,
@@ -92,20 +92,20 @@ pub(crate) struct Observation<'a> {
     pub(crate) is_snapshot_requested: bool,
 }
 
-/// Facts for the report.
+/// What has happened so far in the demo, for the report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Facts {
+pub(crate) struct Milestones {
     /// The leader that was killed, when, and how many orders were in flight then.
     pub(crate) kill: Option<Kill>,
     /// When another member became leader after the kill.
-    pub(crate) elected: Option<Nanos>,
+    pub(crate) elected_at: Option<Nanos>,
     /// The member that answered first after the kill, and when.
     pub(crate) failover: Option<(usize, Nanos)>,
     /// Log position of the snapshot from which the killed member recovered; 0 if it had none.
     /// `None` until the counters of the restarted member show this position.
-    pub(crate) recovery: Option<i64>,
+    pub(crate) recovery_position: Option<i64>,
     /// How long the restarted member took to catch up.
-    pub(crate) caught_up: Option<Nanos>,
+    pub(crate) catch_up_time: Option<Nanos>,
     /// When the client began to send, and when the last answer arrived (`None` until then).
     pub(crate) streamed: Option<(Nanos, Option<Nanos>)>,
     /// The members' order books, all at one log position.
@@ -132,12 +132,12 @@ pub(crate) struct StageTimeout {
 pub(crate) struct Script {
     stage: Stage,
     /// When the current stage began.
-    entered: Nanos,
+    stage_started_at: Nanos,
     /// Planned time for sending all orders.
     span: Nanos,
-    facts: Facts,
+    milestones: Milestones,
     /// How many orders and cancels the restarted member must have executed to have caught up.
-    target: u64,
+    catch_up_target: u64,
     /// The members' order books at the last comparison, and since when they have not changed.
     unchanged: Option<([Book; MEMBERS], Nanos)>,
 }
@@ -146,16 +146,16 @@ impl Script {
     /// Begins with the election. `span` is the planned time for sending all orders, from which the
     /// time limits of some stages are calculated.
     pub(crate) fn new(span: Nanos, now: Nanos) -> Self {
-        let (stage, facts) = (Stage::Elect, Facts::default());
-        Self { stage, entered: now, span, facts, target: 0, unchanged: None }
+        let (stage, milestones) = (Stage::Elect, Milestones::default());
+        Self { stage, stage_started_at: now, span, milestones, catch_up_target: 0, unchanged: None }
     }
 
     pub(crate) const fn stage(&self) -> Stage {
         self.stage
     }
 
-    pub(crate) const fn facts(&self) -> &Facts {
-        &self.facts
+    pub(crate) const fn milestones(&self) -> &Milestones {
+        &self.milestones
     }
 
     /// Takes the observed state and returns the next action, if there is one.
@@ -166,34 +166,35 @@ impl Script {
         &mut self,
         observed: &Observation<'_>,
     ) -> Result<Option<Action>, StageTimeout> {
-        self.record_facts(observed);
+        self.record_milestones(observed);
         if let Some((stage, action)) = self.advance(observed) {
             if stage != self.stage {
-                (self.stage, self.entered) = (stage, observed.now);
+                (self.stage, self.stage_started_at) = (stage, observed.now);
             }
             return Ok(action);
         }
         let (allowed, awaited) = self.time_limit();
-        let waited = observed.now - self.entered;
+        let waited = observed.now - self.stage_started_at;
         if waited > allowed { Err(StageTimeout { waited, awaited }) } else { Ok(None) }
     }
 
-    /// Records facts for the report.
-    fn record_facts(&mut self, observed: &Observation<'_>) {
+    /// Records milestones for the report.
+    fn record_milestones(&mut self, observed: &Observation<'_>) {
         let all_answered =
             observed.sent == observed.total && observed.acknowledged == observed.total;
-        if let Some((_, end @ None)) = &mut self.facts.streamed
+        if let Some((_, end @ None)) = &mut self.milestones.streamed
             && all_answered
         {
             *end = Some(observed.now);
         }
-        if let (Stage::FailOver, None) = (self.stage, self.facts.elected) {
-            self.facts.elected = leader(observed).map(|_| observed.now);
+        if let (Stage::FailOver, None) = (self.stage, self.milestones.elected_at) {
+            self.milestones.elected_at = leader(observed).map(|_| observed.now);
         }
-        if let (Stage::CatchUp, Some(kill)) = (self.stage, self.facts.kill)
-            && let Some(position) = observed.members[kill.member].and_then(|status| status.recovery)
+        if let (Stage::CatchUp, Some(kill)) = (self.stage, self.milestones.kill)
+            && let Some(position) =
+                observed.members[kill.member].and_then(|status| status.recovery_position)
         {
-            self.facts.recovery = Some(position);
+            self.milestones.recovery_position = Some(position);
         }
     }
 
@@ -206,15 +207,17 @@ impl Script {
         match self.stage {
             Stage::Elect => {
                 let leader = leader(observed)?;
-                let in_service_count =
-                    observed.members.iter().flatten().filter(|it| it.is_in_service()).count();
-                if in_service_count < MEMBERS || observed.connected_to != Some(leader) {
+                let active_count =
+                    observed.members.iter().flatten().filter(|it| it.is_active()).count();
+                if active_count < MEMBERS || observed.connected_to != Some(leader) {
                     return None;
                 }
-                self.facts.streamed = Some((observed.now, None));
+                self.milestones.streamed = Some((observed.now, None));
                 Some((Stage::Stream, Some(Action::Stream)))
             }
-            Stage::Stream => has_sent(SNAPSHOT_AT).then_some((Stage::RequestSnapshot, None)),
+            Stage::Stream => {
+                has_sent(SNAPSHOT_AT_PERCENT).then_some((Stage::RequestSnapshot, None))
+            }
             Stage::RequestSnapshot if observed.is_snapshot_requested => {
                 Some((Stage::Snapshot, None))
             }
@@ -229,36 +232,37 @@ impl Script {
                 observed.members.iter().all(has_snapshot).then_some((Stage::AfterSnapshot, None))
             }
             Stage::AfterSnapshot => {
-                has_sent(KILL_AT).then_some((Stage::FillWindow, Some(Action::SendAhead)))
+                has_sent(KILL_AT_PERCENT).then_some((Stage::FillWindow, Some(Action::SendAhead)))
             }
             Stage::FillWindow => self.kill_leader(observed),
             Stage::FailOver => {
                 let new_leader =
                     observed.answered_by.filter(|&member| Some(member) != self.killed())?;
-                self.facts.failover = Some((new_leader, observed.now));
+                self.milestones.failover = Some((new_leader, observed.now));
                 Some((Stage::Down, None))
             }
             Stage::Down => {
-                let member = self.killed().filter(|_| observed.now - self.entered >= DOWNTIME)?;
-                self.target = books(observed).map(|book| book.executed).max()?;
+                let member =
+                    self.killed().filter(|_| observed.now - self.stage_started_at >= DOWNTIME)?;
+                self.catch_up_target = books(observed).map(|book| book.executed).max()?;
                 Some((Stage::CatchUp, Some(Action::Restart(member))))
             }
             Stage::CatchUp => {
-                let member = observed.members[self.killed()?].filter(Status::is_in_service)?;
-                if member.book?.executed < self.target {
+                let member = observed.members[self.killed()?].filter(Status::is_active)?;
+                if member.book?.executed < self.catch_up_target {
                     return None;
                 }
-                self.facts.caught_up = Some(observed.now - self.entered);
+                self.milestones.catch_up_time = Some(observed.now - self.stage_started_at);
                 Some((Stage::Drain, None))
             }
-            Stage::Drain => self.facts.streamed?.1.map(|_| (Stage::Compare, None)),
+            Stage::Drain => self.milestones.streamed?.1.map(|_| (Stage::Compare, None)),
             Stage::Compare => self.compare(observed),
             Stage::Done => Some((Stage::Done, None)),
         }
     }
 
     fn killed(&self) -> Option<usize> {
-        self.facts.kill.map(|kill| kill.member)
+        self.milestones.kill.map(|kill| kill.member)
     }
 
     /// Kills the leader if enough orders are in flight. Otherwise lets the client send more.
@@ -268,7 +272,8 @@ impl Script {
             return Some((Stage::FillWindow, Some(Action::SendAhead)))
                 .filter(|_| !self.is_timed_out(observed));
         }
-        self.facts.kill = Some(Kill { member, at: observed.now, in_flight: observed.in_flight });
+        self.milestones.kill =
+            Some(Kill { member, at: observed.now, in_flight: observed.in_flight });
         Some((Stage::FailOver, Some(Action::Kill(member))))
     }
 
@@ -289,13 +294,13 @@ impl Script {
         if observed.now - since < UNCHANGED_MIN {
             return None;
         }
-        self.facts.books = Some(current);
+        self.milestones.books = Some(current);
         Some((Stage::Done, None))
     }
 
     /// Whether the current stage has exceeded its time limit.
     fn is_timed_out(&self, observed: &Observation<'_>) -> bool {
-        observed.now - self.entered > self.time_limit().0
+        observed.now - self.stage_started_at > self.time_limit().0
     }
 
     /// How long to wait in this stage, and for what.
@@ -311,7 +316,7 @@ impl Script {
             Stage::Snapshot => (Nanos::from_secs(15), "a snapshot on every member"),
             Stage::AfterSnapshot => (stream, "45 % of the orders to be sent"),
             Stage::FillWindow => (Nanos::from_secs(10), "100 unanswered orders"),
-            Stage::FailOver => (Nanos::from_secs(20), "an answer of a new leader"),
+            Stage::FailOver => (Nanos::from_secs(20), "an answer from a new leader"),
             Stage::Down => (Nanos::from_secs(10), "the counters of the other members"),
             Stage::CatchUp => (Nanos::from_secs(20), "the restarted member to catch up"),
             Stage::Drain => (stream, "the answer to the last order"),

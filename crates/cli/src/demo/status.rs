@@ -23,7 +23,7 @@ pub(crate) struct Status {
     pub(crate) snapshots: i64,
     /// Log position of the snapshot from which the member recovers; 0 if there is no snapshot.
     /// `None` before the recovery begins, and again once the service has started.
-    pub(crate) recovery: Option<i64>,
+    pub(crate) recovery_position: Option<i64>,
     /// State of the member's order book; `None` until the service has started.
     pub(crate) book: Option<Book>,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Book {
     /// Commands executed, including the rejected ones.
     pub(crate) executed: u64,
     /// Commands that were executed more than once.
-    pub(crate) doubled: u64,
+    pub(crate) executed_twice: u64,
     /// Commands that were rejected and changed nothing.
     pub(crate) rejected: u64,
     /// Trades made.
@@ -58,7 +58,7 @@ impl Default for Status {
             term: -1,
             commit_position: 0,
             snapshots: 0,
-            recovery: None,
+            recovery_position: None,
             book: None,
         }
     }
@@ -76,7 +76,7 @@ impl Status {
                 // Bytes 8 to 15 of the key are the log position of the snapshot.
                 let record = counters.record(id);
                 let position = record.and_then(|record| record.key[8..16].try_into().ok());
-                status.recovery = position.map(i64::from_le_bytes);
+                status.recovery_position = position.map(i64::from_le_bytes);
                 continue;
             }
             let Ok(counter) = counters.reader(id) else { continue };
@@ -104,11 +104,11 @@ impl Status {
 
     /// Whether the member is an active leader whose election is over and whose service has started.
     pub(crate) fn is_leading(&self) -> bool {
-        self.is_in_service() && self.role == Role::Leader as i64
+        self.is_active() && self.role == Role::Leader as i64
     }
 
     /// Whether the member is active, its election is over and its service has started.
-    pub(crate) fn is_in_service(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.state == ModuleState::Active as i64
             && self.election == ElectionState::Closed as i64
             && self.book.is_some()
@@ -117,11 +117,11 @@ impl Status {
 
 /// The order book with these values; `None` if a counter does not exist yet.
 fn book_of(gauges: [Option<i64>; GAUGES.len()]) -> Option<Book> {
-    let [hash, executed, doubled, rejected, trades, volume, _resting, position] = gauges;
+    let [hash, executed, executed_twice, rejected, trades, volume, _resting, position] = gauges;
     Some(Book {
         hash: hash?.cast_unsigned(),
         executed: executed?.cast_unsigned(),
-        doubled: doubled?.cast_unsigned(),
+        executed_twice: executed_twice?.cast_unsigned(),
         rejected: rejected?.cast_unsigned(),
         trades: trades?.cast_unsigned(),
         volume: volume?,
@@ -139,14 +139,14 @@ mod tests {
     fn there_is_no_book_until_all_its_gauges_exist() {
         let mut gauges = [1, 2, 3, 4, 5, 6, 7, 8].map(Some);
         let book = book_of(gauges).unwrap();
-        assert_eq!((book.hash, book.executed, book.doubled, book.rejected), (1, 2, 3, 4));
+        assert_eq!((book.hash, book.executed, book.executed_twice, book.rejected), (1, 2, 3, 4));
         assert_eq!((book.trades, book.volume, book.position), (5, 6, 8));
         gauges[7] = None;
         assert_eq!(book_of(gauges), None);
     }
 
     #[test]
-    fn a_member_is_in_service_once_its_election_is_over_and_its_book_exists() {
+    fn a_member_is_active_once_its_election_is_over_and_its_book_exists() {
         let status = Status {
             role: Role::Leader as i64,
             state: ModuleState::Active as i64,
@@ -156,15 +156,16 @@ mod tests {
         };
         assert!(status.is_leading());
         let follower = Status { role: Role::Follower as i64, ..status };
-        assert!(follower.is_in_service() && !follower.is_leading());
+        assert!(follower.is_active() && !follower.is_leading());
         assert!(!Status { book: None, ..status }.is_leading());
         assert!(!Status { election: ElectionState::LeaderReady as i64, ..status }.is_leading());
-        assert!(!Status::default().is_in_service());
+        assert!(!Status::default().is_active());
     }
 
     #[test]
     fn the_counters_of_a_driver_are_read_by_their_types() {
-        let directories = crate::demo::directories::DemoDirectories::make("status", false).unwrap();
+        let directories =
+            crate::demo::directories::DemoDirectories::create("status", false).unwrap();
         let mut options = coracle::driver::Config::default();
         options.directory.path = directories.driver("counters");
         options.set("aeron.counters.buffer.length", "1m").unwrap();
@@ -184,8 +185,11 @@ mod tests {
         gauges[7].set(128_000);
         let cnc = DriverDirectory::open(driver.directory()).unwrap();
         let book = Some(Book { position: 128_000, ..Book::default() });
-        let recovery = Some(64_000);
-        assert_eq!(Status::read(&cnc), Status { term: 7, recovery, book, ..Status::default() });
+        let recovery_position = Some(64_000);
+        assert_eq!(
+            Status::read(&cnc),
+            Status { term: 7, recovery_position, book, ..Status::default() }
+        );
         client.close();
         driver.close().unwrap();
     }

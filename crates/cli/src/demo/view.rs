@@ -34,7 +34,7 @@ pub(crate) struct Progress {
 pub(crate) struct View {
     is_terminal: bool,
     /// Number of table lines on the terminal.
-    drawn: usize,
+    drawn_lines: usize,
     due: Nanos,
     /// The counts of the previous table or line, from which the rates are calculated.
     last: Option<Counts>,
@@ -52,7 +52,7 @@ impl View {
     /// Checks whether standard output is a terminal.
     pub(crate) fn new() -> Self {
         let is_terminal = std::io::stdout().is_terminal();
-        Self { is_terminal, drawn: 0, due: Nanos(0), last: None }
+        Self { is_terminal, drawn_lines: 0, due: Nanos(0), last: None }
     }
 
     /// Whether it is time to call [`View::show`] again.
@@ -68,7 +68,7 @@ impl View {
             self.due = progress.elapsed + DRAW_INTERVAL;
             let lines = table(progress, &rates);
             self.erase();
-            self.drawn = lines.len();
+            self.drawn_lines = lines.len();
             self.print(&lines.join("\n"));
         } else {
             self.due = progress.elapsed + LINE_INTERVAL;
@@ -88,10 +88,10 @@ impl View {
 
     /// Removes the table from the terminal.
     pub(crate) fn erase(&mut self) {
-        if self.drawn > 0 {
+        if self.drawn_lines > 0 {
             // Move up by the number of lines, then clear to the end of the screen.
-            let _ = write!(std::io::stdout(), "\x1b[{}F\x1b[J", self.drawn);
-            self.drawn = 0;
+            let _ = write!(std::io::stdout(), "\x1b[{}F\x1b[J", self.drawn_lines);
+            self.drawn_lines = 0;
         }
     }
 

@@ -13,13 +13,13 @@ pub(super) fn describe(value: impl Fn(CounterTypeId) -> Option<i64>) -> Option<S
     let (position, source) = (value(POSITION_TYPE)?, value(SOURCE_TYPE)?);
     let snapshot = format!("the snapshot at {position} from member {source}");
     let text = match phase {
-        JoinPhase::Idle => "idle: the last attempt to copy a snapshot was given up".to_string(),
+        JoinPhase::Idle => "idle: the last attempt to copy a snapshot was abandoned".to_string(),
         JoinPhase::Searching => "searching for a snapshot of another member".to_string(),
         JoinPhase::Copying => {
             let percent = copied.saturating_mul(100) / total.max(1);
             format!("copying {snapshot}: {copied} of {total} bytes ({percent}%)")
         }
-        JoinPhase::Restarting => "restarting: waits until the services have ended".to_string(),
+        JoinPhase::Restarting => "restarting: waiting until the services have ended".to_string(),
         _ => format!("{} {snapshot}: {total} bytes", phase.name()),
     };
     Some(format!("join       {text}\n"))

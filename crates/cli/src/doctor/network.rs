@@ -96,9 +96,9 @@ mod tests {
 
     #[test]
     fn a_buffer_above_the_limit_of_the_kernel_is_a_warning() {
-        let judge =
+        let assess =
             |length| assess_buffers([("rmem_max", Some(100), length), ("wmem_max", Some(1), 0)]);
-        assert!(matches!(judge(100), Verdict::Ok(_)));
-        assert!(matches!(judge(101), Verdict::Warning(text) if text.contains("rmem_max=101")));
+        assert!(matches!(assess(100), Verdict::Ok(_)));
+        assert!(matches!(assess(101), Verdict::Warning(text) if text.contains("rmem_max=101")));
     }
 }

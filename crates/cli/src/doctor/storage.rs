@@ -18,14 +18,14 @@ const SYNC_COUNT: usize = 21;
 const SLOW_SYNC: Nanos = Nanos::from_millis(5);
 
 /// The directory itself, or the nearest parent that exists. A node creates missing directories.
-fn existing(directory: &Path) -> &Path {
+fn existing_ancestor(directory: &Path) -> &Path {
     directory.ancestors().find(|path| path.exists()).unwrap_or_else(|| Path::new("."))
 }
 
 /// The type of the file system with this directory, such as `ext4`.
 fn file_system_of(directory: &Path) -> Option<String> {
     let mounts = read_kernel_file("/proc/self/mounts")?;
-    type_in_mounts(&mounts, &existing(directory).canonicalize().ok()?).map(str::to_string)
+    type_in_mounts(&mounts, &existing_ancestor(directory).canonicalize().ok()?).map(str::to_string)
 }
 
 fn type_in_mounts<'a>(mounts: &'a str, path: &Path) -> Option<&'a str> {
@@ -41,7 +41,7 @@ fn type_in_mounts<'a>(mounts: &'a str, path: &Path) -> Option<&'a str> {
 
 pub(super) fn check_shared_memory(config: &Config) -> Verdict {
     let directory = &config.driver.directory.path;
-    let (path, needed) = (existing(directory), config.shared_memory() >> 20);
+    let (path, needed) = (existing_ancestor(directory), config.shared_memory() >> 20);
     let free = match OsFiles.usable_space(path) {
         Ok(bytes) => bytes >> 20,
         Err(error) => return Verdict::Failure(format!("{}: {error}", path.display())),
@@ -65,7 +65,7 @@ pub(super) fn check_file_system(directory: &Path) -> Verdict {
     let Some(kind) = file_system_of(directory) else {
         return Verdict::Ok("not checked: the kernel does not list its mounts".to_string());
     };
-    let text = format!("{} is on {kind}", existing(directory).display());
+    let text = format!("{} is on {kind}", existing_ancestor(directory).display());
     match kind.as_str() {
         "tmpfs" | "ramfs" => Verdict::Warning(format!("{text}: a reboot deletes the log")),
         "overlay" => Verdict::Warning(format!("{text}: use a volume that outlives the container")),
@@ -78,7 +78,7 @@ pub(super) fn check_file_system(directory: &Path) -> Verdict {
 
 /// `threshold` is the archive's threshold for low storage space, in bytes.
 pub(super) fn check_free_space(directory: &Path, threshold: u64) -> Verdict {
-    let path = existing(directory);
+    let path = existing_ancestor(directory);
     match OsFiles.usable_space(path) {
         Ok(free) => assess_free_space(free, threshold),
         Err(error) => Verdict::Failure(format!("{}: {error}", path.display())),
@@ -103,7 +103,7 @@ fn assess_free_space(free: u64, threshold: u64) -> Verdict {
 
 /// Times some syncs of a temporary file. This also shows whether the user may write there.
 pub(super) fn check_sync_time(directory: &Path) -> Verdict {
-    let directory = existing(directory);
+    let directory = existing_ancestor(directory);
     let path = directory.join(format!("coracle-doctor-{}.tmp", std::process::id()));
     let times = File::create_new(&path).and_then(|mut file| {
         // The open file stays usable without its name, and nothing is left if this process dies.
@@ -125,7 +125,7 @@ pub(super) fn check_sync_time(directory: &Path) -> Verdict {
     );
     if median > SLOW_SYNC.0 {
         return Verdict::Warning(format!(
-            "{text}: with the profile safe, each commit waits for that"
+            "{text}: with the profile `safe`, each commit waits for such a sync"
         ));
     }
     Verdict::Ok(text)

@@ -19,7 +19,7 @@ pub(super) fn unpack(packages: &Path, project: &Path) -> Result<String, String> 
     let (mut unpacked, mut missing) = (BTreeSet::new(), vec!["coracle".to_string()]);
     while let Some(name) = missing.pop() {
         if unpacked.insert(name.clone()) {
-            missing.extend(own_dependencies(&unpack_one(packages, &name, &vendor)?));
+            missing.extend(coracle_dependencies(&unpack_one(packages, &name, &vendor)?));
         }
     }
     let mut section = "\n[patch.crates-io]\n".to_string();
@@ -50,7 +50,7 @@ fn unpack_one(packages: &Path, name: &str, vendor: &Path) -> Result<String, Stri
 /// The crates of Coracle that a package needs outside of its tests. `cargo package` writes each
 /// dependency as a separate table. Every crate of Coracle is imported under a shorter name, so its
 /// table has a line `package = "coracle-..."` with the full name.
-fn own_dependencies(manifest: &str) -> Vec<String> {
+fn coracle_dependencies(manifest: &str) -> Vec<String> {
     let tables = manifest.split("\n[").filter(|table| table.starts_with("dependencies."));
     let names = tables.flat_map(str::lines).filter_map(|line| line.strip_prefix("package = "));
     let names = names.map(|name| name.trim_matches('"'));

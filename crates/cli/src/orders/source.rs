@@ -83,10 +83,13 @@ pub(crate) fn read(path: &Path) -> Result<Orders, OrdersError> {
     let path_text = path.display().to_string();
     let file_error = |cause| OrdersError::File { path: path_text.clone(), cause };
     let mut file = BufReader::new(std::fs::File::open(path).map_err(file_error)?);
-    let packed = file.fill_buf().map_err(file_error)?.starts_with(b"\xfd7zXZ\0");
+    let is_compressed = file.fill_buf().map_err(file_error)?.starts_with(b"\xfd7zXZ\0");
     // `true`: the file may consist of several xz streams.
-    let text: Box<dyn Read> =
-        if packed { Box::new(lzma_rust2::XzReader::new(file, true)) } else { Box::new(file) };
+    let text: Box<dyn Read> = if is_compressed {
+        Box::new(lzma_rust2::XzReader::new(file, true))
+    } else {
+        Box::new(file)
+    };
     let mut orders = Orders::default();
     for (index, line) in BufReader::new(text).lines().enumerate() {
         let line = line.map_err(file_error)?;

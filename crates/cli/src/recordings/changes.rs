@@ -16,7 +16,7 @@ use serde_json::json;
 use super::listing::state_name;
 use super::{LockedArchive, ReadOnlyFiles, entries, store};
 use crate::Failure;
-use crate::output::{No, Report, printable, report_error};
+use crate::output::{NegativeResult, Report, printable, report_error};
 
 /// Opens the catalog for a change. Enlarges a catalog file that is shorter than `capacity` bytes.
 /// `checksum` is the algorithm for changed entries.
@@ -62,7 +62,7 @@ pub(super) fn mark(
     if !entry.is_sound() {
         return Err(format!("recording {id}: its entry in the catalog is corrupt").into());
     }
-    if is_valid && !is_in_order(&archive.directory, id)? {
+    if is_valid && !would_ids_ascend(&archive.directory, id)? {
         let text = format!(
             "recording {id} cannot be marked valid: the ids of the valid recordings in the catalog \
              would not ascend"
@@ -86,7 +86,7 @@ pub(super) fn mark(
 
 /// Whether the ids of the valid recordings would still ascend in the catalog if recording `id` were
 /// marked valid. An archive cannot start unless they ascend.
-fn is_in_order(directory: &Path, id: i64) -> Result<bool, Failure> {
+fn would_ids_ascend(directory: &Path, id: i64) -> Result<bool, Failure> {
     let mut last = -1;
     for entry in entries(directory, None)? {
         let entry = entry?;
@@ -104,7 +104,7 @@ fn is_in_order(directory: &Path, id: i64) -> Result<bool, Failure> {
 /// `all_segments`, only the frames of the last segment of each recording get checksums.
 ///
 /// # Errors
-/// [`No`], which means exit code 1, if a recording could not be changed completely.
+/// [`NegativeResult`], which means exit code 1, if a recording could not be changed completely.
 pub(super) fn add_checksums(
     archive: &LockedArchive,
     checksum: Checksum,
@@ -159,7 +159,7 @@ pub(super) fn add_checksums(
         catalog.update(id, |_| {})?;
     }
     catalog.settle()?;
-    if has_errors { Err(No.into()) } else { Ok(()) }
+    if has_errors { Err(NegativeResult.into()) } else { Ok(()) }
 }
 
 /// The recordings that [`compact`] deletes, with their segments.
@@ -183,8 +183,8 @@ fn unused(directory: &Path) -> Result<Vec<(CatalogEntry, Vec<Segment>)>, Failure
     // An invalid or deleted entry may have the same id as a valid recording, whose files must stay.
     segments.retain(|id, _| !used.contains(id));
     let with_segments = |entry: CatalogEntry| {
-        let own = segments.remove(&entry.recording.id).unwrap_or_default();
-        (entry, own)
+        let segment_files = segments.remove(&entry.recording.id).unwrap_or_default();
+        (entry, segment_files)
     };
     Ok(unused.into_iter().map(with_segments).collect())
 }
@@ -192,7 +192,7 @@ fn unused(directory: &Path) -> Result<Vec<(CatalogEntry, Vec<Segment>)>, Failure
 /// Lists what [`compact`] would delete.
 ///
 /// # Errors
-/// [`No`] if there is anything to delete.
+/// [`NegativeResult`] if there is anything to delete.
 pub(super) fn list_unused(directory: &Path, report: &mut Report<'_>) -> Result<(), Failure> {
     let unused = unused(directory)?;
     list_entries(&unused, false, report)?;
@@ -200,7 +200,7 @@ pub(super) fn list_unused(directory: &Path, report: &mut Report<'_>) -> Result<(
         return report.end_list("nothing to delete");
     }
     report.end_list("nothing was deleted: repeat the command with --yes")?;
-    Err(No.into())
+    Err(NegativeResult.into())
 }
 
 fn list_entries(
@@ -230,15 +230,17 @@ pub(super) fn compact(archive: &LockedArchive, report: &mut Report<'_>) -> Resul
     }
     let reclaimed = catalog.compact()?;
     list_entries(&unused, true, report)?;
-    report
-        .end_list(&format!("{} recordings deleted, {reclaimed} bytes of the catalog", unused.len()))
+    report.end_list(&format!(
+        "{} recordings deleted, {reclaimed} bytes of the catalog freed",
+        unused.len()
+    ))
 }
 
 /// Lists the segment files that lie before the start or after the end of their recording. Deletes
 /// them if the caller has locked the archive and passes it as `archive`.
 ///
 /// # Errors
-/// [`No`] if there are such segments and they were not deleted.
+/// [`NegativeResult`] if there are such segments and they were not deleted.
 pub(super) fn orphans(
     directory: &Path,
     recording: Option<i64>,
@@ -258,11 +260,11 @@ pub(super) fn orphans(
             continue;
         }
         let id = entry.recording.id;
-        let own = segments.get(&id).map_or(&[][..], Vec::as_slice);
-        let lacking = tools::missing_segments(&entry.recording, own);
-        missing.extend(lacking.into_iter().map(|base| (base, id)));
+        let segment_files = segments.get(&id).map_or(&[][..], Vec::as_slice);
+        let missing_bases = tools::missing_segments(&entry.recording, segment_files);
+        missing.extend(missing_bases.into_iter().map(|base| (base, id)));
         if recording.is_none_or(|selected| selected == id) {
-            let found = tools::orphans(&entry.recording, own);
+            let found = tools::orphans(&entry.recording, segment_files);
             orphans.extend(found.into_iter().map(|segment| (id, segment)));
         }
     }
@@ -298,7 +300,7 @@ pub(super) fn orphans(
         None if orphans.is_empty() => report.end_list("nothing to delete"),
         None => {
             report.end_list("nothing was deleted: repeat the command with --yes")?;
-            Err(No.into())
+            Err(NegativeResult.into())
         }
     }
 }

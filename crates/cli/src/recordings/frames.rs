@@ -16,15 +16,15 @@ use serde_json::{Value, json};
 use super::listing::state_name;
 use super::{ReadOnlyFiles, entries, store};
 use crate::Failure;
-use crate::output::{No, Report, printable, report_error};
+use crate::output::{NegativeResult, Report, printable, report_error};
 
 /// Maximum number of times that a recording is checked again because it has changed.
-const REPETITIONS_MAX: usize = 10;
+const RETRIES_MAX: usize = 10;
 
 /// Checks one recording or all of them.
 ///
 /// # Errors
-/// [`No`] if a recording is corrupt.
+/// [`NegativeResult`] if a recording is corrupt.
 pub(super) fn verify(
     directory: &Path,
     recording: Option<i64>,
@@ -45,7 +45,7 @@ pub(super) fn verify(
             }
             continue;
         }
-        let (entry, result) = check_current(directory, entry, |entry| {
+        let (entry, result) = check_with_retries(directory, entry, |entry| {
             check_entry(entry, checksum)?;
             tools::verify(&store, &entry.recording, options)
         })?;
@@ -78,7 +78,7 @@ pub(super) fn verify(
         report.item(json, text)?;
     }
     report.end_list(&format!("{corrupt_count} of {count} recordings have errors"))?;
-    if corrupt_count == 0 { Ok(()) } else { Err(No.into()) }
+    if corrupt_count == 0 { Ok(()) } else { Err(NegativeResult.into()) }
 }
 
 /// Whether the recording was not purged. The catalog keeps the entries of purged recordings.
@@ -89,13 +89,13 @@ fn exists(entry: &CatalogEntry) -> bool {
 /// Calls `check` for a recording. After an error, reads the catalog entry again, and repeats the
 /// check if the entry has changed: a running archive may have deleted segments meanwhile. Returns
 /// the entry that was checked last.
-pub(super) fn check_current(
+pub(super) fn check_with_retries(
     directory: &Path,
     mut entry: CatalogEntry,
     mut check: impl FnMut(&CatalogEntry) -> Result<Range<i64>, ReadError>,
 ) -> Result<(CatalogEntry, Result<Range<i64>, ReadError>), Failure> {
     let mut result = check(&entry);
-    for _ in 0..REPETITIONS_MAX {
+    for _ in 0..RETRIES_MAX {
         if result.is_ok() {
             break;
         }
@@ -124,7 +124,7 @@ fn check_entry(entry: &CatalogEntry, checksum: Option<Checksum>) -> Result<(), R
 /// Prints up to `limit` frames of one recording, or of each one that is in the state `Valid`.
 ///
 /// # Errors
-/// [`No`] if a recording is corrupt. Its frames before the corrupt one are printed.
+/// [`NegativeResult`] if a recording is corrupt. Its frames before the corrupt one are printed.
 pub(super) fn dump(
     directory: &Path,
     recording: Option<i64>,
@@ -148,7 +148,7 @@ pub(super) fn dump(
         }
     }
     report.end_list("")?;
-    if is_complete { Ok(()) } else { Err(No.into()) }
+    if is_complete { Ok(()) } else { Err(NegativeResult.into()) }
 }
 
 /// Prints up to `limit` frames of a recording. Returns `Some` with the read error if one occurs.

@@ -12,7 +12,7 @@ use coracle::wire::position::{SessionId, StreamId, TermId};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::output::No;
+use crate::output::NegativeResult;
 
 #[derive(clap::Parser)]
 struct CommandLine {
@@ -69,12 +69,12 @@ impl Fixture {
     }
 
     /// Runs a command with `--json`. Returns the object and the exit code: 1 if the command fails
-    /// with [`No`], for example because a recording is corrupt.
+    /// with [`NegativeResult`], for example because a recording is corrupt.
     fn json(&self, words: &str) -> (Value, u8) {
         let (output, result) = self.run(&format!("--json {words}"));
         let code = match result {
             Ok(()) => 0,
-            Err(failure) if failure.is::<No>() => 1,
+            Err(failure) if failure.is::<NegativeResult>() => 1,
             Err(failure) => panic!("{words}: {failure}"),
         };
         (serde_json::from_str(&output).unwrap(), code)
@@ -165,7 +165,7 @@ fn frames_are_dumped() {
 }
 
 #[test]
-fn a_corrupt_recording_is_found_and_taken_out_of_service() {
+fn a_corrupt_recording_is_found_and_can_be_marked_invalid() {
     let fixture = Fixture::new("verify");
     assert_eq!(fixture.json("verify DIR").1, 0);
     let path = fixture.0.join("1-0.rec");
@@ -195,7 +195,7 @@ fn a_corrupt_recording_is_found_and_taken_out_of_service() {
 }
 
 #[test]
-fn frames_and_entries_have_a_checksum_after_it_was_added() {
+fn the_checksum_command_adds_checksums_to_frames_and_catalog_entries() {
     let fixture = Fixture::new("checksum");
     assert_eq!(fixture.json("verify DIR --checksum CRC-32").1, 1);
     let (result, code) = fixture.json("checksum DIR org.agrona.checksum.Crc32 0");
@@ -233,7 +233,7 @@ fn a_recording_that_changes_during_a_check_is_checked_again() {
     let fixture = Fixture::new("change");
     let entry = entries(&fixture.0, Some(1)).unwrap().next().unwrap().unwrap();
     let mut checked = Vec::new();
-    let checks = frames::check_current(&fixture.0, entry, |entry| {
+    let checks = frames::check_with_retries(&fixture.0, entry, |entry| {
         checked.push(entry.state);
         fixture.json("mark-invalid DIR 1");
         Err(ReadError { corrupt_at: None, cause: "a segment is missing".to_string() })
@@ -244,7 +244,7 @@ fn a_recording_that_changes_during_a_check_is_checked_again() {
 }
 
 #[test]
-fn a_corrupt_catalog_entry_is_neither_deleted_nor_put_into_service() {
+fn a_corrupt_catalog_entry_is_neither_deleted_nor_marked_valid() {
     let fixture = Fixture::new("entry");
     let path = fixture.0.join(FILE_NAME);
     // Changes a byte of the first entry, which begins after the header of the file.

@@ -14,46 +14,47 @@ use super::event_line;
 use super::pass::{Build, Pass};
 use super::source::Source;
 use crate::Failure;
-use crate::output::{self, No, printable};
+use crate::output::{self, NegativeResult, printable};
 
 /// Number of checkpoints in each pass after the first.
 const CHECKPOINTS: u64 = 64;
 /// At most this many differing records of each state are printed.
 const RECORDS_SHOWN: usize = 8;
 
-/// Result of a pass. `count` and `equal` count events from the start of the replay.
+/// Result of a pass. `count` and `equal_count` count events from the start of the replay.
 enum Outcome {
     Equal {
         count: u64,
         position: i64,
     },
     /// The builds differ after `count` events, or both fail there. Their states were equal after
-    /// `equal` events.
+    /// `equal_count` events.
     Stopped {
-        equal: u64,
+        equal_count: u64,
         count: u64,
         text: String,
     },
 }
 
 /// # Errors
-/// [`No`] if the builds differ or fail.
+/// [`NegativeResult`] if the builds differ or fail.
 pub(super) fn run(source: &Source, builds: &[Build; 2], with_states: bool) -> Result<(), Failure> {
     let doubling = (0..u64::BITS).map(|exponent| 1 << exponent);
     let checkpoints = [0].into_iter().chain(doubling);
-    let (mut equal, mut count, mut text) = match compare(source, builds, checkpoints, with_states)?
-    {
-        Outcome::Stopped { equal, count, text } => (equal, count, text),
-        Outcome::Equal { count, position } => {
-            let compared = if with_states { "outputs and states" } else { "outputs" };
-            let text = format!("no difference in {count} events up to position {position}");
-            return output::print(format_args!("{text}: the {compared} are equal\n"));
-        }
-    };
-    while with_states && count - equal > 1 {
-        match compare(source, builds, checkpoints_between(equal, count), true)? {
-            Outcome::Stopped { equal: new_equal, count: new_count, text: new_text } => {
-                (equal, count, text) = (new_equal.max(equal).min(new_count), new_count, new_text);
+    let (mut equal_count, mut count, mut text) =
+        match compare(source, builds, checkpoints, with_states)? {
+            Outcome::Stopped { equal_count, count, text } => (equal_count, count, text),
+            Outcome::Equal { count, position } => {
+                let compared = if with_states { "outputs and states" } else { "outputs" };
+                let text = format!("no difference in {count} events up to position {position}");
+                return output::print(format_args!("{text}: the {compared} are equal\n"));
+            }
+        };
+    while with_states && count - equal_count > 1 {
+        match compare(source, builds, checkpoints_between(equal_count, count), true)? {
+            Outcome::Stopped { equal_count: new_equal_count, count: new_count, text: new_text } => {
+                (equal_count, count, text) =
+                    (new_equal_count.max(equal_count).min(new_count), new_count, new_text);
             }
             Outcome::Equal { .. } => {
                 text += "A second pass did not differ here, so a build is not deterministic.\n";
@@ -62,13 +63,13 @@ pub(super) fn run(source: &Source, builds: &[Build; 2], with_states: bool) -> Re
         }
     }
     output::print(format_args!("{text}"))?;
-    Err(No.into())
+    Err(NegativeResult.into())
 }
 
-/// Ascending checkpoints after `equal`, of which the last two are `last - 1` and `last`.
-fn checkpoints_between(equal: u64, last: u64) -> impl Iterator<Item = u64> {
-    let step = (last - equal).div_ceil(CHECKPOINTS);
-    let spread = (1..).map(move |index| equal + index * step);
+/// Ascending checkpoints after `equal_count`, of which the last two are `last - 1` and `last`.
+fn checkpoints_between(equal_count: u64, last: u64) -> impl Iterator<Item = u64> {
+    let step = (last - equal_count).div_ceil(CHECKPOINTS);
+    let spread = (1..).map(move |index| equal_count + index * step);
     spread.take_while(move |count| *count < last - 1).chain([last - 1, last])
 }
 
@@ -79,7 +80,7 @@ fn compare(
     checkpoints: impl Iterator<Item = u64>,
     with_states: bool,
 ) -> Result<Outcome, Failure> {
-    let (mut pass, mut equal) = (Pass::begin(source, builds)?, 0);
+    let (mut pass, mut equal_count) = (Pass::begin(source, builds)?, 0);
     for checkpoint in checkpoints {
         let mut before = pass.count();
         while let Some(batches) = pass.next_batch(checkpoint)? {
@@ -93,16 +94,16 @@ fn compare(
                     None => format!("both builds fail at event {count}:\n"),
                 };
                 let text = headline + &outputs_text(&mut pass, builds, index)?;
-                return Ok(Outcome::Stopped { equal, count, text });
+                return Ok(Outcome::Stopped { equal_count, count, text });
             }
             before = pass.count();
         }
         if with_states && !pass.has_equal_states()? {
             let text = states_text(&mut pass, builds)?;
-            return Ok(Outcome::Stopped { equal, count: pass.count(), text });
+            return Ok(Outcome::Stopped { equal_count, count: pass.count(), text });
         }
-        equal = pass.count();
-        if equal < checkpoint {
+        equal_count = pass.count();
+        if equal_count < checkpoint {
             break;
         }
     }
@@ -138,12 +139,12 @@ fn states_text(pass: &mut Pass<'_>, builds: &[Build; 2]) -> Result<String, Failu
     };
     let states = [pass.state(0)?, pass.state(1)?];
     for (index, build) in builds.iter().enumerate() {
-        let own = records_not_in(&states[index], &states[1 - index]);
+        let unmatched_records = records_not_in(&states[index], &states[1 - index]);
         writeln!(text, "  {build}")?;
-        for record in own.iter().take(RECORDS_SHOWN) {
+        for record in unmatched_records.iter().take(RECORDS_SHOWN) {
             writeln!(text, "    has {}", printable(record))?;
         }
-        match own.len() {
+        match unmatched_records.len() {
             0 => text += "    has no record that the other build lacks\n",
             count if count > RECORDS_SHOWN => {
                 writeln!(text, "    and {} more", count - RECORDS_SHOWN)?
@@ -157,12 +158,12 @@ fn states_text(pass: &mut Pass<'_>, builds: &[Build; 2]) -> Result<String, Failu
 fn records_not_in<'a>(state: &'a StateText, other: &StateText) -> Vec<&'a str> {
     let mut unmatched = BTreeMap::new();
     other.records.iter().for_each(|(hash, _)| *unmatched.entry(*hash).or_insert(0_i64) += 1);
-    let is_own = |(hash, _): &&(u64, String)| {
+    let is_unmatched = |(hash, _): &&(u64, String)| {
         let count = unmatched.entry(*hash).or_insert(0);
         *count -= 1;
         *count < 0
     };
-    state.records.iter().filter(is_own).map(|(_, text)| text.as_str()).collect()
+    state.records.iter().filter(is_unmatched).map(|(_, text)| text.as_str()).collect()
 }
 
 #[cfg(test)]

@@ -67,10 +67,10 @@ impl<'a> Pass<'a> {
         let mut pass = Self { builds, workers, log: source.log()?, count: 0, position };
         if let Some(mut snapshot) = source.snapshot()? {
             while let Some((_, message)) = snapshot.next()? {
-                pass.ask_all(|worker| worker.on_snapshot(message))?;
+                pass.call_all(|worker| worker.on_snapshot(message))?;
             }
         }
-        pass.ask_all(Worker::start)?;
+        pass.call_all(Worker::start)?;
         Ok(pass)
     }
 
@@ -100,37 +100,37 @@ impl<'a> Pass<'a> {
         if self.count == before {
             return Ok(None);
         }
-        self.ask_all(Worker::end_batch)?;
-        self.ask_all(Worker::receive_batch).map(Some)
+        self.call_all(Worker::end_batch)?;
+        self.call_all(Worker::receive_batch).map(Some)
     }
 
     pub(super) fn has_equal_states(&mut self) -> Result<bool, Failure> {
-        let hashes = self.ask_all(Worker::state_hash)?;
+        let hashes = self.call_all(Worker::state_hash)?;
         Ok(hashes.iter().all(|hash| *hash == hashes[0]))
     }
 
     /// The events of the last batch, as the build with this index describes them.
     pub(super) fn explain(&mut self, index: usize) -> Result<Vec<EventText>, Failure> {
-        self.ask(index, Worker::explain_batch)
+        self.call(index, Worker::explain_batch)
     }
 
     pub(super) fn state(&mut self, index: usize) -> Result<StateText, Failure> {
-        self.ask(index, Worker::state)
+        self.call(index, Worker::state)
     }
 
-    fn ask<T>(
+    fn call<T>(
         &mut self,
         index: usize,
-        ask: impl FnOnce(&mut Worker) -> Result<T, WorkerError>,
+        call: impl FnOnce(&mut Worker) -> Result<T, WorkerError>,
     ) -> Result<T, Failure> {
         let build = &self.builds[index];
-        ask(&mut self.workers[index]).map_err(|error| format!("{build}: {error}").into())
+        call(&mut self.workers[index]).map_err(|error| format!("{build}: {error}").into())
     }
 
-    fn ask_all<T>(
+    fn call_all<T>(
         &mut self,
-        ask: impl Fn(&mut Worker) -> Result<T, WorkerError>,
+        call: impl Fn(&mut Worker) -> Result<T, WorkerError>,
     ) -> Result<Vec<T>, Failure> {
-        (0..self.workers.len()).map(|index| self.ask(index, &ask)).collect()
+        (0..self.workers.len()).map(|index| self.call(index, &call)).collect()
     }
 }

@@ -47,12 +47,12 @@ impl Origin {
             "the start of the log is purged, and there is no snapshot of the service from which \
              the rest of the log continues",
         )?;
-        let wanted = match self {
+        let requested = match self {
             Self::Oldest => oldest.min(to),
             Self::AtOrBefore(position) => position.min(to),
         };
-        starts.iter().copied().rfind(|start| *start <= wanted).ok_or_else(|| {
-            format!("position {wanted} is purged: a replay can begin at {oldest} or later")
+        starts.iter().copied().rfind(|start| *start <= requested).ok_or_else(|| {
+            format!("position {requested} is purged: a replay can begin at {oldest} or later")
         })
     }
 }
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replay_begins_at_the_last_start_before_the_wanted_position() {
+    fn a_replay_begins_at_the_last_possible_position_up_to_the_requested_one() {
         let choose = |from, starts: &[i64], to| Origin::parse(from)?.choose(starts, to);
         assert_eq!(choose("oldest", &[0, 640, 960], 2_000), Ok(0));
         assert_eq!(choose("oldest", &[640, 960], 2_000), Ok(640));

@@ -19,7 +19,7 @@ pub(super) struct Reading {
     place: String,
     /// The latest status. If the place cannot be reached, the status contains only the problem, and
     /// the last known cluster id and member id.
-    present: Status,
+    current: Status,
     previous: Status,
     is_reachable: bool,
 }
@@ -27,7 +27,7 @@ pub(super) struct Reading {
 impl Reading {
     pub(super) fn new(place: &str) -> Self {
         let place = place.trim_start_matches("http://").to_string();
-        Self { place, present: Status::default(), previous: Status::default(), is_reachable: false }
+        Self { place, current: Status::default(), previous: Status::default(), is_reachable: false }
     }
 
     pub(super) fn update(&mut self, result: Result<Status, String>) {
@@ -35,20 +35,20 @@ impl Reading {
         let status = result.unwrap_or_else(|problem| {
             let mut status = Status::default();
             status.problem = Some(problem);
-            status.member = self.present.member.clone();
+            status.member = self.current.member.clone();
             status.member.iter_mut().for_each(|member| member.consensus = None);
             status
         });
-        self.previous = std::mem::replace(&mut self.present, status);
+        self.previous = std::mem::replace(&mut self.current, status);
     }
 
     /// The increase of a count per second; `None` after a restart, which resets counts.
     fn rate(&self, count: impl Fn(&Status) -> Option<i64>) -> Option<f64> {
-        let (present, previous) = (&self.present, &self.previous);
-        let is_same_run = present.driver.is_running
-            && present.driver.start_time_ms == previous.driver.start_time_ms;
-        let increase = count(present)?.checked_sub(count(previous)?)?;
-        let elapsed_ms = present.time_ms.checked_sub(previous.time_ms)?;
+        let (current, previous) = (&self.current, &self.previous);
+        let is_same_run = current.driver.is_running
+            && current.driver.start_time_ms == previous.driver.start_time_ms;
+        let increase = count(current)?.checked_sub(count(previous)?)?;
+        let elapsed_ms = current.time_ms.checked_sub(previous.time_ms)?;
         (is_same_run && increase >= 0 && elapsed_ms > 0)
             .then(|| increase as f64 * 1000.0 / elapsed_ms as f64)
     }
@@ -62,10 +62,10 @@ impl Reading {
 }
 
 pub(super) fn render(readings: &[Reading], now_ms: i64) -> String {
-    let ready_count = readings.iter().filter(|reading| reading.present.is_ready).count();
+    let ready_count = readings.iter().filter(|reading| reading.current.is_ready).count();
     let title = format!("{}  {ready_count} of {} ready\n", utc(now_ms), readings.len());
     let problems = readings.iter().filter_map(|reading| {
-        let problem = reading.present.problem.as_ref()?;
+        let problem = reading.current.problem.as_ref()?;
         Some(printable(&format!("{}: {problem}", reading.place)) + "\n")
     });
     let parts = [title, members_table(readings), places_table(readings), problems.collect()];
@@ -79,11 +79,11 @@ fn cell<T>(value: Option<T>, format: impl FnOnce(T) -> String) -> String {
 /// A row for each member that runs at one of the places. If such a member is a leader, also a row
 /// for each follower that it reports and that has no row yet.
 fn members_table(readings: &[Reading]) -> String {
-    let members = || readings.iter().filter_map(|it| Some((it, it.present.member.as_ref()?)));
+    let members = || readings.iter().filter_map(|it| Some((it, it.current.member.as_ref()?)));
     // By cluster id and member id.
     let mut followers = BTreeMap::new();
     for (reading, member) in members() {
-        for follower in reading.present.consensus().iter().flat_map(|it| &it.followers) {
+        for follower in reading.current.consensus().iter().flat_map(|it| &it.followers) {
             followers.insert((member.cluster_id, Some(follower.member_id)), follower);
         }
     }
@@ -117,7 +117,7 @@ fn member_row(
     reading: Option<&Reading>,
     follower: Option<&Follower>,
 ) -> [String; 9] {
-    let consensus = reading.and_then(|reading| reading.present.consensus());
+    let consensus = reading.and_then(|reading| reading.current.consensus());
     let role = match (consensus, reading) {
         (Some(consensus), _) => role_or_phase(consensus),
         (None, Some(reading)) if reading.is_reachable => "stopped",
@@ -160,7 +160,7 @@ fn places_table(readings: &[Reading]) -> String {
         ("ERRORS", Right),
     ];
     let rows = readings.iter().map(|reading| {
-        let status = &reading.present;
+        let status = &reading.current;
         [
             reading.place.clone(),
             cell(reading.rate(|it| Some(it.driver.sent_bytes)), bytes),

@@ -22,7 +22,7 @@ const CONNECT_INTERVAL: Nanos = Nanos::from_millis(100);
 const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 /// After a refusal the client waits this long before it requests a session again. After a failed
 /// query, the client prefers other members for the same time.
-const FAILURE_PAUSE: Nanos = Nanos::from_secs(1);
+const FAILURE_BACKOFF: Nanos = Nanos::from_secs(1);
 /// The client replaces its publication if no session opens within this time. The member may have
 /// lost the image of the old publication, and would never rejoin it.
 const PUBLICATION_TIMEOUT: Nanos = Nanos::from_secs(3);
@@ -84,7 +84,7 @@ impl Member {
     }
 
     pub(super) fn has_failed_recently(&self, now: Nanos) -> bool {
-        self.last_failure.as_ref().is_some_and(|(at, _)| now < *at + FAILURE_PAUSE)
+        self.last_failure.as_ref().is_some_and(|(at, _)| now < *at + FAILURE_BACKOFF)
     }
 
     /// Requests a session unless one is open.
@@ -137,7 +137,7 @@ impl Member {
                 return;
             }
             SessionStatus::Open => self.state = State::Open,
-            _ => self.state = State::connecting(now + FAILURE_PAUSE),
+            _ => self.state = State::connecting(now + FAILURE_BACKOFF),
         }
         self.last_status = Some(event.status);
     }
@@ -152,7 +152,7 @@ impl Member {
 
     /// Called when an answer is late. The member may have lost the session in a restart, so it gets
     /// no more queries until it has confirmed the session.
-    pub(super) fn on_silence(&mut self, now: Nanos) {
+    pub(super) fn on_answer_timeout(&mut self, now: Nanos) {
         if self.is_open() {
             self.state = State::connecting(now);
             let earlier = self.last_failure.take().map(|(_, reason)| reason);

@@ -7,22 +7,22 @@ use super::{Session, State};
 
 impl Session {
     /// Pauses or resumes the session, and acknowledges the notice if the leader waits for that.
-    pub(super) fn on_notice(&mut self, notice: &TransferNotice) {
-        let state = std::mem::replace(&mut self.state, State::Lost);
+    pub(super) fn on_transfer_notice(&mut self, notice: &TransferNotice) {
+        let state = std::mem::replace(&mut self.state, State::Disconnected);
         self.state = match (notice.kind, state) {
             (NoticeKind::Pause, State::Connected(publication)) => State::Paused(publication),
             (NoticeKind::Resume, State::Paused(publication)) => State::Connected(publication),
             (_, unchanged) => unchanged,
         };
-        let is_awaited = matches!(notice.kind, NoticeKind::Announce | NoticeKind::Pause);
+        let needs_ack = matches!(notice.kind, NoticeKind::Announce | NoticeKind::Pause);
         self.is_pause_requested = notice.kind == NoticeKind::Pause;
-        self.unsent_ack = is_awaited.then_some(notice.notice_id);
-        self.acknowledge();
+        self.unsent_ack = needs_ack.then_some(notice.notice_id);
+        self.acknowledge_notice();
     }
 
     /// Sends the acknowledgement of the last notice, unless it was sent already. Returns the number
     /// of messages sent.
-    pub(super) fn acknowledge(&mut self) -> usize {
+    pub(super) fn acknowledge_notice(&mut self) -> usize {
         let (Some(notice_id), State::Connected(publication) | State::Paused(publication)) =
             (self.unsent_ack, &mut self.state)
         else {

@@ -15,7 +15,7 @@ impl Cluster<'_> {
         message: &[u8],
     ) -> usize {
         let dropped = sessions.into_iter().filter(|&it| self.send(it, message).is_err()).count();
-        self.count(LibraryCounter::DroppedBroadcasts, dropped);
+        self.add_to_counter(LibraryCounter::DroppedBroadcasts, dropped);
         dropped
     }
 
@@ -23,8 +23,8 @@ impl Cluster<'_> {
     pub fn send_to_all(&mut self, message: &[u8]) -> usize {
         let indexes = 0..self.sessions().len();
         let dropped =
-            indexes.filter(|&at| self.send(self.sessions()[at], message).is_err()).count();
-        self.count(LibraryCounter::DroppedBroadcasts, dropped);
+            indexes.filter(|&index| self.send(self.sessions()[index], message).is_err()).count();
+        self.add_to_counter(LibraryCounter::DroppedBroadcasts, dropped);
         dropped
     }
 }
@@ -37,11 +37,11 @@ mod tests {
     #[test]
     fn slow_and_closed_sessions_are_counted_and_the_others_get_the_message() {
         let mut handle = TestHandle::with_sessions(&[1, 2, 3]);
-        assert_eq!(handle.at(0).send_to_all(b"price"), 0);
+        assert_eq!(handle.cluster_at(0).send_to_all(b"price"), 0);
         assert_eq!(handle.gauges.iter().len(), 0);
         handle.clients.slow.push(ClusterSessionId(2));
-        assert_eq!(handle.at(0).send_to_all(b"price"), 1);
-        assert_eq!(handle.at(0).send_to([9, 2, 3].map(ClusterSessionId), b"price"), 2);
+        assert_eq!(handle.cluster_at(0).send_to_all(b"price"), 1);
+        assert_eq!(handle.cluster_at(0).send_to([9, 2, 3].map(ClusterSessionId), b"price"), 2);
         let sessions: Vec<_> = handle.clients.sent.iter().map(|(session, _)| session.0).collect();
         assert_eq!(sessions, [1, 2, 3, 1, 3, 3]);
         let counters: Vec<_> = handle.gauges.iter().collect();

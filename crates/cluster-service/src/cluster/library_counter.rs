@@ -10,7 +10,7 @@ pub(crate) enum LibraryCounter {
 }
 
 impl Cluster<'_> {
-    pub(crate) fn count(&mut self, counter: LibraryCounter, occurrences: usize) {
+    pub(crate) fn add_to_counter(&mut self, counter: LibraryCounter, occurrences: usize) {
         if occurrences == 0 {
             return;
         }

@@ -52,7 +52,7 @@ impl Cluster<'_> {
             true
         });
         if let Some(error) = requests.take_refused() {
-            self.requests.refuse(error);
+            self.requests.record_refusal(error);
         }
         if let Some(cause) = failure {
             self.fail(cause.clone());

@@ -24,7 +24,7 @@ impl Deduplication {
         if is_first_version || OpenEpoch::decode(message).is_some() {
             return self.admit(message);
         }
-        cluster.count(LibraryCounter::UnnumberedMessages, 1);
+        cluster.add_to_counter(LibraryCounter::UnnumberedMessages, 1);
         Admission::Reply(NOT_NUMBERED)
     }
 }
@@ -40,15 +40,21 @@ mod tests {
         let (mut handle, refusal) = (TestHandle::default(), Admission::Reply(NOT_NUMBERED));
         let header = RequestHeader { client: 7, number: 1, acknowledged: 0 };
         let mut state = Deduplication::default();
-        assert_eq!(state.admit_numbered(&mut handle.at(0), b"hello"), refusal);
+        assert_eq!(state.admit_numbered(&mut handle.cluster_at(0), b"hello"), refusal);
         assert_eq!(state.records().count(), 0);
         let (open, marked) = (OpenEpoch { client: 7, current: 0 }, Marked { epoch: 1, header });
         for message in [&open.encode()[..], &marked.encode(), &header.encode()] {
             let expected = format!("{:?}", state.clone().admit(message));
-            assert_eq!(format!("{:?}", state.admit_numbered(&mut handle.at(0), message)), expected);
+            assert_eq!(
+                format!("{:?}", state.admit_numbered(&mut handle.cluster_at(0), message)),
+                expected
+            );
         }
         let mut marked_only = Deduplication::marked_only(DeduplicationLimits::default());
-        assert_eq!(marked_only.admit_numbered(&mut handle.at(0), &header.encode()), refusal);
+        assert_eq!(
+            marked_only.admit_numbered(&mut handle.cluster_at(0), &header.encode()),
+            refusal
+        );
         let counters: Vec<_> = handle.gauges.iter().collect();
         assert_eq!(counters, [(943, "Service unnumbered message count", 2)]);
     }

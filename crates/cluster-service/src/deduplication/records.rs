@@ -144,12 +144,12 @@ impl Deduplication {
         let (&kind, rest) = record.split_first()?;
         match kind {
             EPOCHS => {
-                let [last_epoch] = words(rest)?;
+                let [last_epoch] = decode_words(rest)?;
                 self.last_epoch = Some(last_epoch).filter(|&epoch| epoch >= 1)?;
                 return Some(());
             }
             PLAIN_CLIENT => {
-                let [client, next, last_admission] = words(rest)?;
+                let [client, next, last_admission] = decode_words(rest)?;
                 // Without epochs, the first message has the number 1, which is the default of
                 // `first`.
                 let window = Window {
@@ -160,7 +160,8 @@ impl Deduplication {
                 return self.restore_window(client, window);
             }
             MARKED_CLIENT => {
-                let [client, next, last_admission, epoch, first, earlier @ ..] = words::<8>(rest)?;
+                let [client, next, last_admission, epoch, first, earlier @ ..] =
+                    decode_words::<8>(rest)?;
                 let last_admission = last_admission.cast_unsigned();
                 let earlier = decode_earlier(earlier, epoch, first)?;
                 let was_opened = (1..=self.last_epoch).contains(&epoch);
@@ -202,7 +203,7 @@ impl Deduplication {
         if header.client != client || !is_executed || !is_next {
             return None;
         }
-        self.shared.add_answer(answer);
+        self.shared.add_answer_hash(answer);
         answers.push_back(answer.to_vec());
         Some(())
     }
@@ -253,7 +254,7 @@ fn answer_record(kind: u8, client: i64, answer: &[u8]) -> Vec<u8> {
 }
 
 /// Decodes exactly `COUNT` words; `None` if the length differs.
-fn words<const COUNT: usize>(bytes: &[u8]) -> Option<[i64; COUNT]> {
+fn decode_words<const COUNT: usize>(bytes: &[u8]) -> Option<[i64; COUNT]> {
     let (words, []) = bytes.as_chunks::<8>() else { return None };
     let words: &[[u8; 8]; COUNT] = words.try_into().ok()?;
     Some(words.map(i64::from_le_bytes))

@@ -10,13 +10,13 @@ fn request(client: i64, number: i64, acknowledged: i64) -> Vec<u8> {
 }
 
 /// A message with an epoch.
-fn marked(epoch: i64, client: i64, number: i64, acknowledged: i64) -> Vec<u8> {
+fn epoch_request(epoch: i64, client: i64, number: i64, acknowledged: i64) -> Vec<u8> {
     let header = RequestHeader { client, number, acknowledged };
     [&Marked { epoch, header }.encode()[..], b"do"].concat()
 }
 
 /// Requests an epoch for a client whose last epoch was `current`; 0 if it had none.
-fn open(deduplication: &mut Deduplication, client: i64, current: i64) -> EpochOpened {
+fn open_epoch(deduplication: &mut Deduplication, client: i64, current: i64) -> EpochOpened {
     match deduplication.admit(&OpenEpoch { client, current }.encode()) {
         Admission::Reply(reply) => EpochOpened::decode(reply).unwrap(),
         other => panic!("{other:?}"),
@@ -61,9 +61,9 @@ fn restored(deduplication: &Deduplication) -> Deduplication {
 #[test]
 fn a_repeated_message_is_answered_again_but_not_executed() {
     let mut deduplication = with_small_limits();
-    assert_eq!(open(&mut deduplication, 5, 0).epoch, 1);
-    let marked = |client, number, acknowledged| marked(1, client, number, acknowledged);
-    for request in [request as fn(i64, i64, i64) -> Vec<u8>, marked] {
+    assert_eq!(open_epoch(&mut deduplication, 5, 0).epoch, 1);
+    let in_epoch_1 = |client, number, acknowledged| epoch_request(1, client, number, acknowledged);
+    for request in [request as fn(i64, i64, i64) -> Vec<u8>, in_epoch_1] {
         assert!(execute(&mut deduplication, &request(5, 1, 0)));
         let repeated_answer = reply(&mut deduplication, &request(5, 1, 0));
         assert_eq!(repeated_answer, Some((1, AnswerStatus::Executed)));
@@ -74,16 +74,16 @@ fn a_repeated_message_is_answered_again_but_not_executed() {
 }
 
 #[test]
-fn a_number_out_of_order_is_refused_with_the_expected_one() {
+fn a_message_out_of_order_is_refused_and_the_reply_names_the_expected_number() {
     let mut deduplication = with_small_limits();
     let refused = reply(&mut deduplication, &request(5, 3, 0));
     assert_eq!(refused, Some((1, AnswerStatus::Expected)));
     assert!(execute(&mut deduplication, &request(5, 1, 0)));
     let refused = reply(&mut deduplication, &request(5, 3, 0));
     assert_eq!(refused, Some((2, AnswerStatus::Expected)));
-    let first = open(&mut deduplication, 5, 0).first;
-    assert_eq!(first, 2, "after the numbers of the first version");
-    let refused = reply(&mut deduplication, &marked(1, 5, 3, 1));
+    let first = open_epoch(&mut deduplication, 5, 0).first;
+    assert_eq!(first, 2, "the epoch continues after the message that had no epoch");
+    let refused = reply(&mut deduplication, &epoch_request(1, 5, 3, 1));
     assert_eq!(refused, Some((2, AnswerStatus::Expected)));
 }
 
@@ -98,7 +98,7 @@ fn a_full_window_executes_nothing_until_answers_are_acknowledged() {
 }
 
 #[test]
-fn beyond_the_limit_the_client_that_was_silent_for_longest_is_forgotten() {
+fn the_least_recent_client_is_forgotten_when_the_limit_is_exceeded() {
     let mut deduplication = with_small_limits();
     assert!(execute(&mut deduplication, &request(5, 1, 0)));
     assert!(execute(&mut deduplication, &request(6, 1, 0)));
@@ -108,56 +108,56 @@ fn beyond_the_limit_the_client_that_was_silent_for_longest_is_forgotten() {
     let refused = reply(&mut deduplication, &request(6, 2, 1));
     assert_eq!(refused, Some((1, AnswerStatus::Forgotten)));
     for client in 5..8 {
-        let epoch = open(&mut deduplication, client, 0).epoch;
+        let epoch = open_epoch(&mut deduplication, client, 0).epoch;
         // The numbers of client 5 continue with 3, after its two messages of the first version.
         // Message 3 of the other clients is refused: client 6 was forgotten and begins with 1, and
         // client 7 continues with 2.
-        assert!(execute(&mut deduplication, &marked(epoch, client, 3, 2)) || client > 5);
+        assert!(execute(&mut deduplication, &epoch_request(epoch, client, 3, 2)) || client > 5);
     }
     assert_eq!(deduplication.clients(), 4, "two of the first version, and two with epochs");
     // Among the clients with epochs, client 7 has taken the place of client 5.
-    let refused = reply(&mut deduplication, &marked(1, 5, 4, 3));
+    let refused = reply(&mut deduplication, &epoch_request(1, 5, 4, 3));
     assert_eq!(refused, Some((1, AnswerStatus::Forgotten)));
 }
 
 #[test]
-fn an_epoch_is_opened_only_for_a_request_with_the_last_epoch() {
+fn an_epoch_is_opened_only_if_the_request_names_the_clients_current_epoch() {
     let mut deduplication = with_small_limits();
     let first = EpochOpened { client: 5, current: 0, epoch: 1, first: 1, earlier: 0, executed: 0 };
-    assert_eq!(open(&mut deduplication, 5, 0), first);
+    assert_eq!(open_epoch(&mut deduplication, 5, 0), first);
     let refused = EpochOpened { first: 0, ..first };
-    assert_eq!(open(&mut deduplication, 5, 0), refused, "a repeated request");
-    assert!(execute(&mut deduplication, &marked(1, 5, 1, 0)));
+    assert_eq!(open_epoch(&mut deduplication, 5, 0), refused, "a repeated request");
+    assert!(execute(&mut deduplication, &epoch_request(1, 5, 1, 0)));
     let hash = deduplication.state_hash();
-    assert_eq!(open(&mut deduplication, 5, 0), refused, "a late request");
+    assert_eq!(open_epoch(&mut deduplication, 5, 0), refused, "a late request");
     assert_eq!(deduplication.state_hash(), hash);
     let second = EpochOpened { current: 1, epoch: 2, first: 2, earlier: 1, executed: 1, ..first };
-    assert_eq!(open(&mut deduplication, 5, 1), second);
+    assert_eq!(open_epoch(&mut deduplication, 5, 1), second);
 }
 
 #[test]
 fn a_process_that_is_superseded_learns_what_was_executed() {
     let mut deduplication = with_small_limits();
-    open(&mut deduplication, 5, 0);
-    assert!(execute(&mut deduplication, &marked(1, 5, 1, 0)));
-    assert!(execute(&mut deduplication, &marked(1, 5, 2, 1)));
-    open(&mut deduplication, 5, 1);
+    open_epoch(&mut deduplication, 5, 0);
+    assert!(execute(&mut deduplication, &epoch_request(1, 5, 1, 0)));
+    assert!(execute(&mut deduplication, &epoch_request(1, 5, 2, 1)));
+    open_epoch(&mut deduplication, 5, 1);
     // No message is sent in epoch 2, because the answer to the request for that epoch was lost. So
     // the process requests another one.
-    let third = open(&mut deduplication, 5, 2);
+    let third = open_epoch(&mut deduplication, 5, 2);
     assert_eq!((third.first, third.earlier, third.executed), (3, 1, 2));
-    assert!(execute(&mut deduplication, &marked(3, 5, 3, 2)));
-    let answered = reply(&mut deduplication, &marked(1, 5, 2, 1));
+    assert!(execute(&mut deduplication, &epoch_request(3, 5, 3, 2)));
+    let answered = reply(&mut deduplication, &epoch_request(1, 5, 2, 1));
     assert_eq!(answered, Some((2, AnswerStatus::Executed)));
-    assert_eq!(deduplication.admit(&marked(1, 5, 1, 0)), Admission::Ignore);
+    assert_eq!(deduplication.admit(&epoch_request(1, 5, 1, 0)), Admission::Ignore);
     let superseded = Some((3, AnswerStatus::SUPERSEDED));
-    assert_eq!(reply(&mut deduplication, &marked(1, 5, 3, 1)), superseded);
-    assert_eq!(reply(&mut deduplication, &marked(2, 5, 3, 2)), superseded);
-    open(&mut deduplication, 5, 3);
+    assert_eq!(reply(&mut deduplication, &epoch_request(1, 5, 3, 1)), superseded);
+    assert_eq!(reply(&mut deduplication, &epoch_request(2, 5, 3, 2)), superseded);
+    open_epoch(&mut deduplication, 5, 3);
     // The current epoch is 4 now. Of the older epochs, the service remembers only the last one in
     // which a message was executed: epoch 3. So it has forgotten epoch 1, and refuses its messages.
     // The 4 in the reply is not the epoch, but the number of the next message to execute.
-    let unknown = reply(&mut deduplication, &marked(1, 5, 3, 1));
+    let unknown = reply(&mut deduplication, &epoch_request(1, 5, 3, 1));
     assert_eq!(unknown, Some((4, AnswerStatus::Forgotten)));
 }
 
@@ -169,12 +169,12 @@ fn with_all_kinds_of_records() -> Deduplication {
     assert!(execute(&mut deduplication, &request(5, 1, 0)));
     assert!(execute(&mut deduplication, &request(5, 2, 0)));
     assert!(execute(&mut deduplication, &request(-6, 1, 0)));
-    open(&mut deduplication, 5, 0);
-    assert!(execute(&mut deduplication, &marked(1, 5, 3, 2)));
-    assert!(execute(&mut deduplication, &marked(1, 5, 4, 2)));
-    open(&mut deduplication, 5, 1);
-    assert!(execute(&mut deduplication, &marked(2, 5, 5, 4)));
-    open(&mut deduplication, i64::MAX, 0);
+    open_epoch(&mut deduplication, 5, 0);
+    assert!(execute(&mut deduplication, &epoch_request(1, 5, 3, 2)));
+    assert!(execute(&mut deduplication, &epoch_request(1, 5, 4, 2)));
+    open_epoch(&mut deduplication, 5, 1);
+    assert!(execute(&mut deduplication, &epoch_request(2, 5, 5, 4)));
+    open_epoch(&mut deduplication, i64::MAX, 0);
     deduplication
 }
 
@@ -183,15 +183,15 @@ fn a_restored_state_has_the_same_answers_and_hash() {
     let mut deduplication = with_all_kinds_of_records();
     let mut restored = restored(&deduplication);
     assert_eq!(restored.state_hash(), deduplication.state_hash());
-    for message in [request(-6, 2, 1), marked(2, 5, 6, 5)] {
+    for message in [request(-6, 2, 1), epoch_request(2, 5, 6, 5)] {
         assert!(execute(&mut restored, &message));
         assert_ne!(restored.state_hash(), deduplication.state_hash());
         assert!(execute(&mut deduplication, &message));
         assert_eq!(restored.state_hash(), deduplication.state_hash());
     }
-    assert_eq!(open(&mut restored, -6, 0), open(&mut deduplication, -6, 0));
+    assert_eq!(open_epoch(&mut restored, -6, 0), open_epoch(&mut deduplication, -6, 0));
     assert_eq!(restored.state_hash(), deduplication.state_hash());
-    for message in [request(5, 2, 0), marked(1, 5, 4, 2)] {
+    for message in [request(5, 2, 0), epoch_request(1, 5, 4, 2)] {
         let repeated_answer = reply(&mut restored, &message);
         assert!(
             matches!(repeated_answer, Some((2 | 4, AnswerStatus::Executed))),
@@ -202,21 +202,23 @@ fn a_restored_state_has_the_same_answers_and_hash() {
 
 #[test]
 fn answers_are_hashed_only_for_a_service_that_asks_for_the_hash() {
-    let (mut asked, mut unasked) = (with_small_limits(), with_small_limits());
-    assert_eq!(asked.state_hash(), 0);
-    for deduplication in [&mut asked, &mut unasked] {
-        open(deduplication, 5, 0);
-        for message in [marked(1, 5, 1, 0), marked(1, 5, 2, 0), marked(1, 5, 3, 1)] {
+    let (mut with_hash, mut without_hash) = (with_small_limits(), with_small_limits());
+    assert_eq!(with_hash.state_hash(), 0);
+    for deduplication in [&mut with_hash, &mut without_hash] {
+        open_epoch(deduplication, 5, 0);
+        for message in
+            [epoch_request(1, 5, 1, 0), epoch_request(1, 5, 2, 0), epoch_request(1, 5, 3, 1)]
+        {
             assert!(execute(deduplication, &message));
         }
-        open(deduplication, 5, 1);
+        open_epoch(deduplication, 5, 1);
         // Client 8 takes the place of client 6.
         for client in 6..9 {
             assert!(execute(deduplication, &request(client, 1, 0)));
         }
     }
-    assert_eq!(unasked.shared.hash.get(), None);
-    assert_eq!(unasked.state_hash(), asked.state_hash());
+    assert_eq!(without_hash.shared.hash.get(), None);
+    assert_eq!(without_hash.state_hash(), with_hash.state_hash());
 }
 
 #[test]
@@ -258,7 +260,7 @@ fn records_of_the_first_version_are_restored() {
 }
 
 #[test]
-fn damaged_records_are_refused() {
+fn truncated_misplaced_and_duplicate_records_are_refused() {
     let records: Vec<_> = with_all_kinds_of_records().records().collect();
     for (index, record) in records.iter().enumerate() {
         let mut restored = with_small_limits();
@@ -308,6 +310,6 @@ fn messages_of_other_formats_are_ignored() {
     assert_eq!(with_small_limits().admit(b"short"), Admission::Ignore);
     let mut marked_only = Deduplication::marked_only(DeduplicationLimits::default());
     assert_eq!(marked_only.admit(&request(5, 1, 0)), Admission::Ignore);
-    let epoch = open(&mut marked_only, 5, 0).epoch;
-    assert!(execute(&mut marked_only, &marked(epoch, 5, 1, 0)));
+    let epoch = open_epoch(&mut marked_only, 5, 0).epoch;
+    assert!(execute(&mut marked_only, &epoch_request(epoch, 5, 1, 0)));
 }

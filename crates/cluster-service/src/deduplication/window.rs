@@ -50,7 +50,7 @@ pub(super) struct Shared {
     /// Buffer for a refusal or for the answer to a request for an epoch. Neither is stored.
     reply: Vec<u8>,
     /// Buffers of acknowledged answers, reused for new answers.
-    spare: Vec<Vec<u8>>,
+    free_buffers: Vec<Vec<u8>>,
 }
 
 impl Default for Window {
@@ -84,13 +84,13 @@ impl Window {
         shared: &'s mut Shared,
     ) -> Admission<'s, 'm> {
         let RequestHeader { client, number, acknowledged } = header;
-        shared.count_message(client, self);
+        shared.count_admission(client, self);
         // Removes the answers that the client has received. The left side is the number of the
         // oldest stored answer.
         while self.next - (self.answers.len() as i64) <= acknowledged {
             let Some(answer) = self.answers.pop_front() else { break };
             shared.subtract_hash(|| hash_of(&answer));
-            shared.spare.push(answer);
+            shared.free_buffers.push(answer);
         }
         if number == self.next && self.answers.len() < answers_max {
             return Admission::Execute { header, payload };
@@ -107,12 +107,12 @@ impl Window {
     /// the answer with its header.
     pub(super) fn answer(&mut self, client: i64, payload: &[u8], shared: &mut Shared) -> &[u8] {
         let header = AnswerHeader { client, number: self.next, status: AnswerStatus::Executed };
-        let mut answer = shared.spare.pop().unwrap_or_default();
+        let mut answer = shared.free_buffers.pop().unwrap_or_default();
         self.encode(header, &mut answer);
         answer.extend_from_slice(payload);
-        shared.subtract_hash(|| self.hash(client));
+        shared.subtract_hash(|| self.progress_hash(client));
         self.next += 1;
-        shared.add_hash(|| self.hash(client));
+        shared.add_hash(|| self.progress_hash(client));
         shared.add_hash(|| hash_of(&answer));
         self.answers.push_back(answer);
         self.answers.back().map_or(&[], Vec::as_slice)
@@ -141,7 +141,7 @@ impl Window {
     }
 
     /// The hash of the fields that change with each message.
-    pub(super) fn hash(&self, client: i64) -> u64 {
+    pub(super) fn progress_hash(&self, client: i64) -> u64 {
         hash_of(
             [client, self.next, self.last_admission.cast_signed()]
                 .map(i64::to_le_bytes)
@@ -151,8 +151,8 @@ impl Window {
 
     /// The hash of all fields and answers. For a client with the first version of the message
     /// format, it is the same as in releases of Coracle that had only this version.
-    pub(super) fn whole_hash(&self, client: i64) -> u64 {
-        let mut hash = self.hash(client);
+    pub(super) fn full_hash(&self, client: i64) -> u64 {
+        let mut hash = self.progress_hash(client);
         if self.epoch > 0 {
             let earlier = self.earlier.as_ref().map_or([0; 3], |it| [it.epoch, it.first, it.next]);
             let [epoch, first, next] = earlier;
@@ -188,15 +188,15 @@ impl Shared {
     }
 
     /// Counts a message or a new epoch, and stores the count as the client's last admission.
-    pub(super) fn count_message(&mut self, client: i64, window: &mut Window) {
+    pub(super) fn count_admission(&mut self, client: i64, window: &mut Window) {
         self.admissions += 1;
-        self.subtract_hash(|| window.hash(client));
+        self.subtract_hash(|| window.progress_hash(client));
         window.last_admission = self.admissions;
-        self.add_hash(|| window.hash(client));
+        self.add_hash(|| window.progress_hash(client));
     }
 
     /// Adds the hash of an answer that was restored from a snapshot.
-    pub(super) fn add_answer(&mut self, answer: &[u8]) {
+    pub(super) fn add_answer_hash(&mut self, answer: &[u8]) {
         self.add_hash(|| hash_of(answer));
     }
 
@@ -207,7 +207,7 @@ impl Shared {
         client: i64,
         window: Window,
     ) {
-        self.add_hash(|| window.whole_hash(client));
+        self.add_hash(|| window.full_hash(client));
         clients.insert(client, window);
     }
 
@@ -218,7 +218,7 @@ impl Shared {
         client: i64,
     ) -> Option<Window> {
         let window = clients.remove(&client)?;
-        self.subtract_hash(|| window.whole_hash(client));
+        self.subtract_hash(|| window.full_hash(client));
         Some(window)
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Queue {
 
 impl Queue {
     /// An empty queue whose first report gets the number after this one.
-    pub(super) fn after(number: i64) -> Self {
+    pub(super) fn starting_after(number: i64) -> Self {
         Self { acknowledged: number, first: number + 1, ..Self::default() }
     }
 
@@ -80,7 +80,7 @@ impl Queue {
         self.sent = self.sent.saturating_sub(count);
         // Moves the kept reports to the front only once half of the buffer is unused, which bounds
         // the cost per byte.
-        let unused = self.index_of(0);
+        let unused = self.report_start(0);
         if unused >= self.bytes.len() - unused {
             self.bytes.drain(..unused);
             self.buffer_offset += unused;
@@ -88,7 +88,7 @@ impl Queue {
     }
 
     /// Makes the reports after this number due to be sent.
-    pub(super) fn continue_after(&mut self, number: i64) {
+    pub(super) fn resend_after(&mut self, number: i64) {
         self.sent = self.count_up_to(number);
     }
 
@@ -109,14 +109,14 @@ impl Queue {
     }
 
     /// The state without the reports, for snapshots and hashes.
-    pub(super) fn words(&self, recipient: i64) -> [i64; 7] {
+    pub(super) fn to_words(&self, recipient: i64) -> [i64; 7] {
         let session = self.session.map_or(0, |session| session.0);
         let (sent, has_had_reports) = (self.sent as i64, i64::from(self.has_had_reports));
         let digest = self.digest.cast_signed();
         [recipient, session, self.acknowledged, self.first, sent, digest, has_had_reports]
     }
 
-    /// Restores a queue from the result of [`Queue::words`]; `None` if the values are invalid.
+    /// Restores a queue from the result of [`Queue::to_words`]; `None` if the values are invalid.
     pub(super) fn from_words(words: [i64; 7]) -> Option<Self> {
         let [_, session, acknowledged, first, sent, digest, has_had_reports] = words;
         (0..first).contains(&acknowledged).then_some(Self {
@@ -131,7 +131,10 @@ impl Queue {
     }
 
     fn report(&self, index: usize) -> (i64, &[u8]) {
-        (self.first + index as i64, &self.bytes[self.index_of(index)..self.index_of(index + 1)])
+        (
+            self.first + index as i64,
+            &self.bytes[self.report_start(index)..self.report_start(index + 1)],
+        )
     }
 
     /// How many kept reports have this number or a lower one.
@@ -140,11 +143,11 @@ impl Queue {
     }
 
     fn bytes_of_oldest(&self, count: usize) -> usize {
-        self.index_of(count) - self.index_of(0) + count * OVERHEAD_BYTES
+        self.report_start(count) - self.report_start(0) + count * OVERHEAD_BYTES
     }
 
     /// Where a kept report begins in `bytes`; after the last report, the end of `bytes`.
-    fn index_of(&self, report: usize) -> usize {
+    fn report_start(&self, report: usize) -> usize {
         self.offsets.get(report).map_or(self.bytes.len(), |offset| offset - self.buffer_offset)
     }
 }

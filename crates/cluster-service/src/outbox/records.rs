@@ -27,11 +27,13 @@ impl Outbox {
         let last = key_of(record);
         let start = last.map_or(i64::MIN, |(recipient, _)| recipient);
         let queues = self.queues.range(start..).flat_map(move |(&recipient, queue)| {
-            let written = last.filter(|it| it.0 == recipient).map(|(_, number)| number);
-            let head = written.is_none().then(|| encode(RECIPIENT, &queue.words(recipient), &[]));
-            let reports = queue.reports_after(written.unwrap_or(0));
+            let last_written_number = last.filter(|it| it.0 == recipient).map(|(_, number)| number);
+            let recipient_record = last_written_number
+                .is_none()
+                .then(|| encode(RECIPIENT, &queue.to_words(recipient), &[]));
+            let reports = queue.reports_after(last_written_number.unwrap_or(0));
             let record = move |(number, report)| encode(REPORT, &[recipient, number], report);
-            head.into_iter().chain(reports.map(record))
+            recipient_record.into_iter().chain(reports.map(record))
         });
         removed.into_iter().chain(queues)
     }

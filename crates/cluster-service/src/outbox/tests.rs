@@ -50,14 +50,15 @@ impl Fixture {
     }
 
     fn send(&mut self, text: &str) -> Result<i64, OutboxError> {
-        self.outbox.send(&mut self.handle.at(0), RECIPIENT, text.as_bytes())
+        self.outbox.send(&mut self.handle.cluster_at(0), RECIPIENT, text.as_bytes())
     }
 
     /// One round trip of 20 ms. `arrives` decides for each message whether it arrives.
     fn step(&mut self, client: &mut Client, mut arrives: impl FnMut() -> bool) {
         self.now = self.now + Nanos::from_millis(20);
         let _ = client.receiver.poll_send(self.now, |message| {
-            !arrives() || self.outbox.on_message(&mut self.handle.at(0), client.session, message)
+            !arrives()
+                || self.outbox.on_message(&mut self.handle.cluster_at(0), client.session, message)
         });
         for (session, message) in std::mem::take(&mut self.handle.clients.sent) {
             if session == client.session && arrives() {
@@ -66,7 +67,7 @@ impl Fixture {
         }
     }
 
-    fn settle(&mut self, client: &mut Client) {
+    fn exchange_all_messages(&mut self, client: &mut Client) {
         (0..300).for_each(|_| self.step(client, || true));
     }
 
@@ -108,7 +109,7 @@ fn reports_arrive_once_and_in_order_despite_losses_new_sessions_and_snapshots() 
                 }
             }
         }
-        fixture.settle(&mut client);
+        fixture.exchange_all_messages(&mut client);
         assert_eq!((client.events, fixture.outbox.kept(RECIPIENT)), (expected, 0), "seed {seed}");
     }
 }
@@ -118,10 +119,10 @@ fn a_new_client_resumes_after_the_last_acknowledged_report_or_the_number_it_requ
     for (after, expected) in [(0, &["b", "c"][..]), (2, &["c"])] {
         let mut fixture = Fixture::new(OutboxLimits::default());
         fixture.send("a").unwrap();
-        fixture.settle(&mut Client::new(1, 0));
+        fixture.exchange_all_messages(&mut Client::new(1, 0));
         assert_eq!((fixture.send("b"), fixture.send("c")), (Ok(2), Ok(3)));
         let mut client = Client::new(2, after);
-        fixture.settle(&mut client);
+        fixture.exchange_all_messages(&mut client);
         assert_eq!(client.events, expected);
     }
 }
@@ -131,47 +132,47 @@ fn a_full_outbox_refuses_reports_and_the_client_learns_of_discarded_ones() {
     let mut fixture = Fixture::new(OutboxLimits { kept_bytes: 200, ..Default::default() });
     assert_eq!((fixture.send("a"), fixture.send("b")), (Ok(1), Ok(2)));
     assert_eq!(fixture.send("c"), Err(OutboxError::Full { recipient: RECIPIENT, limit: 200 }));
-    fixture.outbox.discard(&mut fixture.handle.at(0), RECIPIENT);
+    fixture.outbox.discard(&mut fixture.handle.cluster_at(0), RECIPIENT);
     assert_eq!(fixture.send("d"), Ok(3));
     fixture.restart();
     let mut client = Client::new(1, 0);
-    fixture.settle(&mut client);
+    fixture.exchange_all_messages(&mut client);
     assert_eq!(client.events, ["lost 2", "d"]);
     fixture.handle.requests.set_longest_message(33);
     assert_eq!(fixture.send("ee"), Err(OutboxError::TooLong { length: 2, longest: 1 }));
 }
 
 #[test]
-fn a_client_that_acknowledges_nothing_gets_only_a_window() {
+fn a_client_that_acknowledges_nothing_gets_only_one_window_of_reports() {
     let mut fixture = Fixture::new(OutboxLimits { window_bytes: 200, ..Default::default() });
-    fixture.settle(&mut Client::new(1, 0));
+    fixture.exchange_all_messages(&mut Client::new(1, 0));
     (0..10).for_each(|_| assert!(fixture.send("1234").is_ok()));
     assert_eq!(fixture.handle.clients.sent.len(), 2);
 }
 
 #[test]
-fn of_two_clients_the_newer_session_gets_the_reports() {
+fn the_newer_of_two_sessions_gets_the_reports() {
     let mut fixture = Fixture::new(OutboxLimits::default());
     let (mut older, mut newer) = (Client::new(1, 0), Client::new(2, 0));
-    fixture.settle(&mut older);
-    fixture.settle(&mut newer);
-    fixture.settle(&mut older);
+    fixture.exchange_all_messages(&mut older);
+    fixture.exchange_all_messages(&mut newer);
+    fixture.exchange_all_messages(&mut older);
     fixture.send("a").unwrap();
-    fixture.settle(&mut newer);
+    fixture.exchange_all_messages(&mut newer);
     assert_eq!(older.failure, Some(ReportError::Superseded { recipient: RECIPIENT }));
     assert_eq!(newer.events, ["a"]);
 }
 
 #[test]
-fn a_wrong_number_or_a_session_that_is_not_allowed_deletes_nothing() {
+fn an_invalid_or_unauthorised_acknowledgement_deletes_no_reports() {
     let mut fixture = Fixture::new(OutboxLimits::default());
     fixture.send("a").unwrap();
     let mut ahead = Client::new(1, 5);
-    fixture.settle(&mut ahead);
+    fixture.exchange_all_messages(&mut ahead);
     assert_eq!(ahead.failure, Some(ReportError::UnknownNumber { recipient: RECIPIENT, number: 5 }));
     let (Fixture { outbox, handle, .. }, mut client) = (&mut fixture, Client::new(2, 1));
     let _ = client.receiver.poll_send(Nanos(0), |message| {
-        outbox.on_message_if(&mut handle.at(0), ClusterSessionId(2), message, |_, _| false)
+        outbox.on_message_if(&mut handle.cluster_at(0), ClusterSessionId(2), message, |_, _| false)
     });
     client.on_message(&handle.clients.sent[0].1);
     assert_eq!(client.failure, Some(ReportError::Refused { recipient: RECIPIENT }));
@@ -181,11 +182,11 @@ fn a_wrong_number_or_a_session_that_is_not_allowed_deletes_nothing() {
 #[test]
 fn a_full_outbox_evicts_only_recipients_that_never_had_a_report_and_have_no_session() {
     let mut fixture = Fixture::new(OutboxLimits { recipients: 1, ..Default::default() });
-    fixture.settle(&mut Client::new(1, 0));
+    fixture.exchange_all_messages(&mut Client::new(1, 0));
     let no_room = |recipient| Err(OutboxError::TooManyRecipients { recipient, limit: 1 });
-    assert_eq!(fixture.outbox.send(&mut fixture.handle.at(0), 8, b"a"), no_room(8));
+    assert_eq!(fixture.outbox.send(&mut fixture.handle.cluster_at(0), 8, b"a"), no_room(8));
     fixture.handle.clients.open.clear();
-    assert_eq!(fixture.outbox.send(&mut fixture.handle.at(0), 8, b"a"), Ok(1));
+    assert_eq!(fixture.outbox.send(&mut fixture.handle.cluster_at(0), 8, b"a"), Ok(1));
     assert_eq!(fixture.send("b"), no_room(RECIPIENT));
     fixture.outbox.remove(8);
     fixture.restart();

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn sections_continue_where_they_stopped_whatever_their_tags_are() {
+    fn interrupted_sections_resume_regardless_of_the_order_of_their_tags() {
         let record = |id: i64| [encode_words(&[id]), vec![0; 100_000]].concat();
         // Three records fill the writer, so some sections end exactly when it is full.
         for count in 0..8 {

@@ -172,8 +172,8 @@ mod tests {
     #[test]
     fn members_need_the_secret_only_if_clients_need_it() {
         assert!(authenticator("open sesame", None).member_access().is_required);
-        let introduced = authenticator("open sesame", Some(Access::ReadOnly)).member_access();
-        assert!(introduced.secret.is_set() && !introduced.is_required);
+        let optional = authenticator("open sesame", Some(Access::ReadOnly)).member_access();
+        assert!(optional.secret.is_set() && !optional.is_required);
         assert!(!authenticator("", None).member_access().is_required);
     }
 

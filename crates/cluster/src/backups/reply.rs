@@ -16,7 +16,7 @@ use crate::members::{self, ClusterMember};
 use crate::recording_log::RecordingLog;
 
 /// Service id of the consensus module in a snapshot.
-const MODULE: i32 = -1;
+const MODULE_SERVICE_ID: i32 = -1;
 
 /// The state of this member that replies contain.
 pub struct MemberStatus<'a> {
@@ -100,7 +100,7 @@ fn encode_recordings(
     };
     let entries = member.recording_log.snapshots();
     let set = snapshot_at_or_before(&entries, member.service_count, position_max);
-    let snapshots = set.map_or_else(Vec::new, |set| rows(&set, &terms));
+    let snapshots = set.map_or_else(Vec::new, |set| snapshot_rows(&set, &terms));
     let members = members::to_text(member.members);
     let response = BackupResponse {
         correlation_id,
@@ -146,7 +146,7 @@ fn snapshot_at_or_before(
 
 /// The recordings of a snapshot in Aeron's order: the services from the highest id to 0, then the
 /// module.
-fn rows(set: &SnapshotSet, terms: &[TermRecord]) -> Vec<Snapshot> {
+fn snapshot_rows(set: &SnapshotSet, terms: &[TermRecord]) -> Vec<Snapshot> {
     // An operator can begin a new log from a snapshot (`RecordingLog::seed_from_snapshot`). The
     // snapshot is then at position 0, and its term has no entry. So the base position of a term
     // without an entry is taken as 0.
@@ -162,7 +162,7 @@ fn rows(set: &SnapshotSet, terms: &[TermRecord]) -> Vec<Snapshot> {
     };
     let services: Vec<Snapshot> =
         (0..).zip(&set.services).map(|(service, recording)| row(service, recording.0)).collect();
-    services.into_iter().rev().chain([row(MODULE, set.module.0)]).collect()
+    services.into_iter().rev().chain([row(MODULE_SERVICE_ID, set.module.0)]).collect()
 }
 
 #[cfg(test)]

@@ -61,9 +61,9 @@ impl FromBackup {
     /// Whether the sender may be another member, which wants to copy a snapshot because it is too
     /// far behind to catch up from the log. Always true for a challenge response, because that
     /// message does not show what kind of sender it has.
-    pub(crate) fn may_be_of_member(&self) -> bool {
+    pub(crate) fn may_be_from_member(&self) -> bool {
         match self {
-            Self::Request(request) => request.is_of_member(),
+            Self::Request(request) => request.is_from_member(),
             Self::ChallengeResponse { .. } => true,
         }
     }
@@ -72,7 +72,7 @@ impl FromBackup {
 impl Request {
     /// Whether the sender claims to be another member that wants to copy a snapshot. Such a sender
     /// is authenticated like any backup.
-    pub(crate) fn is_of_member(&self) -> bool {
+    pub(crate) fn is_from_member(&self) -> bool {
         let channel = ChannelUri::parse(&self.response_channel);
         channel.is_ok_and(|channel| channel.value(key::ALIAS) == Some(QUERY_ALIAS))
     }

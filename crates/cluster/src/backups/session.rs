@@ -44,11 +44,11 @@ enum Phase {
 
 impl Session {
     pub(super) fn new(id: ClusterSessionId, request: Request) -> Self {
-        let (version, own) = (request.version, CLIENT_PROTOCOL_VERSION);
-        let phase = if version.major() == own.major() {
+        let (version, own_version) = (request.version, CLIENT_PROTOCOL_VERSION);
+        let phase = if version.major() == own_version.major() {
             Phase::New
         } else {
-            let detail = format!("invalid client version {version}, cluster={own}");
+            let detail = format!("invalid client version {version}, cluster={own_version}");
             Phase::Decided(Reply::Refusal { code: EventCode::Error, detail })
         };
         Self { id, correlation_id: request.correlation_id, request, phase }
@@ -122,14 +122,14 @@ impl Session {
             }
             Some(Verdict::Accepted { principal }) => {
                 let is_authorised = authenticator.is_backup_authorised(principal);
-                Phase::Decided(accepted(self.request.kind, is_authorised))
+                Phase::Decided(reply_to_accepted(self.request.kind, is_authorised))
             }
         };
     }
 }
 
 /// The reply to a sender that the authenticator has accepted.
-fn accepted(request: RequestKind, is_authorised: bool) -> Reply {
+fn reply_to_accepted(request: RequestKind, is_authorised: bool) -> Reply {
     match request {
         // Coracle accepts no snapshots from standbys. Aeron sends the same refusal by default.
         RequestKind::StandbySnapshot => Reply::Refusal {
@@ -182,8 +182,13 @@ mod tests {
             }
         }
 
-        fn on_challenge_response(&mut self, _: ClusterSessionId, it: &[u8], _: Now) -> Decision {
-            if it == b"secret" { Decision::Pending } else { Decision::Rejected }
+        fn on_challenge_response(
+            &mut self,
+            _: ClusterSessionId,
+            answer: &[u8],
+            _: Now,
+        ) -> Decision {
+            if answer == b"secret" { Decision::Pending } else { Decision::Rejected }
         }
 
         fn poll(&mut self, _: ClusterSessionId, _: Now) -> Decision {

@@ -26,7 +26,7 @@ pub(super) struct LogCopy {
     state: State,
     /// Whether to begin a new recording if the earlier copy cannot be continued, because the member
     /// has deleted the part of the log that follows it.
-    may_begin_again: bool,
+    may_start_new_copy: bool,
 }
 
 enum State {
@@ -35,9 +35,9 @@ enum State {
     /// Stops the earlier copy, which is still active.
     Stop(Request<bool>),
     /// Waits until this time, and then looks for the stopped copy.
-    FindAt(Nanos),
+    FindAgainAt(Nanos),
     /// Asks the member where its log begins, to check whether this earlier copy can be continued.
-    Locate(Box<Recording>, Request<Position>),
+    CheckLogStart(Box<Recording>, Request<Position>),
     Starting(Box<Starting>),
     Active(Box<Active>),
 }
@@ -69,8 +69,12 @@ pub(super) struct CopiedLog {
 }
 
 impl LogCopy {
-    pub(super) fn new(archive: &mut ArchiveClient, config: &Config, may_begin_again: bool) -> Self {
-        Self { state: State::Find(find(archive, config)), may_begin_again }
+    pub(super) fn new(
+        archive: &mut ArchiveClient,
+        config: &Config,
+        may_start_new_copy: bool,
+    ) -> Self {
+        Self { state: State::Find(find_copies(archive, config)), may_start_new_copy }
     }
 
     pub(super) fn on_signal(&mut self, signal: &RecordingSignalEvent) {
@@ -94,59 +98,61 @@ impl LogCopy {
     /// safe because the next [`LogCopy`] waits until the recording has stopped.
     pub(super) fn stop(&self, archive: &mut ArchiveClient, config: &Config) {
         let channel = match &self.state {
-            State::Find(_) | State::Stop(_) | State::FindAt(_) | State::Locate(..) => return,
+            State::Find(_) | State::Stop(_) | State::FindAgainAt(_) | State::CheckLogStart(..) => {
+                return;
+            }
             State::Starting(starting) => &starting.channel,
             State::Active(active) => &active.channel,
         };
         archive.stop_recording(channel, StreamId(config.log_stream_id));
     }
 
-    /// Takes the next step until the copy is active. `own` is the client of the backup's archive,
+    /// Takes the next step until the copy is active. `local` is the client of the backup's archive,
     /// and `remote` the client of the member's archive.
     pub(super) fn poll(
         &mut self,
-        (own, remote): (&mut ArchiveClient, &mut ArchiveClient),
+        (local, remote): (&mut ArchiveClient, &mut ArchiveClient),
         source: &Source,
         config: &Config,
         handle: &Handle,
         now: Now,
     ) -> Result<(), BackupError> {
         let next = match &mut self.state {
-            State::Find(request) => match own.take(*request).transpose()? {
+            State::Find(request) => match local.take(*request).transpose()? {
                 None => return Ok(()),
                 Some(mut recordings) => match recordings.pop() {
                     Some(Recording { id, stop_position: None, .. }) => {
-                        State::Stop(own.stop_recording_by_identity(id))
+                        State::Stop(local.stop_recording_by_identity(id))
                     }
                     Some(earlier) => {
-                        State::Locate(Box::new(earlier), remote.start_position(source.log.0))
+                        State::CheckLogStart(Box::new(earlier), remote.start_position(source.log.0))
                     }
-                    None => start((own, remote), None, source, config, handle, now)?,
+                    None => start((local, remote), None, source, config, handle, now)?,
                 },
             },
-            State::Locate(earlier, request) => {
-                let Some(first) = remote.take(*request).transpose()? else { return Ok(()) };
+            State::CheckLogStart(earlier, request) => {
+                let Some(remote_start) = remote.take(*request).transpose()? else { return Ok(()) };
                 let end = earlier.stop_position.unwrap_or(earlier.start_position);
-                if end < first && !self.may_begin_again {
+                if end < remote_start && !self.may_start_new_copy {
                     let member = source.member.id.0;
-                    return Err(BackupError::Purged { member, start: first.0, end: end.0 });
+                    return Err(BackupError::Purged { member, start: remote_start.0, end: end.0 });
                 }
-                let earlier = (end >= first).then(|| Recording::clone(earlier));
-                start((own, remote), earlier, source, config, handle, now)?
+                let earlier = (end >= remote_start).then(|| Recording::clone(earlier));
+                start((local, remote), earlier, source, config, handle, now)?
             }
-            State::Stop(request) => match own.take(*request).transpose()? {
+            State::Stop(request) => match local.take(*request).transpose()? {
                 None => return Ok(()),
-                Some(_) => State::FindAt(now.mono + POLL_INTERVAL),
+                Some(_) => State::FindAgainAt(now.mono + POLL_INTERVAL),
             },
-            State::FindAt(at) if now.mono < *at => return Ok(()),
-            State::FindAt(_) => State::Find(find(own, config)),
+            State::FindAgainAt(at) if now.mono < *at => return Ok(()),
+            State::FindAgainAt(_) => State::Find(find_copies(local, config)),
             State::Starting(starting) => {
                 if let Some(request) = starting.replay
                     && remote.take(request).transpose()?.is_some()
                 {
                     starting.replay = None;
                 }
-                let Some(started) = starting.recording.poll(own, handle, now)? else {
+                let Some(started) = starting.recording.poll(local, handle, now)? else {
                     return Ok(());
                 };
                 let StartedRecording { recording_id, position, counter } = started;
@@ -163,14 +169,14 @@ impl LogCopy {
 
 /// Requests the recordings of the log's stream. The last one is the newest copy. An older copy
 /// exists only if the backup had to begin a new one, and only until the new one is complete.
-fn find(archive: &mut ArchiveClient, config: &Config) -> Request<Vec<Recording>> {
+fn find_copies(archive: &mut ArchiveClient, config: &Config) -> Request<Vec<Recording>> {
     archive.list_recordings_for_uri(0, COPIES_MAX, "", StreamId(config.log_stream_id))
 }
 
 /// Asks the backup's archive to record the replay, and then asks the member's archive to send the
 /// replay. Continues an earlier copy at its end.
 fn start(
-    (own, remote): (&mut ArchiveClient, &mut ArchiveClient),
+    (local, remote): (&mut ArchiveClient, &mut ArchiveClient),
     earlier: Option<Recording>,
     source: &Source,
     config: &Config,
@@ -179,14 +185,14 @@ fn start(
 ) -> Result<State, BackupError> {
     #[allow(clippy::cast_possible_truncation)] // Any number that no other stream uses will do.
     let session_id = handle.next_correlation_id().0 as i32;
-    let replayed = config.catchup()?.with(key::SESSION_ID, session_id);
+    let replayed = config.catchup_uri()?.with(key::SESSION_ID, session_id);
     // With `rejoin=false`, the driver does not add the stream again after its image has ended.
     let channel = replayed.clone().with(key::REJOIN, false).to_string();
     let (stream_id, remote_location) = (StreamId(config.log_stream_id), SourceLocation::Remote);
     // The last argument is `auto_stop`: the archive's subscription ends with the replay.
     let request = match &earlier {
-        Some(copy) => own.extend_recording(copy.id, &channel, stream_id, remote_location, true),
-        None => own.start_recording(&channel, stream_id, remote_location, true),
+        Some(copy) => local.extend_recording(copy.id, &channel, stream_id, remote_location, true),
+        None => local.start_recording(&channel, stream_id, remote_location, true),
     };
     let parameters = ReplayParameters {
         position: earlier.as_ref().and_then(|copy| copy.stop_position),

@@ -34,7 +34,7 @@ pub fn read_members(files: &dyn Files, directory: &Path) -> io::Result<Vec<Clust
 }
 
 /// Removes the list of members, because the directory is now that of a member. Blocks.
-pub(crate) fn forget_members(files: &dyn Files, directory: &Path) -> io::Result<()> {
+pub(crate) fn remove_member_list(files: &dyn Files, directory: &Path) -> io::Result<()> {
     let path = directory.join(MEMBERS_FILE_NAME);
     if files.entry(&path)?.is_none() {
         return Ok(());

@@ -34,14 +34,14 @@ pub(crate) struct Snapshot {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SourceError {
     #[error("the member that replied is not in the member list of its own reply: {0}")]
-    Unnamed(String),
-    #[error("member {member} is in term {theirs}, and the backup has term {ours} already")]
+    NotInMemberList(String),
+    #[error("member {member} is in term {theirs}, but the backup already has term {ours}")]
     Behind { member: i32, theirs: i64, ours: i64 },
     #[error(
-        "the backup has another log: term {term} begins at {ours} in the backup, but at \
+        "the backup has a different log: term {term} begins at {ours} in the backup, but at \
          {theirs} in the cluster: use an empty directory"
     )]
-    OtherLog { term: i64, ours: i64, theirs: i64 },
+    DifferentLog { term: i64, ours: i64, theirs: i64 },
 }
 
 impl Source {
@@ -60,7 +60,7 @@ impl Source {
             term_base: Position(row.term_base_log_position),
         });
         Ok(Self {
-            member: member.ok_or_else(|| SourceError::Unnamed(text.into_owned()))?,
+            member: member.ok_or_else(|| SourceError::NotInMemberList(text.into_owned()))?,
             members,
             log: RecordingId(response.log_recording_id),
             commit_position: CounterId(response.commit_position_counter_id),
@@ -82,7 +82,7 @@ impl Source {
             return Err(SourceError::Behind { member, theirs: theirs.term.0, ours: ours.0 });
         }
         match copied.iter().find(|record| record.term == theirs.term) {
-            Some(ours) if ours.base != theirs.base => Err(SourceError::OtherLog {
+            Some(ours) if ours.base != theirs.base => Err(SourceError::DifferentLog {
                 term: theirs.term.0,
                 ours: ours.base.0,
                 theirs: theirs.base.0,
@@ -123,9 +123,9 @@ pub(super) fn new_terms(
     end: Position,
 ) -> Vec<TermRecord> {
     let begun = snapshots.iter().filter(|it| it.term_base < end);
-    let of_snapshots = begun.map(|it| TermRecord { term: it.entry.term, base: it.term_base });
+    let snapshot_terms = begun.map(|it| TermRecord { term: it.entry.term, base: it.term_base });
     let mut terms: Vec<TermRecord> = Vec::new();
-    for record in found.iter().copied().chain(of_snapshots) {
+    for record in found.iter().copied().chain(snapshot_terms) {
         if known.iter().chain(&terms).all(|it| it.term != record.term) {
             terms.push(record);
         }
@@ -177,7 +177,7 @@ mod tests {
     fn a_reply_names_the_archive_of_its_member() {
         let source = source(1, &[]).unwrap();
         assert_eq!((source.member.archive.as_str(), source.log), ("b:5", RecordingId(3)));
-        assert!(matches!(self::source(4, &[]), Err(SourceError::Unnamed(_))));
+        assert!(matches!(self::source(4, &[]), Err(SourceError::NotInMemberList(_))));
     }
 
     #[test]
@@ -187,7 +187,7 @@ mod tests {
         assert_eq!(source.check(&[record(0, 0), record(2, 64)]), Ok(()));
         let behind = SourceError::Behind { member: 1, theirs: 2, ours: 3 };
         assert_eq!(source.check(&[record(3, 640)]), Err(behind));
-        let other = SourceError::OtherLog { term: 2, ours: 96, theirs: 64 };
+        let other = SourceError::DifferentLog { term: 2, ours: 96, theirs: 64 };
         assert_eq!(source.check(&[record(0, 0), record(2, 96)]), Err(other));
     }
 

@@ -18,7 +18,7 @@ use crate::recording_log::RecordingLog;
 const RECORDINGS_MAX: usize = 256;
 /// Service id of the consensus module's part of a snapshot. A snapshot counts as complete if
 /// `recording.log` has this part.
-const MODULE: i32 = -1;
+const MODULE_SERVICE_ID: i32 = -1;
 
 /// One round of deletions. Errors of the archive are ignored: the next round tries again.
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub(super) struct Pruning {
 pub(super) struct Scope {
     pub(super) log_stream: StreamId,
     /// Whether to delete the recordings of snapshots that `recording.log` does not list as valid.
-    pub(super) has_snapshots: bool,
+    pub(super) deletes_snapshots: bool,
     /// The log from this position on must be kept.
     pub(super) log_start: Position,
 }
@@ -54,12 +54,12 @@ impl Pruning {
             let id = RecordingId(recording.id);
             let is_obsolete = match recording.stream_id == scope.log_stream {
                 true => id < log,
-                false => scope.has_snapshots && !recording_log.has_snapshot(id),
+                false => scope.deletes_snapshots && !recording_log.has_snapshot(id),
             };
             if is_obsolete && recording.stop_position.is_some() {
                 self.deletions.push(archive.purge_recording(id.0));
             } else if id == log
-                && let Some(start) = new_start(&recording, scope.log_start)
+                && let Some(start) = start_after_purge(&recording, scope.log_start)
             {
                 self.deletions.push(archive.purge_segments(id.0, start));
             }
@@ -83,14 +83,14 @@ pub(super) fn invalidate_old_snapshots(
 }
 
 fn oldest_kept(entries: &[SnapshotEntry], keep: usize) -> Position {
-    let complete = entries.iter().filter(|entry| entry.service_id == MODULE);
+    let complete = entries.iter().filter(|entry| entry.service_id == MODULE_SERVICE_ID);
     let mut positions: Vec<Position> = complete.map(|entry| entry.position).collect();
     positions.sort_unstable();
     positions.into_iter().nth_back(keep - 1).unwrap_or(Position(0))
 }
 
 /// The beginning of the segment with `position`, if the recording has segments before that one.
-fn new_start(recording: &Recording, position: Position) -> Option<Position> {
+fn start_after_purge(recording: &Recording, position: Position) -> Option<Position> {
     let &Recording { start_position: start, term_length, segment_length, .. } = recording;
     let position = position.max(start).0;
     Some(Position(segment_base_position(start.0, position, term_length, segment_length)))

@@ -21,7 +21,7 @@ const FRAGMENT_LIMIT: usize = 10;
 pub(crate) struct Query {
     /// Consensus endpoint of the member.
     endpoint: String,
-    publication: Link,
+    publication: QueryPublication,
     /// The message that is to be sent.
     message: Option<Vec<u8>>,
     /// Id of the last message, which the reply repeats.
@@ -29,13 +29,13 @@ pub(crate) struct Query {
     deadline: Nanos,
 }
 
-enum Link {
+enum QueryPublication {
     Requested(Pending<ExclusivePublication>),
     Open(Box<ExclusivePublication>),
 }
 
 /// A decoded reply to this query.
-enum Received {
+enum Reply {
     Source(Box<Source>),
     /// The member has sent a challenge. Contains the session id that the response must repeat.
     Challenge(i64),
@@ -52,12 +52,12 @@ impl Query {
     ) -> Result<Self, BackupError> {
         let replies = (&config.consensus_uri()?, StreamId(config.consensus_stream_id));
         let deadline = now.mono + config.response_timeout;
-        Self::with_replies_on(replies, endpoint, credentials, handle, deadline)
+        Self::with_reply_channel(replies, endpoint, credentials, handle, deadline)
     }
 
     /// Like [`Query::begin`], for a caller without the options of a backup. The member replies on
     /// this channel and stream. The query is sent on the same stream.
-    pub(crate) fn with_replies_on(
+    pub(crate) fn with_reply_channel(
         (replies, stream_id): (&ChannelUri, StreamId),
         endpoint: &str,
         credentials: &[u8],
@@ -66,7 +66,8 @@ impl Query {
     ) -> Result<Self, BackupError> {
         let channel = destination(replies, endpoint).to_string();
         let response_channel = replies.to_string();
-        let publication = Link::Requested(handle.add_exclusive_publication(&channel, stream_id));
+        let publication =
+            QueryPublication::Requested(handle.add_exclusive_publication(&channel, stream_id));
         let correlation_id = handle.next_correlation_id().0;
         let query = BackupQuery {
             correlation_id,
@@ -96,8 +97,8 @@ impl Query {
         now: Now,
     ) -> Result<Option<Source>, BackupError> {
         match self.receive(replies, assembler)? {
-            Some(Received::Source(source)) => return Ok(Some(*source)),
-            Some(Received::Challenge(cluster_session_id)) => {
+            Some(Reply::Source(source)) => return Ok(Some(*source)),
+            Some(Reply::Challenge(cluster_session_id)) => {
                 self.correlation_id = handle.next_correlation_id().0;
                 self.message = Some(encode(&ChallengeResponse {
                     correlation_id: self.correlation_id,
@@ -118,7 +119,7 @@ impl Query {
         &self,
         replies: &mut Subscription,
         assembler: &mut FragmentAssembler,
-    ) -> Result<Option<Received>, BackupError> {
+    ) -> Result<Option<Reply>, BackupError> {
         let mut received = Ok(None);
         replies.poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment(fragment, |message| match self.on_reply(message.payload()) {
@@ -131,14 +132,14 @@ impl Query {
 
     /// Decodes a reply; `None` if this query still has to wait, for example because the reply
     /// belongs to an earlier query.
-    fn on_reply(&self, message: &[u8]) -> Result<Option<Received>, BackupError> {
+    fn on_reply(&self, message: &[u8]) -> Result<Option<Reply>, BackupError> {
         let Some(reply) = BackupReply::decode(message)? else { return Ok(None) };
         match reply {
             BackupReply::BackupResponse(it) if it.correlation_id == self.correlation_id => {
-                Ok(Some(Received::Source(Box::new(Source::new(&it)?))))
+                Ok(Some(Reply::Source(Box::new(Source::new(&it)?))))
             }
             BackupReply::Challenge(it) if it.correlation_id == self.correlation_id => {
-                Ok(Some(Received::Challenge(it.cluster_session_id)))
+                Ok(Some(Reply::Challenge(it.cluster_session_id)))
             }
             BackupReply::SessionEvent(it)
                 if it.correlation_id == self.correlation_id && it.code != EventCode::Ok =>
@@ -151,12 +152,13 @@ impl Query {
     }
 
     fn send(&mut self) -> Result<(), BackupError> {
-        if let Link::Requested(pending) = &mut self.publication
+        if let QueryPublication::Requested(pending) = &mut self.publication
             && let Some(publication) = pending.poll()?
         {
-            self.publication = Link::Open(Box::new(publication));
+            self.publication = QueryPublication::Open(Box::new(publication));
         }
-        let (Link::Open(publication), Some(message)) = (&mut self.publication, &self.message)
+        let (QueryPublication::Open(publication), Some(message)) =
+            (&mut self.publication, &self.message)
         else {
             return Ok(());
         };

@@ -54,14 +54,14 @@ pub(super) struct Running {
     pub(super) _lock: Box<dyn FileLock>,
     pub(super) phase: Phase,
     /// The member from which the backup copies.
-    pub(super) connected: Option<Connected>,
+    pub(super) connection: Option<SourceConnection>,
     /// Deletes copies of snapshots that an error has left incomplete.
     pub(super) cleanup: Cleanup,
     /// Index of the member that is asked next.
     pub(super) next_member: usize,
     /// Position up to which the copied log was scanned for leadership terms; `None` before the
     /// first scan.
-    pub(super) scanned: Option<Position>,
+    pub(super) scanned_position: Option<Position>,
     pub(super) members: MemberList,
     /// `None` unless this is a standby: a backup that also runs services.
     pub(super) feed: Option<ServiceFeed>,
@@ -76,10 +76,10 @@ pub(super) struct Attempts {
     /// Whether a copy has been completed since the backup started.
     has_succeeded: bool,
     /// Number of attempts that have failed since the last complete copy.
-    failed: usize,
+    failure_count: usize,
     /// Whether one of these attempts has failed because the member had deleted the part of the log
     /// that the copy needs next.
-    has_gap: bool,
+    found_log_purged: bool,
 }
 
 pub(super) enum Phase {
@@ -100,13 +100,13 @@ pub(super) enum Phase {
 /// The last progress of a copy.
 pub(super) struct Progress {
     position: Option<Position>,
-    at: Nanos,
+    advanced_at: Nanos,
     /// When to record the terms in the copied log, even if the copy is not complete.
     next_scan: Nanos,
 }
 
 /// The member from which the backup copies (the source), and the copies of its recordings.
-pub(super) struct Connected {
+pub(super) struct SourceConnection {
     source: Source,
     addresses: SourceArchive,
     archive: ArchiveClient,
@@ -116,7 +116,7 @@ pub(super) struct Connected {
     is_reported: bool,
 }
 
-impl Connected {
+impl SourceConnection {
     /// Whether a member could start from the copies. `end` is the end of the copied log: it must
     /// reach the newest snapshot and the last term of the source.
     fn is_complete(&self, end: Position) -> bool {
@@ -137,7 +137,7 @@ impl Running {
         if now.mono >= self.next_stop_check {
             self.next_stop_check = now.mono + STOP_CHECK_INTERVAL;
             if self.members.is_stop_requested() {
-                (self.report)("ending, because another process promotes this directory");
+                (self.report)("stopping: another process is promoting this backup to a member");
                 return Err(Halt::Terminated);
             }
         }
@@ -148,13 +148,13 @@ impl Running {
             }
             Err(error) => {
                 (self.report)(&error.to_string());
-                self.attempts.failed += 1;
-                self.attempts.has_gap |= matches!(error, BackupError::Purged { .. });
+                self.attempts.failure_count += 1;
+                self.attempts.found_log_purged |= matches!(error, BackupError::Purged { .. });
                 self.reset(now);
             }
         }
         // The scan of a long log must not wait between its passes.
-        let read = if let Phase::Scan(scan) = &self.phase { scan.done() } else { 0 };
+        let read = if let Phase::Scan(scan) = &self.phase { scan.work_count() } else { 0 };
         let fed = self.feed_services(now)?;
         Ok(work.and(polled).and(Work::done(read + fed)).due(now.mono + POLL_INTERVAL))
     }
@@ -163,8 +163,9 @@ impl Running {
     /// The services start once the standby has the cluster's newest snapshot. If no member answers,
     /// they start from the snapshot and log that were copied earlier.
     fn feed_services(&mut self, now: Now) -> Result<usize, Halt> {
-        let Attempts { has_succeeded, failed, has_gap } = self.attempts;
-        let may_start = has_succeeded || failed > 0 && !has_gap && failed >= self.member_count();
+        let Attempts { has_succeeded, failure_count, found_log_purged } = self.attempts;
+        let may_start = has_succeeded
+            || failure_count > 0 && !found_log_purged && failure_count >= self.member_count();
         let Some(feed) = &mut self.feed else { return Ok(0) };
         let clients = (&mut self.archive, &self.client.handle());
         let fed = feed.poll(clients, &self.recording_log, may_start, now);
@@ -186,7 +187,7 @@ impl Running {
         let handle = self.client.handle();
         match &mut self.phase {
             Phase::Wait(until) | Phase::Reset(until) if now.mono < *until => Ok(()),
-            Phase::Wait(_) | Phase::Reset(_) => self.ask(now),
+            Phase::Wait(_) | Phase::Reset(_) => self.begin_query(now),
             Phase::Query(query) => {
                 let credentials = self.archive_config.secret.bytes();
                 let (replies, assembler) = (&mut self.replies, &mut self.assembler);
@@ -201,9 +202,9 @@ impl Running {
             },
             Phase::Copy(_) => self.copy(copied, now),
             Phase::Scan(scan) => match scan.poll(&mut self.archive, &handle, now)? {
-                Some(found) => {
+                Some(found_terms) => {
                     let end = scan.end();
-                    self.update_recording_log(&found, end, now)
+                    self.update_recording_log(&found_terms, end, now)
                 }
                 None => Ok(()),
             },
@@ -217,7 +218,7 @@ impl Running {
 
     /// Asks the member with the index `next_member`: the same one as the last time, or another one
     /// after an error.
-    fn ask(&mut self, now: Now) -> Result<(), BackupError> {
+    fn begin_query(&mut self, now: Now) -> Result<(), BackupError> {
         let endpoints = self.members.endpoints(self.config.endpoints());
         let endpoint = endpoints.get(self.next_member % endpoints.len().max(1));
         let endpoint = endpoint.ok_or(BackupError::NoMembers)?;
@@ -237,13 +238,13 @@ impl Running {
             (self.report)(&format!("cannot write {}: {error}", super::MEMBERS_FILE_NAME));
         }
         let missing = source.missing_snapshots(&self.recording_log.snapshots());
-        if let Some(connected) = &mut self.connected {
+        if let Some(connection) = &mut self.connection {
             let is_same = |it: &Source| (it.member.id, it.log) == (source.member.id, source.log);
-            if !is_same(&connected.source) {
+            if !is_same(&connection.source) {
                 return Err(BackupError::SourceChanged);
             }
-            connected.source = source;
-            connected.snapshots = SnapshotCopies::new(missing);
+            connection.source = source;
+            connection.snapshots = SnapshotCopies::new(missing);
             self.begin_copy(now);
             return Ok(());
         }
@@ -267,28 +268,29 @@ impl Running {
         // A backup that keeps everything never replaces its copy of the log. A standby, or a backup
         // that deletes old snapshots, may replace its copy, but only after it has asked all
         // members, because one of them may still have the missing part of the log.
-        let may_begin_again = (self.feed.is_some() || self.config.keep_snapshots > 0)
-            && self.attempts.failed + 1 >= self.member_count();
-        let log = LogCopy::new(&mut self.archive, &self.config, may_begin_again);
+        let may_start_new_copy = (self.feed.is_some() || self.config.keep_snapshots > 0)
+            && self.attempts.failure_count + 1 >= self.member_count();
+        let log = LogCopy::new(&mut self.archive, &self.config, may_start_new_copy);
         let snapshots = SnapshotCopies::new(missing);
         let is_reported = false;
-        self.connected =
-            Some(Connected { source, addresses, archive, log, snapshots, is_reported });
+        self.connection =
+            Some(SourceConnection { source, addresses, archive, log, snapshots, is_reported });
         self.begin_copy(now);
         Ok(())
     }
 
     fn begin_copy(&mut self, now: Now) {
         let next_scan = now.mono + SCAN_INTERVAL;
-        self.phase = Phase::Copy(Progress { position: None, at: now.mono, next_scan });
+        self.phase = Phase::Copy(Progress { position: None, advanced_at: now.mono, next_scan });
         self.set_state(State::Copy);
     }
 
     /// Receives the messages of both archives, and advances the copy of the log. Returns the copy
     /// if it is active.
     fn poll_copies(&mut self, now: Now) -> Result<Option<CopiedLog>, BackupError> {
-        let Self { connected, archive, config, client, gauges, .. } = self;
-        let Some(Connected { source, archive: remote, log, snapshots, .. }) = connected else {
+        let Self { connection, archive, config, client, gauges, .. } = self;
+        let Some(SourceConnection { source, archive: remote, log, snapshots, .. }) = connection
+        else {
             // Discards signals and failures of copies that were given up.
             while archive.next_signal().is_some() || archive.next_failure().is_some() {}
             return Ok(None);
@@ -297,7 +299,7 @@ impl Running {
         if let Some((_, error)) = remote.next_failure() {
             return Err(error.into());
         }
-        snapshots.take_answer(archive)?;
+        snapshots.poll_replication_id(archive)?;
         while let Some(signal) = archive.next_signal() {
             log.on_signal(&signal);
             snapshots.on_signal(&signal);
@@ -318,31 +320,36 @@ impl Running {
     /// complete, and every [`SCAN_INTERVAL`] before that.
     fn copy(&mut self, copied: Option<CopiedLog>, now: Now) -> Result<(), BackupError> {
         let replaces_log = copied.is_some_and(|copied| self.replaces_log(copied));
-        let Self { connected, archive, client, phase, config, .. } = self;
-        let (Some(connected), Phase::Copy(progress)) = (connected, phase) else { return Ok(()) };
+        let Self { connection, archive, client, phase, config, .. } = self;
+        let (Some(connection), Phase::Copy(progress)) = (connection, phase) else { return Ok(()) };
         let handle = client.handle();
-        let has_snapshots = connected.snapshots.poll(archive, &connected.addresses, &handle)?;
+        let are_snapshots_copied =
+            connection.snapshots.poll(archive, &connection.addresses, &handle)?;
         let end = copied.map(|copied| copied.end);
         // The progress timeout applies only to the copy of the log. While snapshots are copied, the
         // archive ends a replication that makes no progress.
-        if !has_snapshots || end > progress.position {
-            (progress.position, progress.at) = (end, now.mono);
+        if !are_snapshots_copied || end > progress.position {
+            (progress.position, progress.advanced_at) = (end, now.mono);
         }
-        let is_final = end.is_some_and(|end| connected.is_complete(end));
-        if !is_final && now.mono >= progress.at + config.progress_timeout {
+        let is_complete = end.is_some_and(|end| connection.is_complete(end));
+        if !is_complete && now.mono >= progress.advanced_at + config.progress_timeout {
             return Err(BackupError::Stalled);
         }
         // recording.log names the old log until the new one is complete.
-        let is_due = is_final || now.mono >= progress.next_scan && !replaces_log;
+        let is_due = is_complete || now.mono >= progress.next_scan && !replaces_log;
         let Some(copied) = copied.filter(|_| is_due) else { return Ok(()) };
         progress.next_scan = now.mono + SCAN_INTERVAL;
         // The copy may have terms after the last one in recording.log. So the first scan begins
         // where that last term begins.
         let last_base = self.recording_log.terms().iter().map(|record| record.base).max();
-        let scanned = self.scanned.or(last_base).filter(|_| !replaces_log);
-        let start = scanned.unwrap_or(copied.start).max(copied.start);
+        let scanned_position = self.scanned_position.or(last_base).filter(|_| !replaces_log);
+        let start = scanned_position.unwrap_or(copied.start).max(copied.start);
         if start >= copied.end {
-            return if is_final { self.update_recording_log(&[], copied.end, now) } else { Ok(()) };
+            return if is_complete {
+                self.update_recording_log(&[], copied.end, now)
+            } else {
+                Ok(())
+            };
         }
         let range = (start, copied.end);
         let scan = TermScan::begin(&mut self.archive, copied.recording_id, range, now);
@@ -354,19 +361,20 @@ impl Running {
     /// records the snapshots. Otherwise continues the copies. Blocks until the records are durable.
     fn update_recording_log(
         &mut self,
-        found: &[TermRecord],
+        found_terms: &[TermRecord],
         end: Position,
         now: Now,
     ) -> Result<(), BackupError> {
         self.set_state(State::UpdateRecordingLog);
-        let connected = self.connected.as_ref().ok_or(BackupError::LogEnded)?;
-        let log = connected.log.copied(&self.client.handle())?.ok_or(BackupError::LogEnded)?;
+        let connection = self.connection.as_ref().ok_or(BackupError::LogEnded)?;
+        let log = connection.log.copied(&self.client.handle())?.ok_or(BackupError::LogEnded)?;
         let replaces_log = self.replaces_log(log);
         if replaces_log {
-            self.forget_old_log(log)?;
+            self.remove_old_log_entries(log)?;
         }
-        let connected = self.connected.as_mut().ok_or(BackupError::LogEnded)?;
-        let terms = new_terms(&self.recording_log.terms(), found, &connected.source.snapshots, end);
+        let connection = self.connection.as_mut().ok_or(BackupError::LogEnded)?;
+        let terms =
+            new_terms(&self.recording_log.terms(), found_terms, &connection.source.snapshots, end);
         for &TermRecord { term, base } in &terms {
             // With `gap_from` equal to `term`, no entries are written for empty leadership terms
             // before this one. They are not needed: a term without an entry begins where the next
@@ -374,13 +382,13 @@ impl Running {
             let (gap_from, timestamp) = (term, now.epoch_millis());
             self.recording_log.append_term(log.recording_id, term, base, gap_from, timestamp)?;
         }
-        if !connected.is_complete(end) {
+        if !connection.is_complete(end) {
             self.recording_log.settle()?;
-            self.scanned = Some(end);
+            self.scanned_position = Some(end);
             self.begin_copy(now);
             return Ok(());
         }
-        let snapshots = connected.snapshots.copied();
+        let snapshots = connection.snapshots.copied();
         let entries: Vec<SnapshotEntry> = snapshots.iter().map(|it| it.entry).collect();
         if let Some(first) = snapshots.first() {
             self.recording_log.append_snapshot(first.term_base, &entries)?;
@@ -388,14 +396,14 @@ impl Running {
             self.gauges.set(Gauge::Snapshots, count);
             let position = first.entry.position.0;
             (self.report)(&format!("copied the snapshot at {position}, and the log to {}", end.0));
-        } else if !connected.is_reported {
+        } else if !connection.is_reported {
             (self.report)(&format!("copied the log to {}", end.0));
         }
-        connected.is_reported = true;
+        connection.is_reported = true;
         self.recording_log.settle()?;
         // From here on recording.log names the copies, so a reset must not delete them.
-        connected.snapshots = SnapshotCopies::new(Vec::new());
-        self.scanned = Some(end);
+        connection.snapshots = SnapshotCopies::new(Vec::new());
+        self.scanned_position = Some(end);
         self.phase = Phase::Wait(now.mono + self.config.interval);
         self.set_state(State::BackingUp);
         self.attempts = Attempts { has_succeeded: true, ..Attempts::default() };
@@ -405,8 +413,8 @@ impl Running {
     /// Removes all entries from recording.log, because `copied` replaces its log. The caller's next
     /// sync makes the removal and the new entries durable together, so a crash leaves one of the
     /// two logs usable.
-    fn forget_old_log(&mut self, copied: CopiedLog) -> Result<(), BackupError> {
-        let snapshots = self.connected.as_ref().map_or(&[][..], |it| it.snapshots.copied());
+    fn remove_old_log_entries(&mut self, copied: CopiedLog) -> Result<(), BackupError> {
+        let snapshots = self.connection.as_ref().map_or(&[][..], |it| it.snapshots.copied());
         let position = snapshots.first().map_or(Position(0), |it| it.entry.position);
         if position < copied.start {
             return Err(BackupError::SnapshotOutdated(position.0));
@@ -415,7 +423,7 @@ impl Running {
         for entry in self.recording_log.snapshots() {
             self.recording_log.invalidate(entry.recording_id)?;
         }
-        (self.report)(&format!("the copy of the log begins again at {}", copied.start.0));
+        (self.report)(&format!("a new copy of the log begins at {}", copied.start.0));
         Ok(())
     }
 
@@ -434,7 +442,7 @@ impl Running {
         let needed = self.feed.as_ref().and_then(ServiceFeed::position);
         let scope = Scope {
             log_stream: StreamId(self.config.log_stream_id),
-            has_snapshots: keep > 0 || has_replaced_log,
+            deletes_snapshots: keep > 0 || has_replaced_log,
             log_start: log_start.min(needed.unwrap_or(log_start)),
         };
         self.pruning.begin(&mut self.archive, scope);
@@ -443,12 +451,12 @@ impl Running {
 
     /// Gives up all copies after an error, and asks the next member later.
     fn reset(&mut self, now: Now) {
-        if let Some(mut connected) = self.connected.take() {
-            for id in connected.snapshots.recordings() {
+        if let Some(mut connection) = self.connection.take() {
+            for id in connection.snapshots.recordings() {
                 self.cleanup.delete(&mut self.archive, id, now);
             }
-            connected.log.stop(&mut self.archive, &self.config);
-            connected.archive.close();
+            connection.log.stop(&mut self.archive, &self.config);
+            connection.archive.close();
         }
         self.assembler.clear();
         self.next_member = self.next_member.wrapping_add(1);
@@ -457,8 +465,8 @@ impl Running {
     }
 
     pub(super) fn close(&mut self) {
-        if let Some(connected) = &mut self.connected {
-            connected.archive.close();
+        if let Some(connection) = &mut self.connection {
+            connection.archive.close();
         }
         self.archive.close();
         self.client.close();

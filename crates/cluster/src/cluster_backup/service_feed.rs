@@ -58,21 +58,21 @@ pub(super) enum FeedError {
         "the cluster has deleted the log after position {0} before this standby could copy it. \
          The standby has copied a newer snapshot: start it again, so that its services load that"
     )]
-    Overtaken(i64),
+    LogPurged(i64),
     #[error(
-        "the copied log begins at {start}, and no snapshot from there on has {services} services: \
+        "the copied log begins at {start}, and no snapshot at or after it has {services} services: \
          give the standby the same services as the members"
     )]
     NoSnapshot { start: i64, services: usize },
 }
 
 /// A resource that the driver is creating, or has created.
-struct Added<T> {
+struct Resource<T> {
     pending: Pending<T>,
     value: Option<T>,
 }
 
-impl<T> Added<T> {
+impl<T> Resource<T> {
     const fn new(pending: Pending<T>) -> Self {
         Self { pending, value: None }
     }
@@ -87,16 +87,16 @@ impl<T> Added<T> {
 
 pub(super) struct ServiceFeed {
     options: FeedOptions,
-    to_services: Added<Publication>,
-    from_services: Added<Subscription>,
+    to_services: Resource<Publication>,
+    from_services: Resource<Subscription>,
     /// The services read the log up to the value of this counter, which is `position`.
-    commit_position: Added<Counter>,
+    commit_position: Resource<Counter>,
     /// The recording that the services read; `None` until they start.
     log: Option<RecordingId>,
     position: Position,
     /// Number of services that have yet to acknowledge their start, or that they have joined the
     /// replay.
-    acks_due: usize,
+    missing_acks: usize,
     state: State,
 }
 
@@ -105,7 +105,7 @@ enum State {
     /// the log's recording.
     Waiting(Option<Request<Option<Recording>>>),
     /// The services load the snapshot that the key of this counter names.
-    Starting(Added<Counter>),
+    Starting(Resource<Counter>),
     /// At this time, asks the archive whether the copy of the log has grown. Then waits for the
     /// answer.
     Idle(Nanos, Option<Request<Position>>),
@@ -121,7 +121,7 @@ enum State {
 /// where the replay has ended.
 struct Replay {
     session_id: SessionId,
-    subscription: Added<Subscription>,
+    subscription: Resource<Subscription>,
     deadline: Nanos,
 }
 
@@ -133,12 +133,12 @@ impl ServiceFeed {
         let counter = handle.add_counter(COMMIT_POSITION_TYPE, &cluster_id.to_le_bytes(), &label);
         let (to, from) = (channels.service_stream_id, channels.consensus_module_stream_id);
         Self {
-            to_services: Added::new(handle.add_publication(control, StreamId(to))),
-            from_services: Added::new(handle.add_subscription(control, StreamId(from))),
-            commit_position: Added::new(counter),
+            to_services: Resource::new(handle.add_publication(control, StreamId(to))),
+            from_services: Resource::new(handle.add_subscription(control, StreamId(from))),
+            commit_position: Resource::new(counter),
             log: None,
             position: Position(0),
-            acks_due: 0,
+            missing_acks: 0,
             state: State::Waiting(None),
             options,
         }
@@ -165,7 +165,7 @@ impl ServiceFeed {
         now: Now,
     ) -> Result<usize, FeedError> {
         if self.log.is_some() && self.log != recording_log.recording_id() {
-            return Err(FeedError::Overtaken(self.position.0));
+            return Err(FeedError::LogPurged(self.position.0));
         }
         let (received, before) = (self.receive()?, self.position);
         let next = match &mut self.state {
@@ -173,7 +173,7 @@ impl ServiceFeed {
             State::Waiting(_) => self.start(archive, handle, recording_log)?,
             State::Starting(counter) => {
                 counter.poll()?;
-                (self.acks_due == 0).then_some(State::Idle(now.mono, None))
+                (self.missing_acks == 0).then_some(State::Idle(now.mono, None))
             }
             State::Idle(..) => self.request_replay(archive, now),
             State::Requesting(request) => match archive.take(*request) {
@@ -202,7 +202,7 @@ impl ServiceFeed {
             // An acknowledgement is short, so it is never fragmented.
             let message = fragment.is_whole().then(|| codec::decode(fragment.payload(), 0));
             if let Some(Ok(Some(FromService::Input(ServiceInput::Ack { .. })))) = message {
-                self.acks_due = self.acks_due.saturating_sub(1);
+                self.missing_acks = self.missing_acks.saturating_sub(1);
             }
         }))
     }
@@ -218,8 +218,8 @@ impl ServiceFeed {
         else {
             return Ok(None);
         };
-        let asked = *request.get_or_insert_with(|| archive.list_recording(log.0));
-        let Some(answer) = archive.take(asked) else { return Ok(None) };
+        let pending = *request.get_or_insert_with(|| archive.list_recording(log.0));
+        let Some(answer) = archive.take(pending) else { return Ok(None) };
         *request = None;
         let Some(recording) = answer.ok().flatten().filter(|it| it.id == log.0) else {
             return Ok(None);
@@ -233,9 +233,9 @@ impl ServiceFeed {
             let error = FeedError::NoSnapshot { start: start.0, services };
             return if has_snapshot { Err(error) } else { Ok(None) };
         }
-        (self.log, self.position, self.acks_due) = (Some(log), position, services);
+        (self.log, self.position, self.missing_acks) = (Some(log), position, services);
         let (key, label) = counters::recovery(set.as_ref(), self.options.cluster_id);
-        Ok(Some(State::Starting(Added::new(handle.add_counter(RECOVERY_TYPE, &key, &label)))))
+        Ok(Some(State::Starting(Resource::new(handle.add_counter(RECOVERY_TYPE, &key, &label)))))
     }
 
     fn request_replay(&mut self, archive: &mut ArchiveClient, now: Now) -> Option<State> {
@@ -245,8 +245,8 @@ impl ServiceFeed {
         if now.mono < *at {
             return None;
         }
-        let asked = *request.get_or_insert_with(|| archive.max_recorded_position(log.0));
-        if !archive.take(asked)?.is_ok_and(|end| end > self.position) {
+        let pending = *request.get_or_insert_with(|| archive.max_recorded_position(log.0));
+        if !archive.take(pending)?.is_ok_and(|end| end > self.position) {
             (*at, *request) = (now.mono + RETRY_INTERVAL, None);
             return None;
         }
@@ -280,7 +280,7 @@ impl ServiceFeed {
         let mut command = vec![0; join.encoded_length()];
         join.encode(&mut command)?;
         let subscription =
-            Added::new(handle.add_subscription(&channel, StreamId(*replay_stream_id)));
+            Resource::new(handle.add_subscription(&channel, StreamId(*replay_stream_id)));
         let replay = Replay { session_id, subscription, deadline: now.mono + IMAGE_TIMEOUT };
         Ok(State::Joining(Box::new(replay), Some(command)))
     }
@@ -295,9 +295,9 @@ impl ServiceFeed {
                 return Ok((now.mono >= replay.deadline).then_some(State::Idle(now.mono, None)));
             }
             if self.to_services.poll()?.is_some_and(|it| it.offer(message).is_ok()) {
-                (*command, self.acks_due) = (None, self.options.service_count);
+                (*command, self.missing_acks) = (None, self.options.service_count);
             }
-        } else if self.acks_due == 0
+        } else if self.missing_acks == 0
             && let State::Joining(replay, _) =
                 std::mem::replace(&mut self.state, State::Waiting(None))
         {

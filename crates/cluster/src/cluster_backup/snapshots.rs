@@ -32,7 +32,7 @@ struct Copying {
     /// Whether everything was copied.
     is_complete: bool,
     /// Whether the replication has ended, successfully or not.
-    is_over: bool,
+    has_ended: bool,
 }
 
 impl SnapshotCopies {
@@ -59,7 +59,10 @@ impl SnapshotCopies {
     /// Receives the archive's answer to the current request, which contains the id of the
     /// replication. Call this before [`SnapshotCopies::on_signal`], which needs that id to
     /// recognise the signals of this replication.
-    pub(crate) fn take_answer(&mut self, archive: &mut ArchiveClient) -> Result<(), BackupError> {
+    pub(crate) fn poll_replication_id(
+        &mut self,
+        archive: &mut ArchiveClient,
+    ) -> Result<(), BackupError> {
         if let Some(current) = &mut self.current
             && current.replication_id.is_none()
         {
@@ -85,7 +88,7 @@ impl SnapshotCopies {
                 current.recording_id = Some(RecordingId(signal.recording_id));
             }
             RecordingSignal::Sync => current.is_complete = true,
-            RecordingSignal::ReplicateEnd => current.is_over = true,
+            RecordingSignal::ReplicateEnd => current.has_ended = true,
             _ => {}
         }
     }
@@ -97,12 +100,12 @@ impl SnapshotCopies {
         source: &SourceArchive,
         handle: &Handle,
     ) -> Result<bool, BackupError> {
-        if let Some(current) = self.current.take_if(|current| current.is_over) {
+        if let Some(current) = self.current.take_if(|current| current.has_ended) {
             let (true, Some(recording_id)) = (current.is_complete, current.recording_id) else {
                 // Keeps the incomplete copy, so that `recordings` returns it for deletion.
                 let id = current.snapshot.entry.recording_id;
                 self.current = Some(current);
-                return Err(BackupError::Snapshot(id));
+                return Err(BackupError::IncompleteSnapshot(id));
             };
             let entry = SnapshotEntry { recording_id, ..current.snapshot.entry };
             self.copied.push(Snapshot { entry, ..current.snapshot });
@@ -128,7 +131,7 @@ impl SnapshotCopies {
             replication_id: None,
             recording_id: None,
             is_complete: false,
-            is_over: false,
+            has_ended: false,
         });
         Ok(false)
     }

@@ -55,7 +55,7 @@ impl SourceArchive {
 
     /// Like `new`, for a cluster member that copies a snapshot from the archive of `member`. Uses
     /// the channels that `settings` has for replicating the log.
-    pub(crate) fn of_peer(
+    pub(crate) fn for_peer(
         member: &ClusterMember,
         settings: &Settings,
         stream_id: StreamId,

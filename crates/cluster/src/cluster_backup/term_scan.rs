@@ -29,9 +29,9 @@ pub(super) struct TermScan {
     position: Position,
     /// The position at which the scan is complete.
     end: Position,
-    found: Vec<TermRecord>,
+    terms: Vec<TermRecord>,
     /// Number of fragments that the last pass has read.
-    done: usize,
+    work_count: usize,
     /// Set again whenever something was read.
     deadline: Deadline,
 }
@@ -61,8 +61,8 @@ impl TermScan {
             state: State::Requested(request),
             position: start,
             end,
-            found: Vec::new(),
-            done: 0,
+            terms: Vec::new(),
+            work_count: 0,
             deadline: Deadline::new(now, NO_PROGRESS),
         }
     }
@@ -73,8 +73,8 @@ impl TermScan {
     }
 
     /// Amount of work in the last pass. The caller may sleep only if it is 0.
-    pub(super) const fn done(&self) -> usize {
-        self.done
+    pub(super) const fn work_count(&self) -> usize {
+        self.work_count
     }
 
     /// Once this part of the log was read, returns the terms that begin in it.
@@ -85,7 +85,7 @@ impl TermScan {
         now: Now,
     ) -> Result<Option<Vec<TermRecord>>, BackupError> {
         self.deadline.check(now)?;
-        self.done = 0;
+        self.work_count = 0;
         match &mut self.state {
             State::Requested(request) => {
                 if let Some(replay) = archive.take(*request).transpose()? {
@@ -102,11 +102,11 @@ impl TermScan {
             State::Reading(subscription) => {
                 subscription.update();
                 let Some(image) = subscription.images_mut().next() else { return Ok(None) };
-                let found = &mut self.found;
-                self.done = image.poll(FRAGMENT_LIMIT, |fragment| {
+                let terms = &mut self.terms;
+                self.work_count = image.poll(FRAGMENT_LIMIT, |fragment| {
                     // The first message of a term is short, so it is never fragmented.
                     if fragment.is_whole() {
-                        found.extend(term_of(fragment.payload()));
+                        terms.extend(term_started_by(fragment.payload()));
                     }
                 });
                 if image.position() > self.position {
@@ -115,12 +115,12 @@ impl TermScan {
                 }
             }
         }
-        Ok((self.position >= self.end).then(|| std::mem::take(&mut self.found)))
+        Ok((self.position >= self.end).then(|| std::mem::take(&mut self.terms)))
     }
 }
 
 /// The term that a message of the log begins, if it is the first message of a term.
-fn term_of(message: &[u8]) -> Option<TermRecord> {
+fn term_started_by(message: &[u8]) -> Option<TermRecord> {
     let event = NewLeadershipTermEvent::decode(message).ok()?;
     Some(TermRecord {
         term: LeadershipTermId(event.leadership_term_id),
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_first_message_of_a_term_names_its_beginning() {
+    fn only_the_first_message_of_a_term_yields_a_term_record() {
         let event = NewLeadershipTermEvent {
             leadership_term_id: 3,
             log_position: 160,
@@ -151,10 +151,10 @@ mod tests {
         let mut buffer = [0; 256];
         let length = event.encode(&mut buffer).unwrap();
         let expected = TermRecord { term: LeadershipTermId(3), base: Position(64) };
-        assert_eq!(term_of(&buffer[..length]), Some(expected));
+        assert_eq!(term_started_by(&buffer[..length]), Some(expected));
         let timer = TimerEvent { leadership_term_id: 3, correlation_id: 1, timestamp: 5 };
         let length = timer.encode(&mut buffer).unwrap();
-        assert_eq!(term_of(&buffer[..length]), None);
-        assert_eq!(term_of(b""), None);
+        assert_eq!(term_started_by(&buffer[..length]), None);
+        assert_eq!(term_started_by(b""), None);
     }
 }

@@ -37,7 +37,7 @@ fn the_term_length_of_the_log_channel_reaches_the_core() {
 }
 
 #[test]
-fn the_fast_time_outs_are_those_of_the_core_and_are_valid() {
+fn the_fast_timeouts_are_valid_and_equal_those_of_the_core() {
     let config = Config { timeouts: Config::fast().timeouts, ..config() };
     assert_eq!(config.check().unwrap().consensus.timeouts, Timeouts::fast());
 }
@@ -76,7 +76,7 @@ fn the_error_for_an_invalid_option_contains_its_name() {
 }
 
 #[test]
-fn a_canvass_time_out_below_two_heartbeat_time_outs_is_refused() {
+fn a_canvass_timeout_below_twice_the_heartbeat_timeout_is_refused() {
     let mut config = config();
     // The default heartbeat timeout is 10 s.
     config.set("aeron.cluster.startup.canvass.timeout", "19s").unwrap();
@@ -130,7 +130,7 @@ fn every_option_has_a_unique_name_by_which_it_can_be_set() {
 }
 
 #[test]
-fn the_clock_is_a_unit_or_a_class_of_aeron() {
+fn the_clock_option_accepts_a_unit_or_the_name_of_an_aeron_clock_class() {
     let mut config = config();
     for (text, unit) in [
         ("io.aeron.cluster.NanosecondClusterClock", TimeUnit::Nanos),

@@ -4,7 +4,7 @@ use consensus::{ClientNotice, ClusterSessionId, LeadershipTermId, Outcome};
 use wire::cluster::egress::NewLeaderEvent;
 use wire::message::Message;
 
-use super::{Egress, Link, SEND_ATTEMPTS, outcome};
+use super::{Egress, SEND_ATTEMPTS, SessionPublication, outcome};
 use crate::config::Settings;
 use crate::members;
 
@@ -17,10 +17,12 @@ impl Egress {
         notice: &ClientNotice,
         settings: &Settings,
     ) -> Outcome {
-        let publication = match self.links.get(&session) {
-            None | Some(Link::Unreachable) => return Outcome::Done,
-            Some(Link::Requested(_) | Link::Created(_)) => return Outcome::BackPressured,
-            Some(Link::Connected(publication)) => publication,
+        let publication = match self.publications.get(&session) {
+            None | Some(SessionPublication::Unreachable) => return Outcome::Done,
+            Some(SessionPublication::Requested(_) | SessionPublication::Created(_)) => {
+                return Outcome::BackPressured;
+            }
+            Some(SessionPublication::Connected(publication)) => publication,
         };
         let (own, buffer) = (&settings.own, &mut self.buffer);
         let is_encoded = match *notice {

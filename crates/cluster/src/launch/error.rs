@@ -66,7 +66,7 @@ pub(super) enum StartError {
         "this member has fetched a snapshot from another member, but a service has not ended \
          within {0} s: start the node and its services again"
     )]
-    ServicesRemain(i64),
+    ServicesStillRunning(i64),
     #[error("cluster directory: {0}")]
     Io(#[from] io::Error),
 }

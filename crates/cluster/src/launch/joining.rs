@@ -1,5 +1,5 @@
 //! Connects the consensus module to the driver, and adds the module's streams and counters: the
-//! stages `Connecting` and `Joining`.
+//! stages `Connecting` and `AddingResources`.
 
 use archive_client::{ArchiveClient, NoCredentials};
 use client::{AddError, Client, ClientError, Connecting, Handle, Pending, Subscription};
@@ -18,11 +18,11 @@ use crate::services::{self, Services};
 const PREDECESSOR_TIMEOUT: Nanos = Nanos::from_secs(20);
 /// If the driver has no space for the streams to the services, they are requested again after this
 /// time. The driver logs an error for each attempt.
-const SPACE_INTERVAL: Nanos = Nanos::from_millis(500);
+const NO_SPACE_RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
 
 /// The stage in which the module is connected to the driver, and waits for its streams and
 /// counters.
-pub(super) struct Joining {
+pub(super) struct AddingResources {
     pub(super) client: Client,
     startup: StartupContext,
     /// The requested streams and counters. `None` while the driver has counters of another module
@@ -44,8 +44,8 @@ struct PendingStreams {
     counters: counters::PendingGauges,
 }
 
-/// What the stage `Joining` has created. The later stages of the start use it.
-pub(super) struct Joined {
+/// What the stage `AddingResources` has created. The later stages of the start use it.
+pub(super) struct Resources {
     pub(super) client: Client,
     pub(super) startup: StartupContext,
     pub(super) services: Services,
@@ -59,43 +59,49 @@ impl ConsensusModule {
         mut connecting: Box<(Connecting, StartupContext)>,
         now: Now,
     ) -> Result<Work, StartError> {
-        let next_beat = connecting.1.directory.mark_file.beat(now);
+        let next_heartbeat = connecting.1.directory.mark_file.beat(now);
         let Some(client) = connecting.0.poll(now)? else {
-            let due = connecting.0.next_deadline().min(next_beat);
+            let due = connecting.0.next_deadline().min(next_heartbeat);
             self.stage = Stage::Connecting(connecting);
             return Ok(Work::NONE.due(due));
         };
         let startup = connecting.1;
         let deadline = now.mono + PREDECESSOR_TIMEOUT;
         let created = (None, None, None);
-        let joining = Joining { client, startup, pending: None, deadline, created };
-        self.stage = Stage::Joining(Box::new(joining));
+        let stage = AddingResources { client, startup, pending: None, deadline, created };
+        self.stage = Stage::AddingResources(Box::new(stage));
         Ok(Work::done(1))
     }
 
-    pub(super) fn join(&mut self, mut joining: Box<Joining>, now: Now) -> Result<Work, StartError> {
-        let work = joining.client.do_work(now)?.due(joining.startup.directory.mark_file.beat(now));
+    pub(super) fn add_resources(
+        &mut self,
+        mut stage: Box<AddingResources>,
+        now: Now,
+    ) -> Result<Work, StartError> {
+        let work = stage.client.do_work(now)?.due(stage.startup.directory.mark_file.beat(now));
         let cluster_id = self.config.member.cluster_id;
-        if joining.pending.is_none() {
-            if has_other_module(&joining.client, cluster_id) {
-                if now.mono >= joining.deadline {
+        if stage.pending.is_none() {
+            if has_other_module(&stage.client, cluster_id) {
+                if now.mono >= stage.deadline {
                     return Err(StartError::Duplicate(cluster_id));
                 }
-                self.stage = Stage::Joining(joining);
+                self.stage = Stage::AddingResources(stage);
                 return Ok(work.due(now.mono + POLL_INTERVAL));
             }
-            joining.pending =
-                Some(self.request_streams(&joining.client, &joining.startup.settings));
+            stage.pending = Some(self.request_streams(&stage.client, &stage.startup.settings));
         }
-        if !joining.poll(&self.config.channels, now)? {
-            let retry_at = joining.pending.as_ref().and_then(|pending| pending.retry_services_at);
-            self.stage = Stage::Joining(joining);
+        if !stage.poll(&self.config.channels, now)? {
+            let retry_at = stage.pending.as_ref().and_then(|pending| pending.retry_services_at);
+            self.stage = Stage::AddingResources(stage);
             return Ok(work.due(retry_at.unwrap_or(Nanos::MAX)));
         }
         // `poll` returns true only if all three exist.
-        let Joining {
-            client, startup, created: (Some(services), Some(peers), Some(gauges)), ..
-        } = *joining
+        let AddingResources {
+            client,
+            startup,
+            created: (Some(services), Some(peers), Some(gauges)),
+            ..
+        } = *stage
         else {
             return Err(ClientError::Closed.into());
         };
@@ -103,22 +109,29 @@ impl ConsensusModule {
         let handle = client.handle();
         let mut peers = Peers::new(&handle, peers, &startup.settings, channels, version)
             .with_access(&startup.authenticator.member_access());
-        startup.machines.update_peers(&mut peers, &startup.settings, channels);
-        let joined = Joined { client, startup, services, peers, gauges };
-        if !joined.startup.machines.is_requesting() {
-            return self.begin_archive(joined, now);
+        startup.replacements.update_peers(&mut peers, &startup.settings, channels);
+        let resources = Resources { client, startup, services, peers, gauges };
+        if !resources.startup.replacements.is_requesting() {
+            return self.begin_archive(resources, now);
         }
-        self.stage = Stage::Replacing(Box::new(Replacing::new(joined)));
+        self.stage = Stage::Replacing(Box::new(Replacing::new(resources)));
         Ok(Work::done(1))
     }
 
     /// Begins to connect to the archive. If a backup has written the cluster directory, first
     /// removes the backup's list of members, because the directory now belongs to a member.
-    pub(super) fn begin_archive(&mut self, joined: Joined, now: Now) -> Result<Work, StartError> {
-        crate::cluster_backup::forget_members(&*self.ports.files, &self.config.member.directory)?;
-        let (config, handle) = (joined.startup.archive.clone(), joined.client.handle());
+    pub(super) fn begin_archive(
+        &mut self,
+        resources: Resources,
+        now: Now,
+    ) -> Result<Work, StartError> {
+        crate::cluster_backup::remove_member_list(
+            &*self.ports.files,
+            &self.config.member.directory,
+        )?;
+        let (config, handle) = (resources.startup.archive.clone(), resources.client.handle());
         let archive = ArchiveClient::connect(config, Box::new(NoCredentials), &handle, now)?;
-        self.stage = Stage::Archive(Box::new((joined, archive)));
+        self.stage = Stage::ConnectArchive(Box::new((resources, archive)));
         Ok(Work::done(1))
     }
 
@@ -139,7 +152,7 @@ impl ConsensusModule {
     }
 }
 
-impl Joining {
+impl AddingResources {
     /// Receives the streams and counters that the driver has created. True once all exist.
     fn poll(&mut self, channels: &ChannelsConfig, now: Now) -> Result<bool, AddError> {
         let Some(pending) = &mut self.pending else { return Ok(false) };
@@ -176,7 +189,7 @@ impl PendingStreams {
         }
         match self.services.poll(handle) {
             Err(error) if error.is_no_space() => {
-                self.retry_services_at = Some(now.mono + SPACE_INTERVAL);
+                self.retry_services_at = Some(now.mono + NO_SPACE_RETRY_INTERVAL);
                 Ok(None)
             }
             result => result,
@@ -184,7 +197,7 @@ impl PendingStreams {
     }
 }
 
-impl Joined {
+impl Resources {
     /// Lets the client of the driver work, and renews the heartbeat in the mark file. The later
     /// stages of the start call this in each pass.
     pub(super) fn step(&mut self, now: Now) -> Result<Work, StartError> {

@@ -16,7 +16,7 @@ use consensus::{Consensus, RecordingId, SnapshotSet};
 use runtime::{Nanos, Now, Work};
 
 use super::error::StartError;
-use super::joining::Joined;
+use super::joining::Resources;
 use super::{CORRUPTION_REPORT_TIMEOUT, ConsensusModule, POLL_INTERVAL, Stage};
 use crate::corruption;
 use crate::directory::LogRecording;
@@ -25,13 +25,13 @@ use crate::snapshot_archive::{SnapshotLoad, SnapshotLoadError};
 
 /// Checks the snapshots of a set, and loads the module's own into the core.
 pub(super) struct Loading {
-    pub(super) joined: Joined,
+    pub(super) resources: Resources,
     archive: ArchiveClient,
     recording: Option<Recording>,
     core: Consensus,
     set: SnapshotSet,
     /// Snapshots of services that have not been checked yet.
-    unread: VecDeque<RecordingId>,
+    unchecked: VecDeque<RecordingId>,
     /// The snapshot that is being checked or loaded.
     load: SnapshotLoad,
     /// Set if the snapshot of `load` could not be read: the error, and the deadline for the
@@ -43,7 +43,7 @@ impl ConsensusModule {
     /// Creates the core, and begins to load the newest snapshot, if there is one.
     pub(super) fn start(
         &mut self,
-        joined: Joined,
+        resources: Resources,
         mut archive: ArchiveClient,
         recording: Option<Recording>,
         now: Now,
@@ -51,27 +51,28 @@ impl ConsensusModule {
         let log_recording = recording
             .as_ref()
             .and_then(|it| Some(LogRecording { id: RecordingId(it.id), end: it.stop_position? }));
-        let settings = &joined.startup.settings;
+        let settings = &resources.startup.settings;
         let service_count = settings.consensus.service_count;
-        let (recovery, set) = joined.startup.directory.recovery(service_count, log_recording);
+        let (recovery, set) = resources.startup.directory.recovery(service_count, log_recording);
         let log_start = recording.as_ref().map_or(0, |recording| recording.start_position.0);
         // The replay begins at the position of the snapshot, or at 0 if there is none. The log
         // recording must not begin later.
         if set.as_ref().map_or(0, |set| set.position.0) < log_start {
-            if self.may_fetch(&joined) {
-                return self.begin_snapshot_join(joined, archive, recording, now);
+            if self.may_fetch(&resources) {
+                return self.begin_snapshot_join(resources, archive, recording, now);
             }
             return Err(StartError::NoSnapshot(log_start));
         }
         let core = Consensus::new(settings.consensus.clone(), &recovery, self.ports.seed, now);
         let Some(set) = set else {
-            self.run(joined, archive, recording, core, None, now);
+            self.run(resources, archive, recording, core, None, now);
             return Ok(Work::done(1));
         };
-        let mut unread = set.services.iter().copied().collect();
-        let load = self.load_next(&joined, &mut archive, &mut unread, &set, now);
+        let mut unchecked = set.services.iter().copied().collect();
+        let load = self.load_next(&resources, &mut archive, &mut unchecked, &set, now);
         let failed_load = None;
-        let loading = Loading { joined, archive, recording, core, set, unread, load, failed_load };
+        let loading =
+            Loading { resources, archive, recording, core, set, unchecked, load, failed_load };
         self.stage = Stage::Loading(Box::new(loading));
         Ok(Work::done(1))
     }
@@ -80,14 +81,14 @@ impl ConsensusModule {
     /// snapshot of the module.
     fn load_next(
         &self,
-        joined: &Joined,
+        resources: &Resources,
         archive: &mut ArchiveClient,
-        unread: &mut VecDeque<RecordingId>,
+        unchecked: &mut VecDeque<RecordingId>,
         set: &SnapshotSet,
         now: Now,
     ) -> SnapshotLoad {
-        let (handle, settings) = (joined.client.handle(), &joined.startup.settings);
-        if let Some(id) = unread.pop_front() {
+        let (handle, settings) = (resources.client.handle(), &resources.startup.settings);
+        if let Some(id) = unchecked.pop_front() {
             let load = SnapshotLoad::check(archive, &handle, settings, &self.config, id, now);
             return if self.config.member.guards { load } else { load.without_reading() };
         }
@@ -104,20 +105,20 @@ impl ConsensusModule {
     /// Continues to check the snapshots of the set, one after the other. The module's own snapshot
     /// is the last one: once it is loaded, the module begins to run.
     pub(super) fn load(&mut self, mut loading: Box<Loading>, now: Now) -> Result<Work, StartError> {
-        let mut work = loading.joined.step(now)?.and(loading.archive.poll(now)?);
+        let mut work = loading.resources.step(now)?.and(loading.archive.poll(now)?);
         if loading.failed_load.is_some() {
             return self.await_corruption_report(loading, work, now);
         }
         let Loading { archive, core, load, set, .. } = &mut *loading;
         match load.poll(archive, now, |item| core.restore(item)) {
             Ok(true) if load.recording_id() == set.module => {
-                let Loading { joined, archive, recording, core, set, .. } = *loading;
-                self.run(joined, archive, recording, core, Some(&set), now);
+                let Loading { resources, archive, recording, core, set, .. } = *loading;
+                self.run(resources, archive, recording, core, Some(&set), now);
                 return Ok(Work::done(1));
             }
             Ok(true) => {
-                let Loading { joined, archive, unread, set, .. } = &mut *loading;
-                loading.load = self.load_next(joined, archive, unread, set, now);
+                let Loading { resources, archive, unchecked, set, .. } = &mut *loading;
+                loading.load = self.load_next(resources, archive, unchecked, set, now);
                 work = work.and(Work::done(1));
             }
             Ok(false) => work = work.and(Work::done(load.done())),
@@ -140,7 +141,7 @@ impl ConsensusModule {
     ) -> Result<Work, StartError> {
         let id = loading.load.recording_id();
         if let Some(corruption) =
-            corruption::find(&loading.joined.client.handle(), &loading.archive, id)
+            corruption::find(&loading.resources.client.handle(), &loading.archive, id)
         {
             let text =
                 format!("snapshot {} is corrupt at {} and is not used", id.0, corruption.position);
@@ -162,10 +163,10 @@ impl ConsensusModule {
         finding: &str,
         now: Now,
     ) -> Result<Work, StartError> {
-        let directory = &mut loading.joined.startup.directory;
+        let directory = &mut loading.resources.startup.directory;
         let _ = directory.invalidate(loading.load.recording_id())?;
         directory.findings.push(finding.to_string());
-        let Loading { joined, archive, recording, .. } = *loading;
-        self.start(joined, archive, recording, now)
+        let Loading { resources, archive, recording, .. } = *loading;
+        self.start(resources, archive, recording, now)
     }
 }

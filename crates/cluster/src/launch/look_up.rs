@@ -1,5 +1,5 @@
-//! Connects to the archive, and finds the recording of the log there: the stages `Archive` and
-//! `LookUp`.
+//! Connects to the archive, and finds the recording of the log there: the stages `ConnectArchive`
+//! and `LookUp`.
 
 use archive_client::{ArchiveClient, Recording, Request};
 use consensus::RecordingId;
@@ -8,13 +8,13 @@ use wire::archive::corruption::CorruptionKey;
 use wire::position::Position;
 
 use super::error::StartError;
-use super::joining::Joined;
+use super::joining::Resources;
 use super::{CORRUPTION_REPORT_TIMEOUT, ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::corruption;
 
 /// The stage that finds the recording of the log, and waits until it has stopped.
 pub(super) struct LookUp {
-    pub(super) joined: Joined,
+    pub(super) resources: Resources,
     archive: ArchiveClient,
     id: RecordingId,
     step: LookUpStep,
@@ -39,12 +39,12 @@ enum LookUpStep {
 impl ConsensusModule {
     pub(super) fn connect_archive(
         &mut self,
-        mut connecting: Box<(Joined, archive_client::Connecting)>,
+        mut connecting: Box<(Resources, archive_client::Connecting)>,
         now: Now,
     ) -> Result<Work, StartError> {
         let work = connecting.0.step(now)?.due(connecting.1.deadline());
         let Some(archive) = connecting.1.poll(now)? else {
-            self.stage = Stage::Archive(connecting);
+            self.stage = Stage::ConnectArchive(connecting);
             return Ok(work);
         };
         self.look_up_log(connecting.0, archive, now)
@@ -53,16 +53,16 @@ impl ConsensusModule {
     /// Begins to look up the recording that recording.log names as the log.
     pub(super) fn look_up_log(
         &mut self,
-        joined: Joined,
+        resources: Resources,
         mut archive: ArchiveClient,
         now: Now,
     ) -> Result<Work, StartError> {
-        match joined.startup.directory.recording_id() {
-            None => self.begin_snapshot_join(joined, archive, None, now),
+        match resources.startup.directory.recording_id() {
+            None => self.begin_snapshot_join(resources, archive, None, now),
             Some(id) => {
                 let step = LookUpStep::List(archive.list_recording(id.0));
                 let deadline = now.mono + CORRUPTION_REPORT_TIMEOUT;
-                let look_up = LookUp { joined, archive, id, step, deadline };
+                let look_up = LookUp { resources, archive, id, step, deadline };
                 self.stage = Stage::LookUp(Box::new(look_up));
                 Ok(Work::done(1))
             }
@@ -74,14 +74,14 @@ impl ConsensusModule {
         mut lookup: Box<LookUp>,
         now: Now,
     ) -> Result<Work, StartError> {
-        let work = lookup.joined.step(now)?.and(lookup.archive.poll(now)?);
-        let LookUp { joined, archive, id, step, deadline } = &mut *lookup;
+        let work = lookup.resources.step(now)?.and(lookup.archive.poll(now)?);
+        let LookUp { resources, archive, id, step, deadline } = &mut *lookup;
         let (next, done) = match step {
             LookUpStep::List(request) => match archive.take(*request).transpose()? {
                 None => (None, 0),
-                Some(None) => match corruption::find(&joined.client.handle(), archive, *id) {
+                Some(None) => match corruption::find(&resources.client.handle(), archive, *id) {
                     Some(corruption) => {
-                        joined.record_corruption(corruption)?;
+                        resources.record_corruption(corruption)?;
                         (
                             Some(LookUpStep::Truncate(
                                 archive.truncate_recording(id.0, Position(corruption.position)),
@@ -93,8 +93,8 @@ impl ConsensusModule {
                     None => (Some(LookUpStep::Pause { until: now.mono + POLL_INTERVAL }), 0),
                 },
                 Some(Some(recording)) if recording.stop_position.is_some() => {
-                    let LookUp { joined, archive, .. } = *lookup;
-                    return self.begin_snapshot_join(joined, archive, Some(recording), now);
+                    let LookUp { resources, archive, .. } = *lookup;
+                    return self.begin_snapshot_join(resources, archive, Some(recording), now);
                 }
                 // The recording is active: an earlier process of this member has not stopped it.
                 Some(Some(_)) => {
@@ -122,7 +122,7 @@ impl ConsensusModule {
     }
 }
 
-impl Joined {
+impl Resources {
     /// Records that the log is corrupt. This must be done before the log is truncated (rule H3 in
     /// docs/election.md). Fails if the other members are not a quorum, because then the log cannot
     /// be recovered.

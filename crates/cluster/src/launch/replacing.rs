@@ -5,7 +5,7 @@
 use runtime::{Nanos, Now, Work};
 
 use super::error::StartError;
-use super::joining::Joined;
+use super::joining::Resources;
 use super::{ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::counters::Gauge;
 
@@ -14,14 +14,14 @@ use crate::counters::Gauge;
 const ANNOUNCEMENT_TIME: Nanos = Nanos::from_secs(1);
 
 pub(super) struct Replacing {
-    pub(super) joined: Joined,
+    pub(super) resources: Resources,
     /// `None` until the members have consented.
     ends_at: Option<Nanos>,
 }
 
 impl Replacing {
-    pub(super) const fn new(joined: Joined) -> Self {
-        Self { joined, ends_at: None }
+    pub(super) const fn new(resources: Resources) -> Self {
+        Self { resources, ends_at: None }
     }
 }
 
@@ -31,25 +31,26 @@ impl ConsensusModule {
         mut stage: Box<Replacing>,
         now: Now,
     ) -> Result<Work, StartError> {
-        let work = stage.joined.step(now)?;
-        let Joined { peers, gauges, startup, .. } = &mut stage.joined;
-        let StartupContext { machines, settings, directory, .. } = startup;
-        let mut findings = Vec::new();
-        peers.advance(now, |error| findings.push(error.to_string()));
-        let fragments = peers.receive(drop, |error| findings.push(error.to_string()));
-        let result = machines.advance(peers, (settings, &self.config.channels), &mut findings, now);
-        // This stage may last long, so findings go to the error log now, not when the module runs.
-        for text in findings.iter().chain(result.as_ref().err()) {
+        let work = stage.resources.step(now)?;
+        let Resources { peers, gauges, startup, .. } = &mut stage.resources;
+        let StartupContext { replacements, settings, directory, .. } = startup;
+        let mut warnings = Vec::new();
+        peers.advance(now, |error| warnings.push(error.to_string()));
+        let fragments = peers.receive(drop, |error| warnings.push(error.to_string()));
+        let result =
+            replacements.advance(peers, (settings, &self.config.channels), &mut warnings, now);
+        // This stage may last long, so warnings go to the error log now, not when the module runs.
+        for text in warnings.iter().chain(result.as_ref().err()) {
             directory.mark_file.record_error(now, text);
             if let Some(errors) = gauges.get_mut(Gauge::Errors) {
                 errors.add(1);
             }
         }
         result.map_err(StartError::NotReplaced)?;
-        if !machines.is_requesting()
+        if !replacements.is_requesting()
             && now.mono >= *stage.ends_at.get_or_insert(now.mono + ANNOUNCEMENT_TIME)
         {
-            return self.begin_archive(stage.joined, now);
+            return self.begin_archive(stage.resources, now);
         }
         self.stage = Stage::Replacing(stage);
         Ok(work.and(Work::done(fragments)).due(now.mono + POLL_INTERVAL))

@@ -26,7 +26,7 @@ pub(super) struct Restarting {
     /// from a shutdown.
     progress: Progress,
     authenticator: Box<dyn Authenticator>,
-    mark: MarkFile,
+    mark_file: MarkFile,
     _lock: Box<dyn FileLock>,
     deadline: Nanos,
 }
@@ -35,16 +35,24 @@ impl Restarting {
     /// Closes all parts of the module that the stage does not need, including the commit position
     /// counter.
     pub(super) fn new(module: Module, now: Now) -> Self {
-        let Module { client, services, snapshot_join, authenticator, mark, _lock, mut log, .. } =
-            module;
+        let Module {
+            client,
+            services,
+            snapshot_join,
+            authenticator,
+            mark_file,
+            _lock,
+            mut log,
+            ..
+        } = module;
         log.archive().close();
         let (progress, deadline) = (snapshot_join.progress, now.mono + SERVICES_TIMEOUT);
-        Self { client, services, progress, authenticator, mark, _lock, deadline }
+        Self { client, services, progress, authenticator, mark_file, _lock, deadline }
     }
 
     /// Ends the module, and releases the cluster directory.
     pub(super) fn close(mut self) -> Box<dyn Authenticator> {
-        self.mark.terminate();
+        self.mark_file.terminate();
         self.client.close();
         self.authenticator
     }
@@ -54,8 +62,9 @@ impl ConsensusModule {
     /// Waits for the services to end, and then starts the module again. That start blocks on file
     /// access.
     pub(super) fn restart(&mut self, mut stage: Box<Restarting>, now: Now) -> Result<Work, Halt> {
-        let work = stage.client.do_work(now).map_err(StartError::from)?.due(stage.mark.beat(now));
-        stage.progress.show(&stage.client.handle());
+        let work =
+            stage.client.do_work(now).map_err(StartError::from)?.due(stage.mark_file.beat(now));
+        stage.progress.publish(&stage.client.handle());
         // Discards the messages of the services, so that no service waits for space in the stream.
         let fragments = stage.services.receive(|_| {}, |_| {});
         let has_services = stage.services.watch(now, |_| {}) != Nanos::MAX;
@@ -65,7 +74,9 @@ impl ConsensusModule {
         }
         let authenticator = stage.close();
         if has_services {
-            return Err(StartError::ServicesRemain(SERVICES_TIMEOUT.as_millis() / 1_000).into());
+            return Err(
+                StartError::ServicesStillRunning(SERVICES_TIMEOUT.as_millis() / 1_000).into()
+            );
         }
         let (config, (aeron, archive)) = (self.config.clone(), self.connections.clone());
         let launched = super::launch(config, aeron, archive, authenticator, &self.ports, now);

@@ -6,7 +6,7 @@ use runtime::Now;
 use runtime::duty_cycle::StallTracker;
 use wire::position::StreamId;
 
-use super::joining::Joined;
+use super::joining::Resources;
 use super::{ConsensusModule, Stage, StartupContext};
 use crate::counters;
 use crate::egress::Egress;
@@ -14,7 +14,7 @@ use crate::egress::codec::Announcement;
 use crate::ingress::Ingress;
 use crate::log_archive::LogArchive;
 use crate::members;
-use crate::module::{Module, RecoveryCounter, RunningJoin, State};
+use crate::module::{Module, RecoveryCounter, SnapshotJoinState, State};
 use crate::queries::Queries;
 use crate::retention::Retention;
 use crate::session_counters::SessionCounters;
@@ -26,21 +26,21 @@ impl ConsensusModule {
     /// is `None` if the member has none.
     pub(super) fn run(
         &mut self,
-        joined: Joined,
+        resources: Resources,
         archive: ArchiveClient,
         recording: Option<Recording>,
         core: Consensus,
         snapshots: Option<&SnapshotSet>,
         now: Now,
     ) {
-        let Joined { client, startup, services, peers, gauges } = joined;
+        let Resources { client, startup, services, peers, gauges } = resources;
         let StartupContext {
             mut directory,
             authenticator,
             settings,
             archive: archive_config,
             progress,
-            machines,
+            replacements,
             ..
         } = startup;
         let findings = std::mem::take(&mut directory.findings);
@@ -53,7 +53,7 @@ impl ConsensusModule {
             ingress_endpoints: members::ingress_endpoints(&settings.members),
             leader_heartbeat_timeout: settings.consensus.timeouts.announced_to_clients(),
         };
-        let (persister, mark, lock) = directory.into_parts(&self.ports);
+        let (persister, mark_file, lock) = directory.into_parts(&self.ports);
         // By default, the archives of all members receive requests on the same stream.
         let own_archive_stream = StreamId(archive_config.control_stream_id);
         let archive_stream = self.config.other_archives_stream.unwrap_or(own_archive_stream);
@@ -68,7 +68,7 @@ impl ConsensusModule {
                 .with_archive_stream(archive_stream),
             services,
             peers,
-            machines,
+            replacements,
             egress: Egress::new(handle.clone(), announcement),
             sessions: SessionCounters::new(handle.clone(), self.config.member.cluster_id),
             ingress: Ingress::new(&handle, &settings, &self.config.channels),
@@ -76,11 +76,11 @@ impl ConsensusModule {
             gauges,
             statistics: Statistics::new(&handle, self.config.member.cluster_id),
             recovery,
-            snapshot_join: RunningJoin::new(&self.config, progress, archive_config),
+            snapshot_join: SnapshotJoinState::new(&self.config, progress, archive_config),
             persister,
             retention,
             authenticator,
-            mark,
+            mark_file,
             _lock: lock,
             files: self.ports.files.clone(),
             stalls: StallTracker::new(self.config.limits.cycle_threshold),

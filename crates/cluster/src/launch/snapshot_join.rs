@@ -13,7 +13,7 @@ use runtime::{Nanos, Now, Work};
 use wire::cluster::snapshot_join::JoinPhase;
 
 use super::error::StartError;
-use super::joining::Joined;
+use super::joining::Resources;
 use super::{ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::config::Config;
 use crate::snapshot_join::{
@@ -24,13 +24,13 @@ use crate::snapshot_join::{
 /// Longest time for which the start waits for the answer of a leader.
 const SEARCH_TIMEOUT: Nanos = Nanos::from_millis(500);
 /// Replaces `SEARCH_TIMEOUT` if the member cannot start without a snapshot of another member.
-const RESCUE_SEARCH_TIMEOUT: Nanos = Nanos::from_secs(10);
+const LONG_SEARCH_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// Maximum number of fetches in one start. The member fetches again if a fetch has failed, or if
 /// the leader has meanwhile purged the log that follows the fetched snapshot.
 const FETCHES_MAX: usize = 3;
 
 pub(super) struct SnapshotJoin {
-    pub(super) joined: Joined,
+    pub(super) resources: Resources,
     archive: ArchiveClient,
     /// The stopped recording of the log.
     recording: Option<Recording>,
@@ -50,7 +50,7 @@ enum Step {
 
 /// What follows a pass of the stage.
 enum Next {
-    Pass,
+    Continue,
     /// Looks up the recording of the log again, and repeats the stage.
     LookUp,
     Start,
@@ -67,39 +67,39 @@ impl ConsensusModule {
     /// Called when the recording of the log is known and has stopped.
     pub(super) fn begin_snapshot_join(
         &mut self,
-        joined: Joined,
+        resources: Resources,
         mut archive: ArchiveClient,
         recording: Option<Recording>,
         now: Now,
     ) -> Result<Work, StartError> {
-        let StartupContext { directory, settings, .. } = &joined.startup;
+        let StartupContext { directory, settings, .. } = &resources.startup;
         let journal = JournalFile::new(&self.ports.files, &self.config.member.directory);
         let step = if let Some(content) = journal.read()? {
             Step::List(content, Listing::begin(&mut archive))
-        } else if self.may_fetch(&joined) {
-            let is_rescue = usable_log_end(directory, recording.as_ref(), settings).is_none();
-            let timeout = if is_rescue { RESCUE_SEARCH_TIMEOUT } else { SEARCH_TIMEOUT };
+        } else if self.may_fetch(&resources) {
+            let needs_snapshot = usable_log_end(directory, recording.as_ref(), settings).is_none();
+            let timeout = if needs_snapshot { LONG_SEARCH_TIMEOUT } else { SEARCH_TIMEOUT };
             let terms = directory.recording_log.terms().into_iter().map(|record| record.term);
             let log_term = terms.max().unwrap_or(LeadershipTermId::NONE);
-            Step::Search(LeaderSearch::new(log_term, now.mono + timeout, is_rescue))
+            Step::Search(LeaderSearch::new(log_term, now.mono + timeout, needs_snapshot))
         } else {
-            return self.start(joined, archive, recording, now);
+            return self.start(resources, archive, recording, now);
         };
         let (recovery, _) = directory.recovery(settings.consensus.service_count, None);
         let core = Consensus::new(settings.consensus.clone(), &recovery, self.ports.seed, now);
         let introduction = core.introduction();
-        let stage = SnapshotJoin { joined, archive, recording, journal, introduction, step };
+        let stage = SnapshotJoin { resources, archive, recording, journal, introduction, step };
         self.stage = Stage::SnapshotJoin(Box::new(stage));
         Ok(Work::done(1))
     }
 
     /// Whether this start may try another fetch. One condition is that the other members form a
     /// quorum, because they must have a leader while this member takes no part in elections.
-    pub(super) fn may_fetch(&self, joined: &Joined) -> bool {
-        let StartupContext { settings, fetches, .. } = &joined.startup;
+    pub(super) fn may_fetch(&self, resources: &Resources) -> bool {
+        let StartupContext { settings, fetch_attempts, .. } = &resources.startup;
         self.config.member.joins_from_snapshot
             && settings.members.len() > settings.consensus.quorum()
-            && *fetches < FETCHES_MAX
+            && *fetch_attempts < FETCHES_MAX
     }
 
     pub(super) fn join_from_snapshot(
@@ -107,21 +107,21 @@ impl ConsensusModule {
         mut stage: Box<SnapshotJoin>,
         now: Now,
     ) -> Result<Work, StartError> {
-        let mut work = stage.joined.step(now)?.and(stage.archive.poll(now)?);
+        let mut work = stage.resources.step(now)?.and(stage.archive.poll(now)?);
         work = work.and(Work::done(stage.receive_from_members(now)));
         let next = match stage.step {
             Step::List(..) | Step::Delete(_) => stage.complete_journal(&self.config, now)?,
             Step::Search(_) | Step::Fetch(_) => stage.fetch(&self.config, now),
         };
-        stage.joined.startup.progress.show(&stage.joined.client.handle());
-        if matches!(next, Next::Pass) {
+        stage.resources.startup.progress.publish(&stage.resources.client.handle());
+        if matches!(next, Next::Continue) {
             self.stage = Stage::SnapshotJoin(stage);
             return Ok(work.due(now.mono + POLL_INTERVAL));
         }
-        let SnapshotJoin { joined, archive, recording, .. } = *stage;
+        let SnapshotJoin { resources, archive, recording, .. } = *stage;
         match next {
-            Next::LookUp => self.look_up_log(joined, archive, now),
-            Next::Pass | Next::Start => self.start(joined, archive, recording, now),
+            Next::LookUp => self.look_up_log(resources, archive, now),
+            Next::Continue | Next::Start => self.start(resources, archive, recording, now),
         }
     }
 }
@@ -129,11 +129,12 @@ impl ConsensusModule {
 impl SnapshotJoin {
     /// Returns the number of fragments read.
     fn receive_from_members(&mut self, now: Now) -> usize {
-        let Self { joined: Joined { client, peers, startup, .. }, step, .. } = self;
+        let Self { resources: Resources { client, peers, startup, .. }, step, .. } = self;
         let findings = &mut startup.directory.findings;
         peers.advance(now, |error| findings.push(error.to_string()));
         client.poll_events(|event| {
-            if let (Some(member), Step::Search(search)) = (peers.refused_member(&event), &mut *step)
+            if let (Some(member), Step::Search(search)) =
+                (peers.unreachable_member(&event), &mut *step)
             {
                 search.on_leaderless(member);
             }
@@ -155,22 +156,22 @@ impl SnapshotJoin {
     /// Installs the snapshot that the journal names, deletes the recordings that are no longer
     /// needed, and then removes the journal.
     fn complete_journal(&mut self, config: &Config, now: Now) -> Result<Next, StartError> {
-        let Self { joined, archive, recording, journal: file, step, .. } = self;
-        let StartupContext { directory, settings, progress, .. } = &mut joined.startup;
+        let Self { resources, archive, recording, journal: file, step, .. } = self;
+        let StartupContext { directory, settings, progress, .. } = &mut resources.startup;
         match step {
             Step::List(journal, listing) => {
-                let Some(all) = listing.poll(archive)? else { return Ok(Next::Pass) };
+                let Some(all) = listing.poll(archive)? else { return Ok(Next::Continue) };
                 let recordings = (&all[..], recording.as_ref());
                 let member = (&mut *directory, config, &*settings);
                 install((file, journal), recordings, member, progress, now)?;
-                let named = directory.recording_log.recording_ids();
-                let ids = leftovers(journal, &all, &named, settings);
+                let ids_in_use = directory.recording_log.recording_ids();
+                let ids = leftovers(journal, &all, &ids_in_use, settings);
                 *step = Step::Delete(Deletions::new(ids));
-                Ok(Next::Pass)
+                Ok(Next::Continue)
             }
             Step::Delete(deletions) => {
                 match deletions.poll(archive, now) {
-                    Ok(false) => return Ok(Next::Pass),
+                    Ok(false) => return Ok(Next::Continue),
                     Ok(true) => {}
                     Err(error) => directory.findings.push(format!(
                         "cannot delete a recording that a join from a snapshot has left: {error}"
@@ -181,16 +182,16 @@ impl SnapshotJoin {
                 progress.phase = if is_installed { JoinPhase::Installed } else { JoinPhase::Idle };
                 Ok(Next::LookUp)
             }
-            Step::Search(_) | Step::Fetch(_) => Ok(Next::Pass),
+            Step::Search(_) | Step::Fetch(_) => Ok(Next::Continue),
         }
     }
 
     /// Advances the search for the leader, and the fetch that follows it.
     fn fetch(&mut self, config: &Config, now: Now) -> Next {
-        let Self { joined, recording, journal, introduction, step, .. } = self;
-        let StartupContext { directory, settings, archive, progress, fetches, .. } =
-            &mut joined.startup;
-        let (handle, peers) = (&joined.client.handle(), &mut joined.peers);
+        let Self { resources, recording, journal, introduction, step, .. } = self;
+        let StartupContext { directory, settings, archive, progress, fetch_attempts, .. } =
+            &mut resources.startup;
+        let (handle, peers) = (&resources.client.handle(), &mut resources.peers);
         let context = &mut JoinContext {
             handle,
             config,
@@ -203,18 +204,18 @@ impl SnapshotJoin {
         };
         let result = match step {
             Step::Search(search) => {
-                let Some(leader) = search.poll(context, now) else { return Next::Pass };
+                let Some(leader) = search.poll(context, now) else { return Next::Continue };
                 let log_end = usable_log_end(directory, recording.as_ref(), settings);
                 if let Some(leader) = leader.filter(|it| log_end < Some(it.log_position)) {
-                    *step = Step::Fetch(Fetch::new(leader, log_end, *fetches));
-                    return Next::Pass;
+                    *step = Step::Fetch(Fetch::new(leader, log_end, *fetch_attempts));
+                    return Next::Continue;
                 }
                 FetchResult::Unnecessary
             }
             Step::Fetch(fetch) => {
                 let was_needed = fetch.is_needed();
                 match fetch.poll(context, || directory.recording_log.recording_ids(), now) {
-                    None => return Next::Pass,
+                    None => return Next::Continue,
                     // The leader's archive did not report where its log begins, so it is unknown
                     // whether this member needs a snapshot. The module starts without fetching one,
                     // and checks again if it then receives no log.
@@ -222,14 +223,14 @@ impl SnapshotJoin {
                     Some(result) => result,
                 }
             }
-            Step::List(..) | Step::Delete(_) => return Next::Pass,
+            Step::List(..) | Step::Delete(_) => return Next::Continue,
         };
-        *fetches += 1;
+        *fetch_attempts += 1;
         match result {
             FetchResult::Unnecessary => Next::Start,
             FetchResult::Fetched => Next::LookUp,
             FetchResult::Failed(error) => {
-                directory.findings.push(error.finding());
+                directory.findings.push(error.to_warning());
                 Next::LookUp
             }
         }

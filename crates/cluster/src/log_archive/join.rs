@@ -17,7 +17,7 @@ use crate::channels;
 const CLOSE_TIMEOUT: Nanos = Nanos::from_secs(2);
 
 /// The subscription to the leader's log, requested or open.
-pub(super) struct Join {
+pub(super) struct LeaderLog {
     /// Session id of the leader's publication of the log. The replay has the same one.
     session_id: SessionId,
     channel: String,
@@ -30,7 +30,7 @@ pub(super) struct Join {
     /// Channels of the destinations that were added and not removed.
     destinations: Vec<String>,
     /// Unanswered requests to add or remove a destination.
-    changes: Vec<Pending<()>>,
+    pending_changes: Vec<Pending<()>>,
 }
 
 enum State {
@@ -45,7 +45,7 @@ struct Subscribed {
     reader: Option<Reader>,
 }
 
-impl Join {
+impl LeaderLog {
     pub(super) fn open(environment: &Environment, session_id: SessionId, is_catchup: bool) -> Self {
         let settings = &environment.settings;
         let tags = next_tags(environment);
@@ -61,7 +61,7 @@ impl Join {
             catchup,
             endpoint: None,
             destinations: Vec::new(),
-            changes: Vec::new(),
+            pending_changes: Vec::new(),
         }
     }
 
@@ -89,13 +89,13 @@ impl Join {
     pub(super) fn add_live_destination(&mut self, environment: &Environment) {
         let settings = &environment.settings;
         let live = channels::live_destination(&settings.log, &settings.own).to_string();
-        self.add(live);
+        self.add_destination(live);
     }
 
     /// Adds a destination to the subscription.
-    fn add(&mut self, destination: String) {
+    fn add_destination(&mut self, destination: String) {
         if let State::Subscribed(subscribed) = &self.state {
-            self.changes.push(subscribed.subscription.add_destination(&destination));
+            self.pending_changes.push(subscribed.subscription.add_destination(&destination));
             self.destinations.push(destination);
         }
     }
@@ -106,7 +106,7 @@ impl Join {
             return;
         };
         self.destinations.retain(|known| *known != catchup);
-        self.changes.push(subscribed.subscription.remove_destination(&catchup));
+        self.pending_changes.push(subscribed.subscription.remove_destination(&catchup));
     }
 
     /// When to poll again. The driver does not announce the port that it chooses, so the port is
@@ -131,7 +131,7 @@ impl Join {
             let subscribed = Subscribed { subscription, reader: None };
             self.state = State::Subscribed(Box::new(subscribed));
             match self.catchup.clone() {
-                Some(catchup) => self.add(catchup),
+                Some(catchup) => self.add_destination(catchup),
                 None => self.add_live_destination(environment),
             }
             return Ok(None);
@@ -143,7 +143,7 @@ impl Join {
             return Ok(end.map(|is_end_of_stream| ArchiveInput::ImageClosed { is_end_of_stream }));
         }
         if self.catchup.is_some() && self.endpoint.is_none() {
-            if !self.changes.is_empty() {
+            if !self.pending_changes.is_empty() {
                 return Ok(None);
             }
             self.endpoint = resolve_endpoint(&environment.settings.own.catchup, subscription);
@@ -158,7 +158,7 @@ impl Join {
 
     fn poll_changes(&mut self) -> Result<(), LogFault> {
         let mut result = Ok(());
-        self.changes.retain_mut(|change| match change.poll() {
+        self.pending_changes.retain_mut(|change| match change.poll() {
             Ok(answer) => answer.is_none(),
             Err(error) => {
                 result = Err(error.into());
@@ -171,25 +171,25 @@ impl Join {
     /// Closes the image, and begins to remove the destinations. The driver then closes their
     /// sockets, even if services and archive still use the channel. Returns `None` if the driver
     /// has not created the subscription yet.
-    pub(super) fn leave(self, now: Now) -> Option<Closing> {
+    pub(super) fn leave(self, now: Now) -> Option<ClosingSubscription> {
         let State::Subscribed(subscribed) = self.state else { return None };
         let Subscribed { subscription, reader } = *subscribed;
         drop(reader);
         let remove = |channel: &String| subscription.remove_destination(channel);
         let removals = self.destinations.iter().map(remove).collect();
-        Some(Closing { subscription, removals, deadline: now.mono + CLOSE_TIMEOUT })
+        Some(ClosingSubscription { subscription, removals, deadline: now.mono + CLOSE_TIMEOUT })
     }
 }
 
 /// The subscription to a log that the member no longer receives. It is kept until its sockets are
 /// closed, because the subscription to the next leader's log needs the same ports.
-pub(super) struct Closing {
+pub(super) struct ClosingSubscription {
     subscription: Subscription,
     removals: Vec<Pending<()>>,
     deadline: Nanos,
 }
 
-impl Closing {
+impl ClosingSubscription {
     /// Whether the sockets are closed, or the timeout is over.
     pub(super) fn is_done(&mut self, now: Now) -> bool {
         self.removals.retain_mut(|removal| matches!(removal.poll(), Ok(None)));

@@ -8,8 +8,8 @@ use runtime::{Nanos, Now};
 use wire::position::{Position, SessionId};
 
 use super::environment::{Environment, POLL_INTERVAL};
-use super::join::Closing;
-use super::recording::{Description, LogRecording};
+use super::join::ClosingSubscription;
+use super::recording::{DescriptionQuery, LogRecording};
 use super::replication::{Replication, Truncation};
 use super::{LogFault, Task};
 
@@ -20,7 +20,7 @@ const LOG_ALIAS: &str = "alias=log";
 pub(super) struct Leave {
     state: State,
     /// The log's subscription, until its sockets are closed.
-    closing: Option<Closing>,
+    closing: Option<ClosingSubscription>,
 }
 
 enum State {
@@ -32,7 +32,7 @@ enum State {
     /// Searches for the log's recording, whose id the archive had not reported: see [`find`].
     Find(Request<Option<i64>>),
     /// Waits until the description of the recording has a stop position.
-    Describe(RecordingId, Description),
+    Describe(RecordingId, DescriptionQuery),
     Done(StoppedRecording),
 }
 
@@ -47,7 +47,7 @@ impl Leave {
         environment: &mut Environment,
         task: Task,
         recording_id: Option<RecordingId>,
-        closing: Option<Closing>,
+        closing: Option<ClosingSubscription>,
         now: Now,
     ) -> Self {
         let state = match task {
@@ -63,9 +63,12 @@ impl Leave {
     /// If a replication was requested shortly before the election, receives the archive's answer
     /// with the id of the replication. Call this before signals and failures are handled, because
     /// they name the replication by its id.
-    pub(super) fn take_answer(&mut self, environment: &mut Environment) -> Result<(), LogFault> {
+    pub(super) fn poll_replication_id(
+        &mut self,
+        environment: &mut Environment,
+    ) -> Result<(), LogFault> {
         let State::Replication(replication) = &mut self.state else { return Ok(()) };
-        match replication.take_answer(environment) {
+        match replication.poll_replication_id(environment) {
             // The archive refused the request, so there is no replication to stop. After any other
             // error a replication may be running, which cannot be stopped without its id.
             Err(LogFault::Request(RequestError::Refused { .. })) => Ok(()),
@@ -158,7 +161,7 @@ impl Leave {
 fn describe(environment: &mut Environment, recording_id: Option<RecordingId>, now: Now) -> State {
     match recording_id {
         None => State::Done(None),
-        Some(id) => State::Describe(id, Description::new(environment, id, now)),
+        Some(id) => State::Describe(id, DescriptionQuery::new(environment, id, now)),
     }
 }
 

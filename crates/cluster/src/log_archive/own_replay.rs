@@ -13,18 +13,18 @@ impl LogArchive {
     /// leader's flow control. The archive still records the frames. Returns the amount of work
     /// done.
     pub(crate) fn skip_live_log(&mut self) -> usize {
-        self.skips_live_log = matches!(self.source, Some(Source::Join(_)));
-        let Some(Source::Join(join)) = &mut self.source else { return 0 };
-        let Some(reader) = join.reader() else { return 0 };
+        self.skips_live_log = matches!(self.source, Some(Source::Leader(_)));
+        let Some(Source::Leader(leader_log)) = &mut self.source else { return 0 };
+        let Some(reader) = leader_log.reader() else { return 0 };
         let length_max = usize::try_from(reader.image().term_length()).unwrap_or(0);
         usize::from(reader.image_mut().block_poll(length_max, |_| {}) > 0)
     }
 
     /// Stores a new replay: in `own_replay` if the live log is open, otherwise in `source`.
-    pub(super) fn keep_replay(&mut self, replay: Replay) {
+    pub(super) fn store_replay(&mut self, replay: Replay) {
         self.stop_own_replay();
         match self.source {
-            Some(Source::Join(_)) => self.own_replay = Some(replay),
+            Some(Source::Leader(_)) => self.own_replay = Some(replay),
             _ => self.source = Some(Source::Replay(replay)),
         }
     }

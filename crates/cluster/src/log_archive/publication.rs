@@ -38,7 +38,7 @@ struct Destination {
 enum DestinationState {
     Adding(Pending<()>),
     Added,
-    Refused { again_at: Nanos },
+    Refused { retry_at: Nanos },
 }
 
 impl LogPublication {
@@ -92,7 +92,8 @@ impl LogPublication {
                 let Some(publication) = pending.poll()? else { return Ok(None) };
                 let session_id = publication.session_id();
                 let add = |channel| Destination::add(&publication, channel);
-                self.destinations = channels_of(environment).into_iter().map(add).collect();
+                self.destinations =
+                    destination_channels(environment).into_iter().map(add).collect();
                 self.state = State::Ready(Box::new(LogPublisher::new(publication)));
                 Ok(Some(session_id))
             }
@@ -108,7 +109,7 @@ impl LogPublication {
     /// When to poll again to request a refused destination; `Nanos::MAX` if none was refused.
     pub(super) fn due(&self) -> Nanos {
         let retries = self.destinations.iter().map(|destination| match destination.state {
-            DestinationState::Refused { again_at } => again_at,
+            DestinationState::Refused { retry_at } => retry_at,
             DestinationState::Adding(_) | DestinationState::Added => Nanos::MAX,
         });
         retries.min().unwrap_or(Nanos::MAX)
@@ -125,7 +126,9 @@ impl LogArchive {
             return;
         };
         let publication = publisher.publication();
-        for (destination, channel) in destinations.iter_mut().zip(channels_of(&self.environment)) {
+        for (destination, channel) in
+            destinations.iter_mut().zip(destination_channels(&self.environment))
+        {
             if destination.channel != channel {
                 // If the removal fails, the old destination stays until the next election.
                 drop(publication.remove_destination(&destination.channel));
@@ -147,11 +150,11 @@ impl Destination {
                 Ok(None) => {}
                 Ok(Some(())) => self.state = DestinationState::Added,
                 Err(_) => {
-                    let again_at = now.mono + RETRY_INTERVAL;
-                    self.state = DestinationState::Refused { again_at };
+                    let retry_at = now.mono + RETRY_INTERVAL;
+                    self.state = DestinationState::Refused { retry_at };
                 }
             },
-            DestinationState::Refused { again_at } if now.mono < *again_at => {}
+            DestinationState::Refused { retry_at } if now.mono < *retry_at => {}
             DestinationState::Refused { .. } => {
                 let pending = publication.add_destination(&self.channel);
                 self.state = DestinationState::Adding(pending);
@@ -189,7 +192,7 @@ fn log_end(
 }
 
 /// The channel of the destination for each other member, in the order of their ids.
-fn channels_of(environment: &Environment) -> Vec<String> {
+fn destination_channels(environment: &Environment) -> Vec<String> {
     let settings = &environment.settings;
     if !channels::is_log_multi_destination(&settings.log) {
         return Vec::new();

@@ -4,7 +4,7 @@ use client::{Image, Subscription};
 use wire::position::{Position, SessionId};
 
 /// End-of-stream position of an image while the end of its stream is not known.
-const UNKNOWN: Position = Position(i64::MAX);
+const UNKNOWN_END: Position = Position(i64::MAX);
 
 pub(super) struct Reader {
     image: Image,
@@ -68,7 +68,7 @@ impl Reader {
         let is_stalled = matches!(self.end, End::Recorded { read } if read == Some(position));
         if is_over || is_stalled {
             self.end = End::Reported;
-            return Some(end != UNKNOWN);
+            return Some(end != UNKNOWN_END);
         }
         if let End::Recorded { read } = &mut self.end {
             *read = Some(position);

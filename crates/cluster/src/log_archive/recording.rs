@@ -43,7 +43,7 @@ impl RecordedPosition {
             }
             let record = counters.record(id)?;
             let is_match = record.registration_id > after.0
-                && is_key_of(&record.key, archive_id, recording_id);
+                && is_key_for_recording(&record.key, archive_id, recording_id);
             is_match.then_some(record)
         })?;
         let reader = counters.reader(record.id).ok()?;
@@ -62,7 +62,7 @@ impl RecordedPosition {
 /// Whether the key of a counter names this recording. The key has the recording id at offset 0, the
 /// length of the source identity (the sender's address) at 12, its text at 16, and then the archive
 /// id. Archives of old releases of Aeron have no id: then only the recording id is compared.
-fn is_key_of(key: &[u8], archive_id: Option<i64>, recording_id: RecordingId) -> bool {
+fn is_key_for_recording(key: &[u8], archive_id: Option<i64>, recording_id: RecordingId) -> bool {
     if field_at::<i64>(key, 0) != Some(recording_id.0) {
         return false;
     }
@@ -82,7 +82,7 @@ pub(crate) struct PendingRecording {
     /// Id of the recording, and where it begins or continues, once the archive has signalled that.
     began: Option<(RecordingId, Position)>,
     /// When to look for the counter again.
-    next_look: Nanos,
+    next_poll: Nanos,
     deadline: Deadline,
 }
 
@@ -97,7 +97,7 @@ pub(crate) struct StartedRecording {
 impl PendingRecording {
     pub(crate) fn new(request: Request<i64>, now: Now) -> Self {
         let deadline = Deadline::new(now, "recording did not begin");
-        Self { request, is_answered: false, began: None, next_look: now.mono, deadline }
+        Self { request, is_answered: false, began: None, next_poll: now.mono, deadline }
     }
 
     /// The id of the recording, once the archive has signalled that it began.
@@ -130,17 +130,17 @@ impl PendingRecording {
         }
         self.deadline.check(now)?;
         let Some((recording_id, position)) = self.began else { return Ok(None) };
-        if now.mono < self.next_look {
+        if now.mono < self.next_poll {
             return Ok(None);
         }
-        self.next_look = now.mono + POLL_INTERVAL;
+        self.next_poll = now.mono + POLL_INTERVAL;
         let counter = RecordedPosition::find(handle, archive.archive_id(), recording_id, self.id());
         Ok(counter.map(|counter| StartedRecording { recording_id, position, counter }))
     }
 
     pub(crate) fn due(&self) -> Nanos {
-        let look = if self.began.is_some() { self.next_look } else { Nanos::MAX };
-        look.min(self.deadline.at())
+        let next_poll = if self.began.is_some() { self.next_poll } else { Nanos::MAX };
+        next_poll.min(self.deadline.at())
     }
 }
 
@@ -250,7 +250,7 @@ impl LogRecording {
 }
 
 /// Requests the description of a recording again and again, until the recording has stopped.
-pub(super) struct Description {
+pub(super) struct DescriptionQuery {
     recording_id: RecordingId,
     state: DescriptionState,
     /// The pause before the next request. It doubles each time, up to [`POLL_INTERVAL`].
@@ -264,7 +264,7 @@ enum DescriptionState {
     RetryAt(Nanos),
 }
 
-impl Description {
+impl DescriptionQuery {
     pub(super) fn new(environment: &mut Environment, recording_id: RecordingId, now: Now) -> Self {
         let state = DescriptionState::Requested(environment.archive.list_recording(recording_id.0));
         let deadline = Deadline::new(now, "recording did not stop");
@@ -325,10 +325,10 @@ mod tests {
     #[test]
     fn a_counter_belongs_to_one_recording_of_one_archive() {
         let key = key(5, "10.0.0.1:4000", 9);
-        assert!(is_key_of(&key, Some(9), RecordingId(5)));
-        assert!(is_key_of(&key, None, RecordingId(5)));
-        assert!(!is_key_of(&key, Some(8), RecordingId(5)));
-        assert!(!is_key_of(&key, Some(9), RecordingId(6)));
-        assert!(!is_key_of(&key[..4], Some(9), RecordingId(5)));
+        assert!(is_key_for_recording(&key, Some(9), RecordingId(5)));
+        assert!(is_key_for_recording(&key, None, RecordingId(5)));
+        assert!(!is_key_for_recording(&key, Some(8), RecordingId(5)));
+        assert!(!is_key_for_recording(&key, Some(9), RecordingId(6)));
+        assert!(!is_key_for_recording(&key[..4], Some(9), RecordingId(5)));
     }
 }

@@ -12,7 +12,7 @@ use wire::uri::key;
 
 use super::LogFault;
 use super::environment::{Deadline, Environment, POLL_INTERVAL};
-use super::recording::{Description, RecordedPosition};
+use super::recording::{DescriptionQuery, RecordedPosition};
 use crate::channels;
 use crate::members::ClusterMember;
 
@@ -29,7 +29,7 @@ enum State {
     Requested(Request<i64>),
     Running(Running),
     /// The replication has ended: requests the description of this member's recording.
-    Describing(Description),
+    Describing(DescriptionQuery),
     /// There is nothing to poll: the request failed, the archive created no recording, or an
     /// election has begun and [`Leave`](super::leave::Leave) has taken over the request for the
     /// description.
@@ -42,7 +42,7 @@ struct Running {
     id: i64,
     progress: Progress,
     /// Whether the replication has ended. The recording may stop a little later.
-    is_over: bool,
+    has_ended: bool,
     /// The request to stop the replication, once it was sent.
     stop: Option<Request<bool>>,
 }
@@ -51,10 +51,10 @@ enum Progress {
     /// The archive has not extended the recording yet.
     None,
     /// The archive extends the recording. Its position counter was not found yet, and is searched
-    /// for again at `next_look`.
-    Began { position: Position, next_look: Nanos },
+    /// for again at `next_poll`.
+    Began { position: Position, next_poll: Nanos },
     /// The counter shows how far the recording has grown.
-    Counted { counter: RecordedPosition, reported: Position },
+    Tracking { counter: RecordedPosition, reported: Position },
 }
 
 pub(super) enum ReplicationEvent {
@@ -109,7 +109,7 @@ impl Replication {
     }
 
     /// Whether an error of the archive with this id belongs to this replication.
-    pub(super) fn is_of(&self, id: CorrelationId) -> bool {
+    pub(super) fn has_correlation_id(&self, id: CorrelationId) -> bool {
         match &self.state {
             State::Running(running) => running.id == id.0,
             _ => self.request == id,
@@ -126,18 +126,18 @@ impl Replication {
                 self.recording_id = Some(RecordingId(signal.recording_id));
                 if signal.signal == RecordingSignal::Extend {
                     let position = Position(signal.position);
-                    running.progress = Progress::Began { position, next_look: now.mono };
+                    running.progress = Progress::Began { position, next_poll: now.mono };
                 }
             }
-            RecordingSignal::ReplicateEnd => running.is_over = true,
+            RecordingSignal::ReplicateEnd => running.has_ended = true,
             _ => {}
         }
     }
 
     pub(super) fn due(&self) -> Nanos {
         match &self.state {
-            State::Running(Running { progress: Progress::Began { next_look, .. }, .. }) => {
-                *next_look
+            State::Running(Running { progress: Progress::Began { next_poll, .. }, .. }) => {
+                *next_poll
             }
             State::Describing(description) => description.due(),
             _ => Nanos::MAX,
@@ -153,12 +153,12 @@ impl Replication {
     ) -> Result<Option<ReplicationEvent>, LogFault> {
         match &mut self.state {
             State::Requested(_) | State::Idle => Ok(None),
-            State::Running(running) if running.is_over => {
+            State::Running(running) if running.has_ended => {
                 let Some(recording_id) = self.recording_id else {
                     self.state = State::Idle;
                     return Err(LogFault::NoRecording);
                 };
-                let description = Description::new(environment, recording_id, now);
+                let description = DescriptionQuery::new(environment, recording_id, now);
                 self.state = State::Describing(description);
                 Ok(None)
             }
@@ -179,13 +179,16 @@ impl Replication {
     /// Receives the archive's answer, which contains the id of the replication. Call this before
     /// handling signals and errors of the archive. They name the replication by that id, and may
     /// have arrived together with the answer.
-    pub(super) fn take_answer(&mut self, environment: &mut Environment) -> Result<(), LogFault> {
+    pub(super) fn poll_replication_id(
+        &mut self,
+        environment: &mut Environment,
+    ) -> Result<(), LogFault> {
         let State::Requested(request) = &self.state else { return Ok(()) };
         match environment.take_response(*request) {
             Ok(None) => Ok(()),
             Ok(Some(id)) => {
                 let progress = Progress::None;
-                self.state = State::Running(Running { id, progress, is_over: false, stop: None });
+                self.state = State::Running(Running { id, progress, has_ended: false, stop: None });
                 Ok(())
             }
             Err(fault) => {
@@ -207,9 +210,9 @@ impl Replication {
                 };
                 // The answer false means that the replication has already ended.
                 if environment.take_response(stop)? == Some(false) {
-                    running.is_over = true;
+                    running.has_ended = true;
                 }
-                Ok(running.is_over)
+                Ok(running.has_ended)
             }
             State::Describing(_) | State::Idle => Ok(true),
         }
@@ -217,7 +220,7 @@ impl Replication {
 
     /// Removes and returns the running request for the description, if there is one. Called when an
     /// election begins: [`Leave`](super::leave::Leave) continues the request.
-    pub(super) fn take_description(&mut self) -> Option<Description> {
+    pub(super) fn take_description(&mut self) -> Option<DescriptionQuery> {
         let is_describing = matches!(self.state, State::Describing(_));
         let state = is_describing.then(|| std::mem::replace(&mut self.state, State::Idle));
         match state {
@@ -241,16 +244,16 @@ impl Progress {
         let handle = &environment.handle;
         match self {
             Self::None => None,
-            Self::Began { next_look, .. } if now.mono < *next_look => None,
-            Self::Began { position, next_look } => {
+            Self::Began { next_poll, .. } if now.mono < *next_poll => None,
+            Self::Began { position, next_poll } => {
                 let archive_id = environment.archive.archive_id();
                 match RecordedPosition::find(handle, archive_id, recording_id, after) {
-                    None => *next_look = now.mono + POLL_INTERVAL,
-                    Some(counter) => *self = Self::Counted { counter, reported: *position },
+                    None => *next_poll = now.mono + POLL_INTERVAL,
+                    Some(counter) => *self = Self::Tracking { counter, reported: *position },
                 }
                 None
             }
-            Self::Counted { counter, reported } => {
+            Self::Tracking { counter, reported } => {
                 let position = counter.get(handle)?;
                 let has_grown = position > *reported;
                 *reported = position.max(*reported);

@@ -17,7 +17,7 @@ impl Source {
     pub(super) fn reader(&mut self) -> Option<&mut Reader> {
         match self {
             Self::Replay(replay) => replay.reader(),
-            Self::Join(join) => join.reader(),
+            Self::Leader(leader_log) => leader_log.reader(),
         }
     }
 }
@@ -28,7 +28,7 @@ impl LogArchive {
     }
 
     /// Keeps a fault for the error log. The oldest one is dropped if there are too many.
-    pub(super) fn keep_fault(&mut self, fault: LogFault) {
+    pub(super) fn queue_fault(&mut self, fault: LogFault) {
         if self.faults.len() == FAULTS_MAX {
             self.faults.pop_front();
         }
@@ -42,7 +42,7 @@ impl LogArchive {
             self.on_archive_lost(fault);
         } else {
             self.report(ArchiveInput::Failed);
-            self.keep_fault(fault);
+            self.queue_fault(fault);
         }
     }
 
@@ -50,15 +50,15 @@ impl LogArchive {
     fn on_archive_lost(&mut self, fault: LogFault) {
         self.is_lost = true;
         self.report(ArchiveInput::Lost);
-        self.keep_fault(fault);
+        self.queue_fault(fault);
     }
 
     /// Handles the archive's signals and failures.
     pub(super) fn handle_archive_events(&mut self, now: Now) {
         let environment = &mut self.environment;
         let answered = match &mut self.task {
-            Task::Replication(replication) => replication.take_answer(environment),
-            Task::Leave(leave) => leave.take_answer(environment),
+            Task::Replication(replication) => replication.poll_replication_id(environment),
+            Task::Leave(leave) => leave.poll_replication_id(environment),
             Task::None | Task::Recording(_) | Task::Truncation(_) => Ok(()),
         };
         match answered {
@@ -92,7 +92,7 @@ impl LogArchive {
     fn on_failure(&mut self, id: CorrelationId, error: ArchiveError, now: Now) {
         let fault = match &self.task {
             Task::Recording(recording) => recording.on_failure(id, &error),
-            Task::Replication(replication) if replication.is_of(id) => {
+            Task::Replication(replication) if replication.has_correlation_id(id) => {
                 Some(LogFault::Archive(error.clone()))
             }
             Task::Truncation(truncation) if truncation.id() == id => {
@@ -107,12 +107,12 @@ impl LogArchive {
             self.on_fault(error.into());
         } else if self.own_replay.take_if(|replay| replay.id() == id).is_some() {
             self.on_fault(error.into());
-        } else if self.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_of(id)) {
+        } else if self.snapshot.as_ref().is_some_and(|snapshot| snapshot.has_correlation_id(id)) {
             self.on_snapshot_fault(error.into(), now);
         } else {
             // Only the error log needs this failure. It concerns, for example, a catch-up, or a log
             // that the member has left.
-            self.keep_fault(error.into());
+            self.queue_fault(error.into());
         }
     }
 
@@ -137,7 +137,7 @@ impl LogArchive {
             self.discard_snapshot(id, now);
         }
         self.report(ArchiveInput::SnapshotTaken { recording_id: None });
-        self.keep_fault(LogFault::Snapshot(Box::new(fault)));
+        self.queue_fault(LogFault::Snapshot(Box::new(fault)));
     }
 
     pub(super) fn step_publication(&mut self, now: Now) {
@@ -158,7 +158,7 @@ impl LogArchive {
         let result = match &mut self.source {
             None => return,
             Some(Source::Replay(replay)) => replay.poll(&mut self.environment, now),
-            Some(Source::Join(join)) => join.poll(&self.environment),
+            Some(Source::Leader(leader_log)) => leader_log.poll(&self.environment),
         };
         match result {
             Ok(None) => {}

@@ -92,7 +92,7 @@ impl Fixture {
 /// member must still be able to leave the log, that is, to stop all operations on the log and
 /// report where the recording ends. The next election begins only after that report.
 #[test]
-fn after_a_failed_truncation_the_member_leaves_the_log_and_can_elect_again() {
+fn after_a_failed_truncation_the_member_still_reports_where_its_log_ends() {
     let mut fixture = Fixture::new();
     let (archive, recording) = fixture.record();
     let (end, config) = (recording.stop_position.unwrap(), testing::config());

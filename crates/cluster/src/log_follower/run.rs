@@ -13,14 +13,14 @@ use super::{LogConsumer, session_message};
 
 /// Messages that were read, but that the consumer has not got yet.
 #[derive(Default)]
-pub(super) struct Run {
+pub(super) struct MessageRun {
     /// The header of the last message, and the position after that message.
     last: Option<(SessionMessageHeader, Position)>,
     /// The consumer's limit when the run began. Messages of clients do not change it.
     limit: Position,
 }
 
-impl Run {
+impl MessageRun {
     /// Adds the fragment if it is a whole message that continues the run. Returns whether the
     /// fragment was added.
     #[inline(always)]

@@ -14,7 +14,7 @@ struct Recorder {
     position: Position,
     timers: Vec<(Position, i64)>,
     /// End positions of messages whose beginning was not read.
-    rests: Vec<Position>,
+    partial_ends: Vec<Position>,
     /// End position and session id of each session message.
     messages: Vec<(i64, i64)>,
 }
@@ -45,13 +45,19 @@ impl LogConsumer for Recorder {
 
     fn take_rest(&mut self, position: Position) {
         self.position = position;
-        self.rests.push(position);
+        self.partial_ends.push(position);
     }
 }
 
 fn recorder(limit: i64) -> Recorder {
-    let (timers, rests) = (Vec::new(), Vec::new());
-    Recorder { limit: Position(limit), position: Position(0), timers, rests, messages: Vec::new() }
+    let (timers, partial_ends) = (Vec::new(), Vec::new());
+    Recorder {
+        limit: Position(limit),
+        position: Position(0),
+        timers,
+        partial_ends,
+        messages: Vec::new(),
+    }
 }
 
 /// A timer event of 32 bytes. With the frame header it takes 64 bytes of the log.
@@ -81,7 +87,7 @@ fn fragment(payload: &[u8], flags: u8, end: i32) -> Fragment<'_> {
 }
 
 #[test]
-fn a_message_beyond_the_limit_is_left_until_the_limit_allows_it() {
+fn a_message_beyond_the_limit_is_read_only_after_the_limit_is_raised() {
     let (mut reader, mut consumer) = (LogFollower::new(VERSION), recorder(64));
     let message = timer(5);
     let whole = fragment(&message, 0xC0, 96);
@@ -114,7 +120,7 @@ fn the_first_fragment_of_a_message_is_not_read_beyond_the_limit() {
 }
 
 /// Reads half a message from one image, and its end from another image that begins at `joined_at`.
-fn half_a_message(joined_at: i64) -> Recorder {
+fn read_across_two_images(joined_at: i64) -> Recorder {
     let (mut reader, mut consumer) = (LogFollower::new(VERSION), recorder(1 << 20));
     let message = timer(5);
     let first = fragment(&message[..16], 0x80, 64);
@@ -128,13 +134,13 @@ fn half_a_message(joined_at: i64) -> Recorder {
 
 #[test]
 fn a_message_continues_in_an_image_that_begins_where_the_last_one_ended() {
-    assert_eq!(half_a_message(64).timers, [(Position(128), 5)]);
+    assert_eq!(read_across_two_images(64).timers, [(Position(128), 5)]);
 }
 
 #[test]
 fn a_message_does_not_continue_in_an_image_that_begins_elsewhere() {
-    let consumer = half_a_message(32);
-    assert_eq!((&consumer.timers[..], &consumer.rests[..]), (&[][..], &[Position(128)][..]));
+    let consumer = read_across_two_images(32);
+    assert_eq!((&consumer.timers[..], &consumer.partial_ends[..]), (&[][..], &[Position(128)][..]));
 }
 
 #[test]
@@ -187,11 +193,11 @@ fn the_log_of_another_major_version_of_the_application_is_refused() {
     assert!(decode(&buffer, SemanticVersion::new(0, 9, 9)).is_ok());
 }
 
-/// Passes one message of 64 bytes for each session id to a `Run`, which merges consecutive messages
-/// of one client. Stops at the first message that the run does not accept. Returns the end
+/// Passes one message of 64 bytes for each session id to a `MessageRun`, which merges consecutive
+/// messages of one client. Stops at the first message that the run does not accept. Returns the end
 /// positions and session ids that the consumer gets, and the number of accepted messages.
 fn read_runs(sessions: &[i64], limit: i64) -> (Vec<(i64, i64)>, usize) {
-    let (mut run, mut consumer) = (Run::default(), recorder(limit));
+    let (mut run, mut consumer) = (MessageRun::default(), recorder(limit));
     let accepted = (1..).zip(sessions).take_while(|&(number, &cluster_session_id)| {
         let header =
             SessionMessageHeader { leadership_term_id: 1, cluster_session_id, timestamp: 7 };

@@ -58,12 +58,12 @@ impl Module {
                     other => peers.send_introduced(*to, other, introduction),
                 };
                 if let Err(error) = sent {
-                    state.findings.push(error.to_string());
+                    state.warnings.push(error.to_string());
                 }
                 Outcome::Done
             }
         });
-        state.findings.extend(persister.take_finding());
+        state.warnings.extend(persister.take_finding());
         failure.map_or(Ok(done), Err)
     }
 
@@ -71,7 +71,7 @@ impl Module {
         let Self { core, log, state, settings, events, snapshot_join, .. } = self;
         let mut failure = None;
         let done = core.drain_archive(|action| {
-            if snapshot_join.delays(action, log, now) {
+            if snapshot_join.must_delay(action, log, now) {
                 return Outcome::BackPressured;
             }
             log.perform(action, now).unwrap_or_else(|error| {
@@ -134,7 +134,7 @@ impl Module {
                         authenticator.on_connect(session, credentials, now)
                     };
                     if verdict == Verdict::Rejected {
-                        state.findings.push(CLIENT_REFUSED.to_string());
+                        state.warnings.push(CLIENT_REFUSED.to_string());
                     }
                     if verdict == Verdict::Pending {
                         state.undecided.insert(session);
@@ -151,7 +151,7 @@ impl Module {
                     Outcome::Done
                 }
                 other => egress.send(session, other).unwrap_or_else(|error| {
-                    state.findings.push(format!("cannot encode an event for a client: {error}"));
+                    state.warnings.push(format!("cannot encode an event for a client: {error}"));
                     Outcome::Done
                 }),
             };

@@ -4,7 +4,7 @@
 use consensus::{ElectionState, MemberId, ModuleState};
 use runtime::{Nanos, Now, Work};
 
-use super::{Module, TICK};
+use super::{Module, SHORT_TICK_INTERVAL};
 use crate::backups::MemberStatus;
 use crate::backups::request::{FromBackup, Request};
 use crate::channels;
@@ -20,10 +20,10 @@ impl Module {
             self.core.module_state(),
             ModuleState::Active | ModuleState::Suspended | ModuleState::Snapshot
         );
-        let is_in_service = is_serving && self.core.election_state() == ElectionState::Closed;
+        let is_active = is_serving && self.core.election_state() == ElectionState::Closed;
         let timeouts = self.settings.consensus.timeouts;
         while let Some(message) = self.peers.next_from_backup() {
-            if !is_in_service && !message.may_be_of_member() {
+            if !is_active && !message.may_be_from_member() {
                 continue;
             }
             let Some(message) = self.with_refined_channel(message) else { continue };
@@ -31,8 +31,8 @@ impl Module {
             let timeout = timeouts.session_timeout;
             self.state.backups.receive(message, &handle, authenticator, timeout, now);
         }
-        if !is_in_service {
-            self.state.backups.retain_members();
+        if !is_active {
+            self.state.backups.retain_member_requests();
         }
         if self.state.backups.is_empty() {
             return Work::NONE;
@@ -48,10 +48,10 @@ impl Module {
             leader_heartbeat_timeout: timeouts.announced_to_clients(),
             recording_log: self.persister.recording_log(),
         };
-        let (backups, findings) = (&mut self.state.backups, &mut self.state.findings);
+        let (backups, warnings) = (&mut self.state.backups, &mut self.state.warnings);
         let done =
-            backups.advance(&member, &mut *self.authenticator, now, |text| findings.push(text));
-        let next = if backups.is_empty() { Nanos::MAX } else { now.mono + TICK };
+            backups.advance(&member, &mut *self.authenticator, now, |text| warnings.push(text));
+        let next = if backups.is_empty() { Nanos::MAX } else { now.mono + SHORT_TICK_INTERVAL };
         Work::done(done).due(next)
     }
 
@@ -67,7 +67,7 @@ impl Module {
                 Some(FromBackup::Request(Request { response_channel, ..request }))
             }
             Err(error) => {
-                self.state.findings.push(format!("invalid response channel of a backup: {error}"));
+                self.state.warnings.push(format!("invalid response channel of a backup: {error}"));
                 None
             }
         }

@@ -38,20 +38,20 @@ pub(super) struct ClientMessageHandler<'a> {
     /// New sessions. The caller adds [`Origin::source`].
     pub(super) opened: Vec<(ClusterSessionId, Origin)>,
     /// Messages for the error log.
-    pub(super) findings: Vec<String>,
+    pub(super) warnings: Vec<String>,
     /// Why the module must end: the log does not accept messages any more.
     pub(super) failure: Option<Halt>,
     pub(super) now: Now,
     /// Messages that were appended to the log, but not reported to the core yet. The caller must
     /// call [`Self::end_run`] after the last message of a pass.
-    pub(super) run: Option<Run>,
+    pub(super) run: Option<MessageRun>,
 }
 
 /// Consecutive messages of one session. The core decides whether the first message may be appended,
 /// and is informed when the run ends. That decision holds for the whole run, because the core gets
 /// no other input meanwhile.
 #[derive(Clone, Copy)]
-pub(super) struct Run {
+pub(super) struct MessageRun {
     header: SessionHeader,
     /// The position of the log after the last message.
     end: Position,
@@ -70,27 +70,27 @@ impl IngressHandler for ClientMessageHandler<'_> {
     }
 
     fn on_query_message(&mut self, message: &FromQueryClient<'_>) {
-        if let Err(finding) = self.queries.on_client_message(message, self.now) {
-            self.findings.push(finding.to_string());
+        if let Err(warning) = self.queries.on_client_message(message, self.now) {
+            self.warnings.push(warning.to_string());
         }
     }
 
-    fn take(&mut self, message: FromClient<'_>, transport: SessionId) -> IngressOutcome {
+    fn take(&mut self, message: FromClient<'_>, transport_id: SessionId) -> IngressOutcome {
         self.end_run();
         match message {
             FromClient::Message { leadership_term_id, session, payload } => {
                 self.append(session, leadership_term_id, payload)
             }
             FromClient::Connect { request, client_info } => {
-                let outcome = self.request(request, self.now);
+                let outcome = self.handle_request(request, self.now);
                 if let IngressOutcome::Of(session) = outcome {
                     let (client_info, source) = (client_info.to_string(), String::new());
-                    let origin = Origin { client_info, source, session_id: transport };
+                    let origin = Origin { client_info, source, session_id: transport_id };
                     self.opened.push((session, origin));
                 }
                 outcome
             }
-            FromClient::Request(request) => self.request(request, self.now),
+            FromClient::Request(request) => self.handle_request(request, self.now),
         }
     }
 }
@@ -98,7 +98,7 @@ impl IngressHandler for ClientMessageHandler<'_> {
 impl ClientMessageHandler<'_> {
     /// Reports the messages of the current run to the core.
     pub(super) fn end_run(&mut self) {
-        if let Some(Run { header, end }) = self.run.take() {
+        if let Some(MessageRun { header, end }) = self.run.take() {
             self.core.appended(header.session, end, self.now);
         }
     }
@@ -111,7 +111,7 @@ impl ClientMessageHandler<'_> {
         payload: &[u8],
     ) -> IngressOutcome {
         let header = match self.run {
-            Some(Run { header, .. })
+            Some(MessageRun { header, .. })
                 if header.session == session && header.leadership_term_id == term =>
             {
                 header
@@ -128,13 +128,13 @@ impl ClientMessageHandler<'_> {
         let Some(log) = &mut self.log else { return IngressOutcome::Wait };
         match log.append_message(header, payload) {
             Ok(Outcome::Appended(end)) => {
-                self.run = Some(Run { header, end });
+                self.run = Some(MessageRun { header, end });
                 IngressOutcome::Of(session)
             }
             Ok(_) => IngressOutcome::Wait,
             Err(error) if error.is_of_message() => {
-                let longest = log.longest_message();
-                self.refuse(session, payload.len(), longest);
+                let length_max = log.longest_message();
+                self.refuse_long_message(session, payload.len(), length_max);
                 IngressOutcome::Of(session)
             }
             Err(error) => {
@@ -147,15 +147,15 @@ impl ClientMessageHandler<'_> {
     /// Reports to the client that its message is too long for the log. That is possible if the
     /// client's ingress publication has longer term buffers than the log. The session stays open.
     #[cold]
-    fn refuse(&mut self, session: ClusterSessionId, length: usize, longest: usize) {
+    fn refuse_long_message(&mut self, session: ClusterSessionId, length: usize, length_max: usize) {
         let detail =
-            format!("a message of {length} bytes exceeds the cluster's limit of {longest}");
+            format!("a message of {length} bytes exceeds the cluster's limit of {length_max}");
         self.end_run();
         self.core.refuse_message(session, &detail);
-        self.findings.push(format!("session {}: {detail}", session.0));
+        self.warnings.push(format!("session {}: {detail}", session.0));
     }
 
-    fn request(&mut self, request: Request<'_>, now: Now) -> IngressOutcome {
+    fn handle_request(&mut self, request: Request<'_>, now: Now) -> IngressOutcome {
         let core = &mut *self.core;
         match request {
             Request::Connect { response_channel, .. } => {
@@ -164,7 +164,7 @@ impl ClientMessageHandler<'_> {
                 let refined =
                     channels::refine_response_channel(response_channel, template, allowed);
                 let Ok(refined) = refined else {
-                    self.findings.push("invalid response channel from a client".to_string());
+                    self.warnings.push("invalid response channel from a client".to_string());
                     return IngressOutcome::Done;
                 };
                 // A follower has no log publication. It only redirects the client.
@@ -172,11 +172,11 @@ impl ClientMessageHandler<'_> {
                     Some(log) => log.publication().term_length(),
                     None => self.settings.consensus.log_term_length,
                 };
-                let longest = payload_length_max(term_length);
+                let length_max = payload_length_max(term_length);
                 // The log's `SessionOpenEvent` contains the channel, and must fit into one message.
-                if refined.len() > longest.saturating_sub(SESSION_OPEN_LENGTH_MAX) {
+                if refined.len() > length_max.saturating_sub(SESSION_OPEN_LENGTH_MAX) {
                     let length = refined.len();
-                    self.findings
+                    self.warnings
                         .push(format!("a client's response channel is too long: {length} bytes"));
                     return IngressOutcome::Done;
                 }
@@ -185,7 +185,7 @@ impl ClientMessageHandler<'_> {
                 let term_length_min = self.settings.egress_term_length;
                 let refined =
                     channels::with_term_length(&refined, term_length.max(term_length_min));
-                core.set_longest_message(longest);
+                core.set_longest_message(length_max);
                 // Compares the newest session before and after the request, to find out whether the
                 // core has created one. It creates none if it refuses or redirects the client.
                 let before = core.newest_session();
@@ -202,8 +202,8 @@ impl ClientMessageHandler<'_> {
                 let is_authorised =
                     principal.is_some_and(|it| self.authenticator.is_authorised(request_type, it));
                 if principal.is_some() && !is_authorised {
-                    let finding = "refused an administrative request of a client";
-                    self.findings.push(finding.to_string());
+                    let warning = "refused an administrative request of a client";
+                    self.warnings.push(warning.to_string());
                 }
                 core.handle(now, Input::Ingress(with_authorisation(request, is_authorised)));
                 self.session_outcome(session, leadership_term_id)

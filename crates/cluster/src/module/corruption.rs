@@ -52,12 +52,12 @@ impl Module {
                     "the log recording is corrupt at {position}: recovering it from the other \
                      members"
                 );
-                state.findings.push(text);
+                state.warnings.push(text);
                 let position = Position(position);
                 core.handle(now, Input::Archive(ArchiveInput::Rotten { position }));
             } else if persister.recording_log().has_snapshot(id) {
                 let text = format!("snapshot {} is corrupt at {position} and is not used", id.0);
-                state.findings.push(text);
+                state.warnings.push(text);
                 state.corrupt_snapshots.push_back(id);
             }
         }
@@ -68,13 +68,13 @@ impl Module {
         let obstacle = core.obstacle().filter(|_| is_leaderless && !has_loss);
         let is_due = state.obstacle_report.is_due(obstacle.is_some(), OBSTACLE_REPORT_DELAY, now);
         if let Some(obstacle) = obstacle.filter(|_| is_due) {
-            state.findings.push(halt::describe_obstacle(&obstacle));
+            state.warnings.push(halt::describe_obstacle(&obstacle));
         }
         if state.loss_report.is_due(is_leaderless && has_loss, REPORT_INTERVAL, now) {
             let text = "a part of the log recording is corrupt, and the other members elect no \
                         leader to recover it from: is more than one log corrupt? \
                         (docs/repair.md)";
-            state.findings.push(text.to_string());
+            state.warnings.push(text.to_string());
         }
         if let Some(&id) = state.corrupt_snapshots.front()
             && persister.invalidate(id).map_err(failed)? == Outcome::Done

@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_session_has_its_reason_and_a_refused_one_its_cause() {
+    fn the_events_of_closed_and_refused_sessions_contain_the_reason() {
         let (session, leadership_term_id) = (ClusterSessionId(5), LeadershipTermId(3));
         let close =
             LogAction::SessionClose { leadership_term_id, session, timestamp: 0, reason: 2 };

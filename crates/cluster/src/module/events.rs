@@ -5,7 +5,9 @@ use consensus::{ClientInput, ElectionState, Input, ModuleState, Outcome, PeerMes
 use runtime::{Halt, Nanos, Now, Work};
 
 use super::clients::ClientMessageHandler;
-use super::{CLIENT_REFUSED, Module, TICK, describe_storage_loss, event_log, failed};
+use super::{
+    CLIENT_REFUSED, Module, SHORT_TICK_INTERVAL, describe_storage_loss, event_log, failed,
+};
 use crate::authentication::Verdict;
 use crate::counters::Gauge;
 use crate::ingress::StreamError;
@@ -37,37 +39,36 @@ impl Module {
             return Ok(work);
         }
         let Self { core, log, state, .. } = self;
-        let findings = &mut state.findings;
+        let warnings = &mut state.warnings;
         while let Some(fault) = log.next_fault() {
             if let Some(cause) = describe_storage_loss(&fault) {
                 state.storage_failure = Some(cause);
             }
-            findings.push(fault.to_string());
+            warnings.push(fault.to_string());
         }
         while let Some(id) = core.take_discarded_recording() {
             log.discard_snapshot(id, now);
         }
-        findings.extend(core.take_snapshot_result().and_then(snapshot::describe));
-        findings.extend(core.take_clock_notice().as_ref().map(halt::describe_clock));
+        warnings.extend(core.take_snapshot_result().and_then(snapshot::describe));
+        warnings.extend(core.take_clock_notice().as_ref().map(halt::describe_clock));
         self.check_corruption(now)?;
         let Self { core, log, services, peers, gauges, state, persister, events, .. } = self;
-        let findings = &mut state.findings;
+        let warnings = &mut state.warnings;
         let fragments = services.receive(
             |input| {
                 events.log_all(|| event_log::service_input(&input));
                 core.handle(now, Input::Service(input));
             },
-            |error| findings.push(error.to_string()),
+            |error| warnings.push(error.to_string()),
         );
         work = work.and(Work::done(fragments));
         work = work.due(services.watch(now, |input| core.handle(now, Input::Service(input))));
-        peers.advance(now, |error| findings.push(error.to_string()));
-        let is_in_service = core.module_state() == ModuleState::Active
+        peers.advance(now, |error| warnings.push(error.to_string()));
+        let is_active = core.module_state() == ModuleState::Active
             && core.election_state() == ElectionState::Closed;
         let toggle = gauges.get_mut(Gauge::NodeControlToggle);
-        let validated =
-            state.snapshot_validation.step(toggle, is_in_service, log.archive(), persister);
-        findings.extend(validated.map_err(failed)?);
+        let validated = state.snapshot_validation.step(toggle, is_active, log.archive(), persister);
+        warnings.extend(validated.map_err(failed)?);
         if let Some(request) = gauges.take_request() {
             events.log_all(|| [event_log::requested(request)]);
             core.handle(now, Input::Control(request));
@@ -79,7 +80,7 @@ impl Module {
     /// Passes the messages of other members to the core. Returns the number of fragments read.
     fn receive_from_members(&mut self, now: Now) -> usize {
         let Self { core, peers, state, settings, events, snapshot_join, .. } = self;
-        let mut warnings = Vec::new();
+        let mut heartbeat_warnings = Vec::new();
         let fragments = peers.receive_introduced(
             |introduction, message| {
                 // Members append an introduction to some messages. It identifies the sender's
@@ -91,15 +92,16 @@ impl Module {
                 if let PeerMessage::CommitPosition(heartbeat) = &message {
                     let (from, timeouts) =
                         (heartbeat.leader_member_id, &settings.consensus.timeouts);
-                    warnings.extend(state.heartbeats.on_heartbeat(from, timeouts, now.mono));
+                    heartbeat_warnings
+                        .extend(state.heartbeats.on_heartbeat(from, timeouts, now.mono));
                 }
                 events.log_all(|| event_log::received(&message));
                 snapshot_join.on_message(&message, now);
                 core.handle(now, Input::Peer(message));
             },
-            |error| state.findings.push(error.to_string()),
+            |error| state.warnings.push(error.to_string()),
         );
-        state.findings.append(&mut warnings);
+        state.warnings.append(&mut heartbeat_warnings);
         fragments
     }
 
@@ -109,10 +111,10 @@ impl Module {
     /// Call this after the messages of members were received. A leader's last message may have
     /// arrived just before the refusal, and the core must handle that message first, because the
     /// refusal makes it begin an election.
-    pub(super) fn receive_refusals(&mut self, now: Now) {
+    pub(super) fn receive_unreachable_ports(&mut self, now: Now) {
         let Self { client, core, peers, .. } = self;
         client.poll_events(|event| {
-            if let Some(member) = peers.refused_member(&event) {
+            if let Some(member) = peers.unreachable_member(&event) {
                 core.handle(now, Input::PortUnreachable(member));
             }
         });
@@ -147,24 +149,25 @@ impl Module {
         state.undecided.retain(|&session| {
             let verdict = authenticator.poll(session, now);
             if verdict == Verdict::Rejected {
-                state.findings.push(CLIENT_REFUSED.to_string());
+                state.warnings.push(CLIENT_REFUSED.to_string());
             }
             if let Some(verdict) = verdict.for_core() {
                 core.handle(now, Input::Authenticated(session, verdict));
             }
             verdict == Verdict::Pending
         });
-        let next_poll = if state.undecided.is_empty() { Nanos::MAX } else { now.mono + TICK };
+        let next_poll =
+            if state.undecided.is_empty() { Nanos::MAX } else { now.mono + SHORT_TICK_INTERVAL };
         if core.election_state() != ElectionState::Closed || core.halted().is_some() {
             ingress.close();
             return Nanos::MAX;
         }
         ingress.open(core.is_leading());
-        let findings = &mut state.findings;
+        let warnings = &mut state.warnings;
         let next_request = ingress.advance(
             now,
             |input| core.handle(now, Input::Client(input)),
-            |error| findings.push(error.to_string()),
+            |error| warnings.push(error.to_string()),
         );
         next_request.min(next_poll)
     }
@@ -177,7 +180,7 @@ impl Module {
             return Ok(Work::NONE);
         }
         let authenticator = &mut *self.authenticator;
-        let findings = &mut state.findings;
+        let warnings = &mut state.warnings;
         let limit = usize::try_from(self.config.limits.ingress_fragment_limit.max(1)).unwrap_or(1);
         let mut handler = ClientMessageHandler {
             core,
@@ -187,16 +190,16 @@ impl Module {
             settings: &self.settings,
             is_ipc_allowed: self.config.channels.ingress_ipc_allowed,
             opened: Vec::new(),
-            findings: Vec::new(),
+            warnings: Vec::new(),
             failure: None,
             now,
             run: None,
         };
-        let on_error = |error: StreamError| findings.push(error.to_string());
+        let on_error = |error: StreamError| warnings.push(error.to_string());
         let count = ingress.receive(limit, &mut handler, on_error);
         handler.end_run();
-        let ClientMessageHandler { opened, findings: new_findings, failure, .. } = handler;
-        findings.extend(new_findings);
+        let ClientMessageHandler { opened, warnings: new_warnings, failure, .. } = handler;
+        warnings.extend(new_warnings);
         for (session, mut origin) in opened {
             origin.source = ingress.address(origin.session_id).unwrap_or_default().to_string();
             sessions.describe(session, &origin);

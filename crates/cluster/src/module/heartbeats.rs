@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_with_the_interval_of_aeron_is_reported_once_to_a_member_with_short_timeouts() {
+    fn a_member_with_short_timeouts_warns_once_about_a_leader_with_aeron_defaults() {
         let errors = errors(&[200, 201], &Timeouts::fast());
         assert_eq!(errors.len(), 1);
         assert!(errors[0].starts_with("member 2, the leader, sends heartbeats at least 200 ms"));

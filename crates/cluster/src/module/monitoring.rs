@@ -3,20 +3,20 @@
 use consensus::{ArchiveInput, Input, ModuleState};
 use runtime::Now;
 
-use super::{Module, add, set};
+use super::{Module, add_to_gauge, set_gauge};
 use crate::counters::Gauge;
-use crate::storage::{self, Scarcity};
+use crate::storage::{self, SpaceLevel};
 
 impl Module {
     /// Updates the counters for slow duty cycles and snapshots: how many took longer than their
     /// thresholds, and the longest times.
-    pub(super) fn measure(&mut self, now: Now) {
+    pub(super) fn measure_durations(&mut self, now: Now) {
         let stall = self.stalls.on_pass(now);
         if let Some(longest) = stall.new_longest {
-            set(&mut self.gauges, Gauge::MaxCycleTime, longest.0);
+            set_gauge(&mut self.gauges, Gauge::MaxCycleTime, longest.0);
         }
         if stall.exceeded {
-            add(&mut self.gauges, Gauge::CyclesExceeded, 1);
+            add_to_gauge(&mut self.gauges, Gauge::CyclesExceeded, 1);
         }
         let is_taking_snapshot = self.core.module_state() == ModuleState::Snapshot;
         match self.state.snapshot_began {
@@ -26,10 +26,10 @@ impl Module {
                 let duration = now.mono - began;
                 let longest = self.gauges.get_mut(Gauge::MaxSnapshotDuration).map(|it| it.get());
                 if longest.is_some_and(|longest| duration.0 > longest) {
-                    set(&mut self.gauges, Gauge::MaxSnapshotDuration, duration.0);
+                    set_gauge(&mut self.gauges, Gauge::MaxSnapshotDuration, duration.0);
                 }
                 if duration > self.config.limits.total_snapshot_threshold {
-                    add(&mut self.gauges, Gauge::SnapshotsExceeded, 1);
+                    add_to_gauge(&mut self.gauges, Gauge::SnapshotsExceeded, 1);
                 }
             }
             _ => {}
@@ -46,21 +46,21 @@ impl Module {
         self.state.next_storage_check = now.mono + storage::CHECK_INTERVAL;
         // If the host does not report free space, the member ends when a write fails.
         let Ok(free) = self.files.usable_space(&limit.path) else { return };
-        let (scarcity, warning) = self.state.storage.on_free(limit, free);
-        let is_low = scarcity >= Scarcity::Low;
-        self.core.refuse_sessions(is_low.then(|| storage::refusal(limit, free)));
-        if scarcity == Scarcity::Exhausted {
-            // Moves earlier faults of the archive to `findings`, the messages for the error log.
+        let (level, warning) = self.state.storage.on_free_space(limit, free);
+        let is_low = level >= SpaceLevel::Low;
+        self.core.refuse_sessions(is_low.then(|| storage::session_refusal(limit, free)));
+        if level == SpaceLevel::Exhausted {
+            // Moves earlier faults of the archive to `warnings`, the messages for the error log.
             // Otherwise `Module::check_end` could report one of these faults, instead of the full
             // disk, as the reason why the member ends.
             while let Some(fault) = self.log.next_fault() {
-                self.state.findings.push(fault.to_string());
+                self.state.warnings.push(fault.to_string());
             }
             self.state.storage_failure = warning;
             // The core ends the member, as if the archive were lost.
             self.core.handle(now, Input::Archive(ArchiveInput::Lost));
         } else {
-            self.state.findings.extend(warning);
+            self.state.warnings.extend(warning);
         }
     }
 }

@@ -3,15 +3,15 @@
 
 use runtime::{Halt, Now};
 
-use super::{Module, add};
+use super::{Module, add_to_gauge};
 use crate::counters::Gauge;
 
 impl Module {
     /// Called in each full pass, after the messages of other members were received. A full pass is
     /// a duty cycle in which the consensus module also does its less frequent work.
     pub(super) fn advance_replacements(&mut self, now: Now) -> Result<(), Halt> {
-        let Self { machines, peers, settings, config, state, .. } = self;
-        match machines.advance(peers, (settings, &config.channels), &mut state.findings, now) {
+        let Self { replacements, peers, settings, config, state, .. } = self;
+        match replacements.advance(peers, (settings, &config.channels), &mut state.warnings, now) {
             Ok(false) => {}
             Ok(true) => {
                 self.log.set_members(&settings.members);
@@ -19,8 +19,8 @@ impl Module {
                 self.egress.set_ingress_endpoints(&settings.consensus.ingress_endpoints);
             }
             Err(text) => {
-                self.mark.record_error(now, &text);
-                add(&mut self.gauges, Gauge::Errors, 1);
+                self.mark_file.record_error(now, &text);
+                add_to_gauge(&mut self.gauges, Gauge::Errors, 1);
                 return Err(Halt::Failed(text));
             }
         }

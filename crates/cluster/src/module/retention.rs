@@ -8,15 +8,16 @@ use wire::cluster::retention::{self as wire_retention, CancelSnapshot, TakeSnaps
 
 use super::state_hashes::StateHashes;
 use super::{Module, failed};
-use crate::retention::Parts;
+use crate::retention::RetentionContext;
 
 impl Module {
     pub(super) fn step_retention(&mut self, now: Now) -> Result<Work, Halt> {
         let Self { core, log, peers, persister, settings, state, retention, .. } = self;
-        let findings = &mut state.findings;
-        let states = state.state_hashes.as_ref().map(StateHashes::comparison);
-        let mut parts = Parts { core, log, peers, persister, settings, states, findings };
-        retention.do_work(&mut parts, now).map_err(failed)
+        let warnings = &mut state.warnings;
+        let state_comparison = state.state_hashes.as_ref().map(StateHashes::comparison);
+        let mut context =
+            RetentionContext { core, log, peers, persister, settings, state_comparison, warnings };
+        retention.do_work(&mut context, now).map_err(failed)
     }
 
     /// Sends the core's commands for snapshots to the services. Returns how many were sent.

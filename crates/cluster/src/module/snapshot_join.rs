@@ -25,7 +25,7 @@ const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
 const CHECK_VALIDITY: Nanos = Nanos::from_secs(5);
 
 /// The state of a join from a snapshot while the module runs.
-pub(crate) struct RunningJoin {
+pub(crate) struct SnapshotJoinState {
     is_enabled: bool,
     pub(crate) progress: Progress,
     /// Options of a session with this member's archive.
@@ -43,7 +43,7 @@ pub(crate) struct RunningJoin {
     checked_until: Nanos,
 }
 
-impl RunningJoin {
+impl SnapshotJoinState {
     pub(crate) const fn new(
         config: &Config,
         progress: Progress,
@@ -69,7 +69,7 @@ impl RunningJoin {
     /// A copy into an empty recording begins where the leader's recording begins, which would leave
     /// a gap if the leader has purged its log. So that copy waits until a fetch has checked where
     /// the leader's log begins.
-    pub(super) fn delays(&self, action: &ArchiveAction, log: &LogArchive, now: Now) -> bool {
+    pub(super) fn must_delay(&self, action: &ArchiveAction, log: &LogArchive, now: Now) -> bool {
         let is_checked = now.mono < self.checked_until;
         matches!(action, ArchiveAction::Replicate { .. })
             && self.is_enabled
@@ -95,7 +95,7 @@ impl Module {
     pub(crate) fn is_restart_due(&self) -> bool {
         let progress = &self.snapshot_join.progress;
         progress.phase == JoinPhase::Restarting
-            && progress.is_shown()
+            && progress.are_counters_ready()
             && self.core.is_persisted()
             && self.core.halted().is_none()
     }
@@ -114,7 +114,7 @@ impl Module {
         } else {
             (join.leader, join.log_end) = (None, None);
         }
-        self.snapshot_join.progress.show(&self.client.handle());
+        self.snapshot_join.progress.publish(&self.client.handle());
     }
 
     fn begin_fetch_if_stalled(&mut self, now: Now) {
@@ -156,8 +156,8 @@ impl Module {
             journal: &JournalFile::new(files, &config.member.directory),
             progress: &mut join.progress,
         };
-        let named = || persister.recording_log().recording_ids();
-        let Some(result) = fetch.poll(context, named, now) else { return };
+        let ids_in_use = || persister.recording_log().recording_ids();
+        let Some(result) = fetch.poll(context, ids_in_use, now) else { return };
         join.fetch = None;
         join.checked_until = if was_needed { Nanos(0) } else { now.mono + CHECK_VALIDITY };
         join.next_fetch = now.mono + RETRY_INTERVAL;
@@ -169,7 +169,7 @@ impl Module {
             FetchResult::Failed(_) if !was_needed && join.leader.is_none() => {}
             FetchResult::Failed(error) => {
                 join.failed_attempts += usize::from(was_needed);
-                state.findings.push(error.finding());
+                state.warnings.push(error.to_warning());
             }
         }
     }

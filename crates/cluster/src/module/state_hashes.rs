@@ -8,7 +8,7 @@ use wire::cluster::state_hash::StateHash;
 
 use super::Module;
 use crate::state_comparison::StateComparison;
-use crate::statistics::Slot;
+use crate::statistics::OptionalCounter;
 
 /// Types and labels, in the order of the values in [`Module::compare_state_hashes`].
 const COUNTERS: [(CounterTypeId, &str); 2] = [
@@ -24,7 +24,7 @@ const SEND_INTERVAL: Nanos = Nanos::from_millis(100);
 /// What the module keeps between its passes, once a service has reported a hash.
 pub(super) struct StateHashes {
     comparison: StateComparison,
-    counters: [Slot; COUNTERS.len()],
+    counters: [OptionalCounter; COUNTERS.len()],
     /// The newest hash of each service, by its id, until it is sent.
     unsent: BTreeMap<i32, StateHash>,
     next_send: Nanos,
@@ -46,19 +46,20 @@ impl Module {
         while let Some(hash) = services.next_state_hash() {
             let hashes = state.state_hashes.get_or_insert_with(|| StateHashes {
                 comparison: StateComparison::new(member_id),
-                counters: COUNTERS.map(|it| Slot::request(&client.handle(), it, cluster_id)),
+                counters: COUNTERS
+                    .map(|it| OptionalCounter::request(&client.handle(), it, cluster_id)),
                 unsent: BTreeMap::new(),
                 next_send: now.mono,
             });
             let hash = StateHash { member_id, cluster_id, ..hash };
-            hashes.comparison.add(&hash, &mut state.findings);
+            hashes.comparison.add(&hash, &mut state.warnings);
             hashes.unsent.insert(hash.service_id, hash);
         }
         while let Some(hash) = peers.next_state_hash() {
             if let Some(hashes) =
                 state.state_hashes.as_mut().filter(|_| hash.cluster_id == cluster_id)
             {
-                hashes.comparison.add(&hash, &mut state.findings);
+                hashes.comparison.add(&hash, &mut state.warnings);
             }
         }
         let Some(StateHashes { comparison, counters, unsent, next_send }) = &mut state.state_hashes
@@ -68,10 +69,10 @@ impl Module {
         if now.mono >= *next_send {
             while let Some((_, hash)) = unsent.pop_first() {
                 *next_send = now.mono + SEND_INTERVAL;
-                state.findings.extend(peers.send_state_hash(&hash).err().map(|it| it.to_string()));
+                state.warnings.extend(peers.send_state_hash(&hash).err().map(|it| it.to_string()));
             }
         }
         let values = [comparison.mismatches, comparison.comparisons];
-        counters.iter_mut().zip(values).for_each(|(slot, value)| slot.set(value));
+        counters.iter_mut().zip(values).for_each(|(counter, value)| counter.set(value));
     }
 }

@@ -63,7 +63,7 @@ impl Module {
         let Self { core, peers, egress, ingress, settings, state, .. } = self;
         let messages = core.drain_transfer_messages(|to, message| {
             if let Err(error) = peers.send_transfer_message(to, message) {
-                state.findings.push(error.to_string());
+                state.warnings.push(error.to_string());
             }
         });
         let notices = core.drain_transfer_notices(|session, notice| {

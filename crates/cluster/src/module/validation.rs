@@ -33,12 +33,12 @@ struct ToggleUpdate {
     starts_check: bool,
 }
 
-/// `is_in_service` is true while the member's election is complete and its module is active. Until
+/// `is_active` is true while the member's election is complete and its module is active. Until
 /// then, a command stays in the toggle. From then on, every value is replaced by [`NEUTRAL`] at
 /// once, including the initial value 0.
-fn on_toggle(value: i64, is_in_service: bool) -> ToggleUpdate {
-    let new_value = if is_in_service { NEUTRAL } else { value };
-    ToggleUpdate { new_value, starts_check: is_in_service && value == VALIDATE }
+fn on_toggle(value: i64, is_active: bool) -> ToggleUpdate {
+    let new_value = if is_active { NEUTRAL } else { value };
+    ToggleUpdate { new_value, starts_check: is_active && value == VALIDATE }
 }
 
 impl SnapshotValidation {
@@ -50,13 +50,13 @@ impl SnapshotValidation {
     pub(super) fn step(
         &mut self,
         toggle: Option<&mut Counter>,
-        is_in_service: bool,
+        is_active: bool,
         archive: &mut ArchiveClient,
         persister: &mut Persister,
     ) -> Result<Option<String>, PersistError> {
         if let Some(toggle) = toggle {
             let value = toggle.get();
-            let ToggleUpdate { new_value, starts_check } = on_toggle(value, is_in_service);
+            let ToggleUpdate { new_value, starts_check } = on_toggle(value, is_active);
             if new_value != value {
                 toggle.set(new_value);
             }
@@ -79,7 +79,7 @@ impl SnapshotValidation {
         let Some(answer) = archive.take(request) else { return Ok(None) };
         self.current_request = None;
         let Err(error) = answer else { return Ok(None) };
-        if is_unknown(&error) {
+        if is_unknown_recording(&error) {
             self.missing = Some(id);
         }
         Ok(Some(format!("snapshot in recording {}: {error}", id.0)))
@@ -88,7 +88,7 @@ impl SnapshotValidation {
 
 /// Whether the archive has no such recording. The archive protocol has two ways to report this: an
 /// error code and a response code.
-fn is_unknown(error: &RequestError) -> bool {
+fn is_unknown_recording(error: &RequestError) -> bool {
     match error {
         RequestError::Refused { cause, .. } => cause.code == ArchiveErrorCode::UnknownRecording,
         error => matches!(error, RequestError::RecordingUnknown { .. }),
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_waits_until_the_member_is_in_service_and_is_then_reset() {
+    fn a_command_waits_until_the_member_is_active_and_is_then_reset() {
         assert_eq!(on_toggle(0, false), ToggleUpdate { new_value: 0, starts_check: false });
         assert_eq!(on_toggle(0, true), ToggleUpdate { new_value: NEUTRAL, starts_check: false });
         assert_eq!(
@@ -115,8 +115,8 @@ mod tests {
             on_toggle(VALIDATE, true),
             ToggleUpdate { new_value: NEUTRAL, starts_check: true }
         );
-        // Aeron's command 2 replicates snapshots of standbys. Coracle has no standbys, so it only
-        // resets the toggle.
+        // Aeron's command 2 replicates snapshots of standbys. Coracle does not support that, and
+        // only resets the toggle.
         assert_eq!(on_toggle(2, true), ToggleUpdate { new_value: NEUTRAL, starts_check: false });
     }
 }

@@ -34,7 +34,7 @@ pub(super) struct Difference {
 }
 
 /// The sender, if messages of this type may have an introduction.
-pub(super) fn introducer(message: &PeerMessage) -> Option<MemberId> {
+pub(super) fn introduced_sender(message: &PeerMessage) -> Option<MemberId> {
     match message {
         PeerMessage::CanvassPosition(m) => Some(m.follower_member_id),
         PeerMessage::RequestVote(m) => Some(m.candidate_member_id),
@@ -74,7 +74,7 @@ pub(super) fn decode(
     from: MemberId,
     options: &Options,
 ) -> Result<(Introduction, Option<Difference>), DecodeError> {
-    let Some(received) = wire_introduction::Introduction::behind(message)? else {
+    let Some(received) = wire_introduction::Introduction::decode_after(message)? else {
         return Ok((Introduction::SILENT, None));
     };
     let (known, membership) = membership::from_rows(received.seats.iter());
@@ -92,8 +92,8 @@ pub(super) fn decode(
 
 /// The consensus endpoint that the introduction after a message names for its sender `from`. `None`
 /// if there is no introduction.
-pub(super) fn own_endpoint(message: &[u8], from: MemberId) -> Option<&str> {
-    let members = wire_introduction::Introduction::behind(message).ok()??.members;
+pub(super) fn sender_endpoint(message: &[u8], from: MemberId) -> Option<&str> {
+    let members = wire_introduction::Introduction::decode_after(message).ok()??.members;
     let mut entries = std::str::from_utf8(members).ok()?.split(',');
     entries.find_map(|entry| {
         let (id, endpoint) = entry.split_once('=')?;
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_names_both_lists() {
+    fn different_member_lists_are_reported_with_the_kind_of_difference() {
         assert_eq!(difference("0=a:20,1=b:21,2=c:22"), None);
         let (is_other, text) = difference("0=b:20,1=a:21,2=c:22").unwrap();
         assert!(is_other && text.contains("another order") && text.contains("1=b:21"), "{text}");

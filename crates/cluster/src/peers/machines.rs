@@ -21,9 +21,9 @@ use crate::replacement::{Machines, Notice, is_endpoint};
 /// repeat the messages that caused them.
 const EVENTS_MAX: usize = 64;
 /// Maximum number of publications for answers to machines that are not in the list of members.
-const OUTSIDERS_MAX: usize = 4;
+const UNLISTED_MACHINES_MAX: usize = 4;
 /// The publication to such a machine is closed this long after the last answer sent on it.
-const OUTSIDER_TIMEOUT: Nanos = Nanos::from_secs(5);
+const UNLISTED_MACHINE_TIMEOUT: Nanos = Nanos::from_secs(5);
 
 /// What [`Peers::receive`] has found out about machines.
 pub(crate) enum MachineEvent {
@@ -41,18 +41,18 @@ pub(super) struct MachineState {
     events: VecDeque<MachineEvent>,
     /// Publications to machines that are not in the list of members, by channel, each with the time
     /// at which it is closed.
-    outsiders: BTreeMap<String, (Link, Nanos)>,
+    unlisted_machines: BTreeMap<String, (Link, Nanos)>,
 }
 
 impl MachineState {
     pub(super) fn advance(&mut self, now: Nanos) {
         self.now = now;
-        self.outsiders.retain(|_, (link, until)| {
+        self.unlisted_machines.retain(|_, (link, until)| {
             if let Link::Requested(pending) = link {
                 match pending.poll() {
                     Ok(None) => {}
                     Ok(Some(publication)) => *link = Link::Open(Box::new(publication)),
-                    Err(_) => *link = Link::Refused { again_at: *until },
+                    Err(_) => *link = Link::Refused { retry_at: *until },
                 }
             }
             now < *until
@@ -91,19 +91,19 @@ impl MachineState {
         bytes: &[u8],
         report: impl FnOnce(String),
     ) -> bool {
-        let named = introduction::own_endpoint(bytes, member);
-        let admission = self.senders.on_introduction((member, session), named, self.now);
+        let claimed_endpoint = introduction::sender_endpoint(bytes, member);
+        let admission = self.senders.on_introduction((member, session), claimed_endpoint, self.now);
         let Admission::Refuse { is_first } = admission else { return true };
-        let named = named.filter(|endpoint| is_endpoint(endpoint));
+        let claimed_endpoint = claimed_endpoint.filter(|endpoint| is_endpoint(endpoint));
         if is_first {
             report(format!(
-                "refused the machine at {}, which sends as member {}: another machine is that \
-                 member (docs/membership.md, \"Replace a machine\")",
-                named.unwrap_or("an unknown address"),
+                "refused the machine at {}, which uses member id {}: that id belongs to \
+                 another machine (docs/membership.md, \"Replace a machine\")",
+                claimed_endpoint.unwrap_or("an unknown address"),
                 member.0
             ));
         }
-        if let Some(endpoint) = named {
+        if let Some(endpoint) = claimed_endpoint {
             self.push(MachineEvent::Refused(member, endpoint.to_string()));
         }
         false
@@ -139,12 +139,12 @@ impl Peers {
             let Some((channel, link)) = self.links.get_mut(&member.id) else { continue };
             let is_announced = machines.get(member.id).is_some();
             self.machines.senders.set(member.id, &member.consensus, is_announced);
-            let present = channel_to(member, settings, config);
-            if *channel != present {
+            let new_channel = channel_to(member, settings, config);
+            if *channel != new_channel {
                 *link = Link::Requested(
-                    self.handle.add_exclusive_publication(&present, self.stream_id),
+                    self.handle.add_exclusive_publication(&new_channel, self.stream_id),
                 );
-                *channel = present;
+                *channel = new_channel;
             }
         }
     }
@@ -167,20 +167,22 @@ impl Peers {
         settings: &Settings,
         config: &ChannelsConfig,
     ) -> Result<(), PeerError> {
-        let outsider = ClusterMember { consensus: endpoint, ..settings.own.clone() };
-        let channel = channel_to(&outsider, settings, config);
-        let MachineState { outsiders, now, .. } = &mut self.machines;
-        if outsiders.len() >= OUTSIDERS_MAX && !outsiders.contains_key(&channel) {
+        let unlisted = ClusterMember { consensus: endpoint, ..settings.own.clone() };
+        let channel = channel_to(&unlisted, settings, config);
+        let MachineState { unlisted_machines, now, .. } = &mut self.machines;
+        if unlisted_machines.len() >= UNLISTED_MACHINES_MAX
+            && !unlisted_machines.contains_key(&channel)
+        {
             return Ok(());
         }
-        let (link, until) = outsiders.entry(channel).or_insert_with_key(|channel| {
+        let (link, until) = unlisted_machines.entry(channel).or_insert_with_key(|channel| {
             let pending = self.handle.add_exclusive_publication(channel, self.stream_id);
-            (Link::Requested(pending), *now + OUTSIDER_TIMEOUT)
+            (Link::Requested(pending), *now + UNLISTED_MACHINE_TIMEOUT)
         });
         // Only an open publication gets more time. One that the driver has refused expires, so that
         // a later answer requests it again.
         if matches!(link, Link::Open(_)) {
-            *until = *now + OUTSIDER_TIMEOUT;
+            *until = *now + UNLISTED_MACHINE_TIMEOUT;
         }
         offer(link, &notice.encode(self.proofs.cluster_id())?, member, &self.proofs);
         Ok(())

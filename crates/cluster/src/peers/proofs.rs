@@ -26,11 +26,11 @@ pub(super) struct Proofs {
     own_id: MemberId,
     others: Vec<MemberId>,
     /// HMAC with the secret as its key; `None` without a secret.
-    keyed: Option<Hmac<Sha256>>,
+    hmac: Option<Hmac<Sha256>>,
     is_required: bool,
     exempt: Vec<MemberId>,
     /// Members whose last message had a valid proof.
-    proven: BTreeSet<MemberId>,
+    authenticated: BTreeSet<MemberId>,
     /// For each sender, the session id of its publication when this member last reported a missing
     /// or invalid proof. So this member reports a sender once per start of that sender, not once
     /// per message. The key is `None` for senders that are not among `others`.
@@ -45,17 +45,17 @@ impl Proofs {
             cluster_id,
             own_id,
             others,
-            keyed: None,
+            hmac: None,
             is_required: false,
             exempt: Vec::new(),
-            proven: BTreeSet::new(),
+            authenticated: BTreeSet::new(),
             reported: BTreeMap::new(),
         }
     }
 
     pub(super) fn set_access(&mut self, access: &MemberAccess) {
         let secret = Some(access.secret.bytes()).filter(|bytes| !bytes.is_empty());
-        self.keyed = secret.and_then(|bytes| Hmac::new_from_slice(bytes).ok());
+        self.hmac = secret.and_then(|bytes| Hmac::new_from_slice(bytes).ok());
         self.is_required = access.is_required;
         self.exempt.clone_from(&access.exempt);
     }
@@ -71,7 +71,7 @@ impl Proofs {
 
     /// Whether a member needs no proof, or its last message had a valid one.
     pub(super) fn is_trusted(&self, member: MemberId) -> bool {
-        !self.needs_proof(Some(member)) || self.proven.contains(&member)
+        !self.needs_proof(Some(member)) || self.authenticated.contains(&member)
     }
 
     /// The proof for an encoded message; `None` if this member has no secret.
@@ -94,10 +94,11 @@ impl Proofs {
         self.accept_from(sender(message), bytes, session_id, report)
     }
 
-    /// Like [`Proofs::accept`], for any message. `named` is the sender that the message names.
+    /// Like [`Proofs::accept`], for any message. `claimed_sender` is the sender that the message
+    /// names.
     pub(super) fn accept_from(
         &mut self,
-        named: Option<MemberId>,
+        claimed_sender: Option<MemberId>,
         bytes: &[u8],
         session_id: SessionId,
         report: impl FnOnce(String),
@@ -106,17 +107,19 @@ impl Proofs {
         if split.is_none() && !self.is_required {
             return true;
         }
-        let from = named.filter(|id| self.others.contains(id));
+        let from = claimed_sender.filter(|id| self.others.contains(id));
         if split.is_some_and(|(bytes, proof)| self.is_valid(bytes, &proof)) {
-            self.proven.extend(from);
+            self.authenticated.extend(from);
             return true;
         }
         if let Some(from) = from {
-            self.proven.remove(&from);
+            self.authenticated.remove(&from);
         }
-        let is_refused = self.needs_proof(named);
-        let is_demanded = split.is_some_and(|(_, proof)| proof.flags & DEMANDS_PROOF != 0);
-        if (is_refused || is_demanded) && self.reported.insert(from, session_id) != Some(session_id)
+        let is_refused = self.needs_proof(claimed_sender);
+        let sender_requires_proof =
+            split.is_some_and(|(_, proof)| proof.flags & DEMANDS_PROOF != 0);
+        if (is_refused || sender_requires_proof)
+            && self.reported.insert(from, session_id) != Some(session_id)
         {
             report(describe(from, is_refused, split.is_some()));
         }
@@ -134,8 +137,7 @@ impl Proofs {
         report: impl FnOnce(String),
     ) -> bool {
         let split = Proof::split(bytes);
-        if self.keyed.is_none() || split.is_some_and(|(bytes, proof)| self.is_valid(bytes, &proof))
-        {
+        if self.hmac.is_none() || split.is_some_and(|(bytes, proof)| self.is_valid(bytes, &proof)) {
             return true;
         }
         let from = Some(from).filter(|id| self.others.contains(id));
@@ -162,7 +164,7 @@ impl Proofs {
     }
 
     fn digest(&self, to: MemberId, flags: u8, bytes: &[u8]) -> Option<Hmac<Sha256>> {
-        let mut digest = self.keyed.clone()?;
+        let mut digest = self.hmac.clone()?;
         for part in [&self.cluster_id.to_le_bytes()[..], &to.0.to_le_bytes(), &[flags], bytes] {
             digest.update(part);
         }
@@ -241,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_told_of_a_leader_only_while_it_proves_the_secret() {
+    fn the_leader_sends_commit_positions_only_to_members_that_prove_the_secret() {
         let mut leader = member(0, "sesame", true, &[]);
         let may_follow = |leader: &Proofs| leader.may_send(MemberId(1), &commit(MemberId(0)));
         assert!(!may_follow(&leader));

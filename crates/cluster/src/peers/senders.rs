@@ -28,7 +28,7 @@ struct Sender {
     /// The last publication whose introduction was accepted, and the endpoint that it named.
     accepted: Option<(SessionId, Option<String>)>,
     /// When a publication that has named `endpoint` last sent a message.
-    heard_at: Option<Nanos>,
+    last_message_at: Option<Nanos>,
     /// The last publication that was refused, and whether that was reported.
     refused: Option<(SessionId, bool)>,
 }
@@ -49,33 +49,39 @@ impl Senders {
     pub(super) fn set(&mut self, member: MemberId, endpoint: &str, is_announced: bool) {
         let sender = self.0.entry(member).or_default();
         if sender.endpoint != endpoint {
-            let old = sender.accepted.take_if(|(_, named)| named.as_deref() != Some(endpoint));
+            let old = sender
+                .accepted
+                .take_if(|(_, claimed_endpoint)| claimed_endpoint.as_deref() != Some(endpoint));
             sender.refused = old.map(|(session, _)| (session, false));
-            (sender.endpoint, sender.heard_at) = (endpoint.to_string(), None);
+            (sender.endpoint, sender.last_message_at) = (endpoint.to_string(), None);
         }
         sender.is_announced = is_announced;
     }
 
-    /// `named` is the endpoint that the introduction names for its sender. Members that run Aeron
-    /// send no introduction, and so name none.
+    /// `claimed_endpoint` is the endpoint that the introduction names for its sender. Members that
+    /// run Aeron send no introduction, and so name none.
     pub(super) fn on_introduction(
         &mut self,
         (member, session): (MemberId, SessionId),
-        named: Option<&str>,
+        claimed_endpoint: Option<&str>,
         now: Nanos,
     ) -> Admission {
         let Some(sender) = self.0.get_mut(&member) else { return Admission::Accept };
-        let is_heard = sender.heard_at.is_some_and(|at| now < at + EXCLUSION_TIME);
-        let is_refused = match named {
-            Some(named) => named != sender.endpoint && (sender.is_announced || is_heard),
-            None => sender.is_announced && is_heard,
+        let is_listed_machine_alive =
+            sender.last_message_at.is_some_and(|at| now < at + EXCLUSION_TIME);
+        let is_refused = match claimed_endpoint {
+            Some(claimed_endpoint) => {
+                claimed_endpoint != sender.endpoint
+                    && (sender.is_announced || is_listed_machine_alive)
+            }
+            None => sender.is_announced && is_listed_machine_alive,
         };
         if is_refused {
             let is_first = sender.refused.replace((session, true)) != Some((session, true));
             return Admission::Refuse { is_first };
         }
         sender.refused.take_if(|(refused, _)| *refused == session);
-        sender.accepted = Some((session, named.map(str::to_string)));
+        sender.accepted = Some((session, claimed_endpoint.map(str::to_string)));
         sender.on_message(session, now);
         Admission::Accept
     }
@@ -91,11 +97,11 @@ impl Senders {
 
 impl Sender {
     fn on_message(&mut self, session: SessionId, now: Nanos) {
-        if let Some((accepted, Some(named))) = &self.accepted
+        if let Some((accepted, Some(claimed_endpoint))) = &self.accepted
             && *accepted == session
-            && *named == self.endpoint
+            && *claimed_endpoint == self.endpoint
         {
-            self.heard_at = Some(now);
+            self.last_message_at = Some(now);
         }
     }
 }
@@ -125,11 +131,15 @@ mod tests {
         }
         assert_eq!(senders.on_introduction(NEW, Some("x:2"), now), Admission::Accept);
         assert!(senders.accepts(NEW.1, now) && !senders.accepts(OLD.1, now));
-        assert_ne!(senders.on_introduction(OLD, None, now), Admission::Accept, "Aeron");
+        assert_ne!(
+            senders.on_introduction(OLD, None, now),
+            Admission::Accept,
+            "old machine runs Aeron"
+        );
     }
 
     #[test]
-    fn another_name_is_accepted_only_while_the_listed_machine_is_silent() {
+    fn another_endpoint_is_accepted_only_while_the_listed_machine_is_silent() {
         let (mut senders, second) = (with_old_machine(), Nanos::from_secs);
         assert!(senders.accepts(OLD.1, second(5)));
         assert_ne!(senders.on_introduction(NEW, Some("x:2"), second(5)), Admission::Accept);

@@ -14,7 +14,7 @@ use wire::cluster::query::{
 };
 use wire::message::Message as _;
 
-use super::{POLL_INTERVAL, Resource, failure, offer};
+use super::{POLL_INTERVAL, Resource, failure_answer, offer};
 use crate::config::{ChannelsConfig, Settings};
 
 /// Limits of the queue of one service: number of queries, and their bytes.
@@ -107,7 +107,7 @@ impl QueryServices {
             Queue { publication: Resource::Requested(pending), created_at: None, queries, bytes }
         });
         if queue.queries.len() >= QUERIES_MAX || queue.bytes.len() >= QUEUED_BYTES_MAX {
-            return Err((AnswerStatus::Unavailable, "too many queries wait"));
+            return Err((AnswerStatus::Unavailable, "too many queries are waiting"));
         }
         queue.bytes.extend(principal);
         queue.bytes.extend(payload);
@@ -129,14 +129,14 @@ impl QueryServices {
         &mut self,
         read_index: &ReadIndex,
         now: Now,
-        findings: &mut Vec<String>,
+        warnings: &mut Vec<String>,
         mut on_answer: impl FnMut(&ServiceAnswer<'_>),
     ) -> Work {
         let Self { queues, answers, assembler, buffer, .. } = self;
         let mut work = Work::NONE;
         queues.retain(|_, queue| {
             if let Err(error) = queue.publication.poll() {
-                findings.push(format!("cannot pass queries to a service: {error}"));
+                warnings.push(format!("cannot pass queries to a service: {error}"));
                 return false;
             }
             work = work.and(queue.drain(read_index, buffer, now, &mut on_answer));
@@ -153,13 +153,13 @@ impl QueryServices {
                     assembler.on_fragment(fragment, |message| {
                         match ServiceAnswer::decode(message.payload()) {
                             Ok(answer) => on_answer(&answer),
-                            Err(error) => findings.push(format!("invalid query answer: {error}")),
+                            Err(error) => warnings.push(format!("invalid query answer: {error}")),
                         }
                     });
                 })));
             }
             Some(Err(error)) => {
-                findings.push(format!("cannot receive answers to queries: {error}"));
+                warnings.push(format!("cannot receive answers to queries: {error}"));
                 *answers = None;
             }
             Some(Ok(None)) | None => {}
@@ -177,7 +177,7 @@ impl Queue {
         on_failure: &mut impl FnMut(&ServiceAnswer<'_>),
     ) -> Work {
         let Resource::Created(publication) = &mut self.publication else { return Work::NONE };
-        let is_established =
+        let is_subscription_overdue =
             now.mono >= *self.created_at.get_or_insert(now.mono) + SUBSCRIBER_TIMEOUT;
         let mut done = 0;
         while let Some(&query) = self.queries.front() {
@@ -203,16 +203,17 @@ impl Queue {
             });
             if !is_sent {
                 let (status, reason) = match position {
-                    _ if is_established && !publication.is_connected() => {
-                        (AnswerStatus::Unsupported, "its container does not know queries")
-                    }
+                    _ if is_subscription_overdue && !publication.is_connected() => (
+                        AnswerStatus::Unsupported,
+                        "the service's container does not support queries",
+                    ),
                     _ if now.mono < query.deadline => {
                         return Work::done(done).due(now.mono + POLL_INTERVAL);
                     }
                     None => (AnswerStatus::Unavailable, "no leader was confirmed by a majority"),
                     Some(_) => (AnswerStatus::Unavailable, "the service is behind"),
                 };
-                on_failure(&failure(session_id, query_id, status, reason));
+                on_failure(&failure_answer(session_id, query_id, status, reason));
             }
             self.queries.pop_front();
             self.bytes.drain(..length);

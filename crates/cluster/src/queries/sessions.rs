@@ -30,7 +30,7 @@ const BACKLOG_BYTES_MAX: usize = 8 << 20;
 /// clients. They must be positive, because an authenticator treats negative ids as those of
 /// backups.
 const FIRST_AUTHENTICATOR_ID: i64 = 1 << 62;
-const CLIENT_REFUSED: &str = "refused a client of queries: its credentials were rejected";
+const CLIENT_REFUSED: &str = "refused a query client: its credentials were rejected";
 
 pub(super) struct QuerySessions {
     handle: Handle,
@@ -125,7 +125,7 @@ impl QuerySessions {
             return Ok(());
         }
         let channel = self.response_channel(request.response_channel);
-        let channel = channel.ok_or("invalid response channel from a client of queries")?;
+        let channel = channel.ok_or("invalid response channel from a query client")?;
         let stream_id = StreamId(request.response_stream_id);
         let pending = self.handle.add_exclusive_publication(&channel, stream_id);
         let is_counted = |it: &&Session| !matches!(it.phase, Phase::OverLimit | Phase::Refused);
@@ -183,7 +183,7 @@ impl QuerySessions {
         &mut self,
         authenticator: &mut dyn Authenticator,
         now: Now,
-        findings: &mut Vec<String>,
+        warnings: &mut Vec<String>,
     ) -> Work {
         let Self { sessions, buffer, is_leading, .. } = self;
         let mut work = Work::NONE;
@@ -191,13 +191,13 @@ impl QuerySessions {
             let is_connected = match session.publication.poll() {
                 Ok(publication) => publication.is_some_and(|it| it.is_connected()),
                 Err(_) => {
-                    findings.push("cannot open the response channel of a client of queries".into());
+                    warnings.push("cannot open the response channel of a query client".into());
                     return false;
                 }
             };
             if is_connected && let Some((status, detail)) = session.advance(authenticator, now) {
                 if status == SessionStatus::Rejected {
-                    findings.push(CLIENT_REFUSED.to_string());
+                    warnings.push(CLIENT_REFUSED.to_string());
                 }
                 let (is_leader, detail) = (*is_leading, &detail[..]);
                 encode_into(&QuerySessionEvent { session_id, status, is_leader, detail }, buffer);

@@ -6,7 +6,7 @@ use wire::bytes::Reader;
 use wire::cluster::recording_log::{ENTRY_ALIGNMENT, ENTRY_LENGTH_MAX, Entry, EntryKind};
 use wire::position::Position;
 
-use super::{FILE_NAME, RecordingLogError, Snapshot, Term, UNBOUND};
+use super::{FILE_NAME, NO_RECORDING_ID, RecordingLogError, Snapshot, Term};
 
 /// The highest entry type that is accepted. Aeron has the types 0 to 2 so far. Newer versions may
 /// add the next numbers, so an unknown type counts as corrupt only above this limit.
@@ -67,10 +67,12 @@ impl Entries {
     /// Checks that all terms name the same recording, that no term has two entries, and that no
     /// term begins before an earlier one.
     fn check(&self) -> Result<(), RecordingLogError> {
-        // A term has the recording id `UNBOUND` if it was written before the log had a recording.
-        let mut bound = self.terms.iter().map(|it| it.recording_id).filter(|&id| id != UNBOUND);
-        if let Some(first) = bound.next()
-            && let Some(other) = bound.find(|&id| id != first)
+        // A term has the recording id `NO_RECORDING_ID` if it was written before the log had a
+        // recording.
+        let mut recording_ids =
+            self.terms.iter().map(|it| it.recording_id).filter(|&id| id != NO_RECORDING_ID);
+        if let Some(first) = recording_ids.next()
+            && let Some(other) = recording_ids.find(|&id| id != first)
         {
             return Err(RecordingLogError::TwoRecordings(first.0, other.0));
         }
@@ -115,7 +117,7 @@ pub(super) fn read_entries<'a>(
         }
         match Entry::read(&mut reader) {
             Ok(Some(Entry { kind: EntryKind::Unknown(code), .. })) if code > TYPE_MAX => {
-                let cause = format!("there is no type {code}");
+                let cause = format!("unknown entry type {code}");
                 return Err(RecordingLogError::Damaged { offset, cause });
             }
             Ok(Some(entry)) => on_entry(offset, &entry),
@@ -131,12 +133,12 @@ pub(super) fn read_entries<'a>(
 
 /// Decides whether to use a file that other software has changed. `logged` is the content that this
 /// member wrote last, from the write-ahead log.
-pub(super) fn review(changed: &[u8], logged: &[u8]) -> ForeignChange {
+pub(super) fn check_foreign_change(changed: &[u8], logged: &[u8]) -> ForeignChange {
     let Some(corruption) = find_corruption(changed, logged) else { return ForeignChange::Keep };
     // Other software appends its new entries, which makes the file longer. If the file is not
     // longer, `logged` has all of its entries and can replace it. The exception is a file that
     // belongs to another log.
-    if changed.len() > logged.len() || is_of_another_log(changed, logged) {
+    if changed.len() > logged.len() || belongs_to_another_log(changed, logged) {
         ForeignChange::Refuse(corruption)
     } else {
         ForeignChange::Restore(corruption)
@@ -146,9 +148,9 @@ pub(super) fn review(changed: &[u8], logged: &[u8]) -> ForeignChange {
 /// Whether the file has content, but no entry of `logged`. This can happen after `ClusterTool` was
 /// asked to begin a new log from a snapshot. If there is no snapshot, the tool deletes
 /// `recording.log`, and Aeron's consensus module then creates a new file.
-fn is_of_another_log(changed: &[u8], logged: &[u8]) -> bool {
+fn belongs_to_another_log(changed: &[u8], logged: &[u8]) -> bool {
     let known: Vec<Entry<'_>> = entry_slots(logged).collect();
-    let is_known = |found: Entry<'_>| known.iter().any(|entry| is_kept(entry, &found));
+    let is_known = |found: Entry<'_>| known.iter().any(|entry| is_same_entry(entry, &found));
     changed.iter().any(|&byte| byte != 0) && !entry_slots(changed).any(is_known)
 }
 
@@ -184,11 +186,11 @@ fn find_corruption(changed: &[u8], logged: &[u8]) -> Option<String> {
     }
     for (index, (offset, entry)) in known.iter().enumerate() {
         // The entry is at the same place unless the file was sorted.
-        let is_in_place = found.get(index).is_some_and(|it| is_kept(entry, it));
-        if !is_in_place && !found.iter().any(|it| is_kept(entry, it)) {
+        let is_in_place = found.get(index).is_some_and(|it| is_same_entry(entry, it));
+        if !is_in_place && !found.iter().any(|it| is_same_entry(entry, it)) {
             let term = entry.leadership_term_id;
             return Some(format!(
-                "{FILE_NAME} has no valid entry at offset {offset}, where one for term {term} was"
+                "{FILE_NAME} has no valid entry at offset {offset}: expected one for term {term}"
             ));
         }
     }
@@ -197,7 +199,7 @@ fn find_corruption(changed: &[u8], logged: &[u8]) -> Option<String> {
 
 /// Whether `found` is the entry `known`, perhaps with a change that Aeron makes. The end of a term
 /// may differ: Aeron changes it, and this member does not use it.
-fn is_kept(known: &Entry<'_>, found: &Entry<'_>) -> bool {
+fn is_same_entry(known: &Entry<'_>, found: &Entry<'_>) -> bool {
     let key = |it: &Entry<'_>| (it.leadership_term_id, it.term_base_log_position, it.service_id);
     if known.kind != found.kind || key(known) != key(found) {
         return false;
@@ -206,10 +208,10 @@ fn is_kept(known: &Entry<'_>, found: &Entry<'_>) -> bool {
     let has_same_time = known.timestamp == found.timestamp;
     if known.kind == EntryKind::Term {
         // An entry that was written before the log had a recording may get its recording id later.
-        let is_bound_later = known.recording_id == UNBOUND.0;
+        let may_get_id_later = known.recording_id == NO_RECORDING_ID.0;
         return known.is_valid == found.is_valid
             && has_same_time
-            && (has_same_recording || is_bound_later);
+            && (has_same_recording || may_get_id_later);
     }
     // Aeron may have taken the snapshot again. Then the recording differs, and the time may differ
     // too. If the recording is the same, the time must also be the same.

@@ -14,12 +14,12 @@ use super::RecordingLog;
 
 impl RecordingLog {
     /// Whether an entry of a snapshot names this recording, even an invalid one.
-    pub(crate) fn names_snapshot(&self, recording_id: RecordingId) -> bool {
+    pub(crate) fn has_snapshot_entry(&self, recording_id: RecordingId) -> bool {
         self.snapshots.iter().any(|snapshot| snapshot.entry.recording_id == recording_id)
     }
 
     /// The recording of an invalid snapshot before `position`, if there is one.
-    pub(crate) fn invalid_before(&self, position: Position) -> Option<RecordingId> {
+    pub(crate) fn invalid_snapshot_before(&self, position: Position) -> Option<RecordingId> {
         let invalid = self.snapshots.iter().find(|it| !it.is_valid && it.entry.position < position);
         invalid.map(|snapshot| snapshot.entry.recording_id)
     }
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_does_not_grow_while_snapshots_come_and_go() {
+    fn the_file_does_not_grow_while_new_snapshots_replace_old_ones() {
         for has_wal in [false, true] {
             let (files, path) = directory();
             let open = || RecordingLog::open(&files, &path, has_wal).unwrap().0;

@@ -55,7 +55,7 @@ fn ends(log: &RecordingLog) -> Vec<(i64, i64)> {
 }
 
 #[test]
-fn terms_are_read_back_and_each_is_closed_by_the_next() {
+fn terms_are_read_back_and_each_ends_where_the_next_begins() {
     let (files, path) = directory();
     let mut log = open(&files, &path).unwrap();
     assert!(log.is_new());
@@ -85,7 +85,7 @@ fn the_entries_of_a_gap_are_written_after_the_term_that_follows_the_gap() {
 
 /// A corrupt or forged message may name a much higher term than the last one.
 #[test]
-fn after_a_jump_of_the_term_the_entries_are_limited_and_each_term_has_its_base() {
+fn a_huge_gap_gets_a_limited_number_of_entries_and_no_term_base_is_lost() {
     let (files, path) = directory();
     let mut log = open(&files, &path).unwrap();
     assert_eq!(log.append_term(LOG, term(0), Position(0), term(0), 1).unwrap(), 0);
@@ -273,7 +273,7 @@ fn a_corrupt_file_with_a_new_modification_time_is_restored() {
         ("time, service and type", overwrite(100, &[0xa7; 20])),
         ("recording", overwrite(64, &[0x5a; 8])),
         ("term", overwrite(72, &[0x5a; 8])),
-        ("begin of the term", overwrite(80, &[0x5a; 8])),
+        ("base of the term", overwrite(80, &[0x5a; 8])),
         ("time", overwrite(96, &[0x5a; 8])),
         ("type", overwrite(108, &[9, 0, 0, 0])),
         ("removed", overwrite(108, &ENTRY_TYPE_REMOVED.to_le_bytes())),
@@ -294,7 +294,7 @@ fn a_corrupt_file_with_a_new_modification_time_is_restored() {
 /// A start without write-ahead logs removes the existing one. That log has the only valid copy of
 /// the entries, so the start must restore the file first.
 #[test]
-fn a_corrupt_file_is_restored_by_a_start_without_write_ahead_logs_too() {
+fn a_corrupt_file_is_restored_even_if_write_ahead_logs_are_now_disabled() {
     let (terms, _, findings) = reopen_after_change(|bytes| bytes.truncate(64), false).unwrap();
     assert_eq!(terms, [record(0, 0), record(1, 640), record(2, 960)]);
     assert!(findings[0].contains("restored from recording.log.sum"), "{findings:?}");

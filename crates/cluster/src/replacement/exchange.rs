@@ -13,12 +13,12 @@ use crate::members;
 use crate::peers::{MachineEvent, Peers};
 
 /// The replacements that a member knows, and the file that stores them.
-pub(crate) struct MachineExchange {
-    decisions: Replacements,
+pub(crate) struct ReplacementExchange {
+    replacements: Replacements,
     file: MachinesFile,
 }
 
-impl MachineExchange {
+impl ReplacementExchange {
     /// Reads the file, and changes `settings` to the endpoints that are in force. Blocks.
     pub(crate) fn open(
         config: &Config,
@@ -40,15 +40,16 @@ impl MachineExchange {
             .map_err(|error| io::Error::new(error.kind(), format!("{FILE_NAME}: {error}")))?;
         let random = || ports.rng("replacement").next_u64().cast_signed() ^ now.epoch.0;
         let request_id = config.member.replace.then(random);
-        let decisions = Replacements::new(&settings.own, &settings.members, machines, request_id);
-        let exchange = Self { decisions, file };
+        let replacements =
+            Replacements::new(&settings.own, &settings.members, machines, request_id);
+        let exchange = Self { replacements, file };
         exchange.update_settings(settings);
         Ok(exchange)
     }
 
     /// Whether this machine still waits for the consent of the members.
     pub(crate) const fn is_requesting(&self) -> bool {
-        self.decisions.is_requesting()
+        self.replacements.is_requesting()
     }
 
     /// Makes `peers` use the endpoints in `settings`, and refuse replaced machines.
@@ -58,11 +59,11 @@ impl MachineExchange {
         settings: &Settings,
         channels: &ChannelsConfig,
     ) {
-        peers.set_members(settings, channels, self.decisions.machines());
+        peers.set_members(settings, channels, self.replacements.machines());
     }
 
     /// Call this after `peers` has received messages. Returns whether the endpoints in `settings`
-    /// may have changed. Adds messages for the error log to `findings`.
+    /// may have changed. Adds messages for the error log to `warnings`.
     ///
     /// # Errors
     /// Why the member must end: it was replaced, or its request was refused.
@@ -70,39 +71,41 @@ impl MachineExchange {
         &mut self,
         peers: &mut Peers,
         (settings, channels): (&mut Settings, &ChannelsConfig),
-        findings: &mut Vec<String>,
+        warnings: &mut Vec<String>,
         now: Now,
     ) -> Result<bool, String> {
-        let decisions = &mut self.decisions;
-        decisions.on_tick(now.mono, |member| peers.is_connected(member));
+        let replacements = &mut self.replacements;
+        replacements.on_tick(now.mono, |member| peers.is_connected(member));
         while let Some(event) = peers.next_machine_event() {
             match event {
-                MachineEvent::Notice(notice) => decisions.on_notice(&notice, now.mono),
-                MachineEvent::Refused(member, endpoint) => decisions.on_refused(member, endpoint),
+                MachineEvent::Notice(notice) => replacements.on_notice(&notice, now.mono),
+                MachineEvent::Refused(member, endpoint) => {
+                    replacements.on_refused(member, endpoint)
+                }
             }
         }
         let mut has_changed = false;
-        for action in decisions.take_actions() {
+        for action in replacements.take_actions() {
             let mut sent = Ok(());
             match action {
-                Action::Broadcast(kind) => sent = peers.broadcast(&self.decisions.notice(kind)),
+                Action::Broadcast(kind) => sent = peers.broadcast(&self.replacements.notice(kind)),
                 Action::Answer { member, endpoint, kind } => {
-                    let notice = self.decisions.notice(kind);
+                    let notice = self.replacements.notice(kind);
                     sent = peers.answer((member, endpoint), &notice, settings, channels);
                 }
                 Action::Apply => {
-                    self.file.store(self.decisions.machines());
+                    self.file.store(self.replacements.machines());
                     self.update_settings(settings);
                     self.update_peers(peers, settings, channels);
                     has_changed = true;
                 }
-                Action::Report(text) => findings.push(text),
+                Action::Report(text) => warnings.push(text),
                 Action::Fail(text) => return Err(text),
             }
-            findings.extend(sent.err().map(|error| error.to_string()));
+            warnings.extend(sent.err().map(|error| error.to_string()));
         }
         if let Err(error) = self.file.poll() {
-            findings.push(format!(
+            warnings.push(format!(
                 "cannot write {FILE_NAME}: {error}; after a restart this member learns the \
                  endpoints from the others again"
             ));
@@ -111,7 +114,7 @@ impl MachineExchange {
     }
 
     fn update_settings(&self, settings: &mut Settings) {
-        settings.members = self.decisions.members().to_vec();
+        settings.members = self.replacements.members().to_vec();
         settings.consensus.ingress_endpoints = members::ingress_endpoints(&settings.members);
     }
 }

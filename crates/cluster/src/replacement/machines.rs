@@ -96,7 +96,7 @@ impl Machines {
             }
             reports.push(format!(
                 "the machine of member {id} was replaced: using {stored} instead of the \
-                 configured {configured}. Update the configuration when it suits you"
+                 configured {configured}. Update the configuration when convenient"
             ));
             configured.clone_from(stored);
             true

@@ -13,7 +13,7 @@ fn start(id: usize, hosts: &str, stored: &Machines, request: Option<i64>) -> Rep
     member
 }
 
-fn blank(id: usize, hosts: &str) -> Replacements {
+fn new_member(id: usize, hosts: &str) -> Replacements {
     start(id, hosts, &Machines::default(), None)
 }
 
@@ -22,14 +22,14 @@ fn requester(hosts: &str) -> Replacements {
     start(2, hosts, &Machines::default(), Some(7))
 }
 
-/// Runs the members for 20 s. Each gets the notices of all. `reach_old` has the ids of the members
-/// that are connected to the old machine of member 2. Returns all reports and errors.
-fn run(all: &mut [&mut Replacements], reach_old: &[i32]) -> String {
+/// Runs the members for 20 s. Each gets the notices of all. `connected_to_old` has the ids of the
+/// members that are connected to the old machine of member 2. Returns all reports and errors.
+fn run(all: &mut [&mut Replacements], connected_to_old: &[i32]) -> String {
     let mut texts = String::new();
     for now in (1..80).map(|step| Nanos::from_millis(250 * step)) {
         for index in 0..all.len() {
-            let reaches = reach_old.contains(&all[index].own.id.0);
-            all[index].on_tick(now, |id| reaches && id.0 == 2);
+            let is_connected_to_old = connected_to_old.contains(&all[index].own.id.0);
+            all[index].on_tick(now, |id| is_connected_to_old && id.0 == 2);
             for action in all[index].take_actions() {
                 match action {
                     Action::Broadcast(kind) | Action::Answer { kind, .. } => {
@@ -49,8 +49,8 @@ fn run(all: &mut [&mut Replacements], reach_old: &[i32]) -> String {
 /// Member 0 of the cluster on the hosts `a`, `b` and `c`, after `x` has become member 2. The member
 /// is restarted before it is returned, because the next call of [`run`] begins at time 0 again.
 fn after_replacement() -> Replacements {
-    let mut first = blank(0, "abc");
-    run(&mut [&mut first, &mut blank(1, "abc"), &mut requester("abx")], &[]);
+    let mut first = new_member(0, "abc");
+    run(&mut [&mut first, &mut new_member(1, "abc"), &mut requester("abx")], &[]);
     start(0, "abc", &first.machines, None)
 }
 
@@ -58,13 +58,13 @@ fn after_replacement() -> Replacements {
 fn a_silent_machine_is_replaced_and_ends_when_it_returns() {
     let mut first = after_replacement();
     assert_eq!(first.members(), list("abx"));
-    let texts = run(&mut [&mut first, &mut blank(2, "abc")], &[]);
+    let texts = run(&mut [&mut first, &mut new_member(2, "abc")], &[]);
     assert!(texts.contains("(c:2) is no longer member 2: the machine at x:2"), "{texts}");
 }
 
 #[test]
 fn one_objection_prevents_a_replacement() {
-    let mut others = [0, 1, 3, 4].map(|id| blank(id, "abcde"));
+    let mut others = [0, 1, 3, 4].map(|id| new_member(id, "abcde"));
     let mut new = requester("abxde");
     let texts = run(&mut others.iter_mut().chain([&mut new]).collect::<Vec<_>>(), &[4]);
     assert!(texts.contains("not replaced: its machine still answers members 4"), "{texts}");
@@ -73,7 +73,7 @@ fn one_objection_prevents_a_replacement() {
 
 #[test]
 fn a_replacement_waits_for_a_majority() {
-    let (mut first, mut new) = (blank(0, "abc"), requester("abx"));
+    let (mut first, mut new) = (new_member(0, "abc"), requester("abx"));
     let texts = run(&mut [&mut first, &mut new], &[]);
     assert!(texts.contains("2 members must consent, and members 1 do not answer"), "{texts}");
     assert!(new.is_requesting() && first.members() == list("abc"));
@@ -81,17 +81,17 @@ fn a_replacement_waits_for_a_majority() {
 
 #[test]
 fn an_announcement_does_not_displace_a_machine_that_answers() {
-    for (reach_old, expected) in [(&[1][..], "abc"), (&[], "abx")] {
-        let mut second = blank(1, "abc");
-        run(&mut [&mut after_replacement(), &mut second], reach_old);
+    for (connected_to_old, expected) in [(&[1][..], "abc"), (&[], "abx")] {
+        let mut second = new_member(1, "abc");
+        run(&mut [&mut after_replacement(), &mut second], connected_to_old);
         assert_eq!(second.members(), list(expected));
     }
 }
 
 #[test]
-fn a_second_replacement_outdates_the_first() {
+fn a_second_replacement_supersedes_the_first() {
     let stored = after_replacement().machines;
-    let (mut first, mut second) = (start(0, "abc", &stored, None), blank(1, "abc"));
+    let (mut first, mut second) = (start(0, "abc", &stored, None), new_member(1, "abc"));
     run(&mut [&mut first, &mut second, &mut requester("abd")], &[]);
     assert_eq!((first.members(), second.members()), (&list("abd")[..], &list("abd")[..]));
     for outdated in ["abc", "abx"] {

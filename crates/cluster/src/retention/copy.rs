@@ -67,7 +67,7 @@ impl Copier {
         (committed, leader): (Position, Option<MemberId>),
         now: Nanos,
     ) -> Option<&'a Status> {
-        if self.is_copying() || own.is_taking || now < self.retry_at {
+        if self.is_copying() || own.is_taking_snapshot || now < self.retry_at {
             return None;
         }
         let useful = own.snapshot_position().0 + 1..=committed.0;
@@ -113,7 +113,8 @@ impl Copier {
     ) -> Option<String> {
         self.deletions.retain_mut(|deletion| matches!(deletion.poll(archive, now), Ok(false)));
         let current = self.current.as_mut();
-        let answered = current.map_or(Ok(()), |current| current.copies.take_answer(archive));
+        let answered =
+            current.map_or(Ok(()), |current| current.copies.poll_replication_id(archive));
         while let Some(signal) = archive.next_signal() {
             self.current.iter_mut().for_each(|current| current.copies.on_signal(&signal));
         }
@@ -139,7 +140,7 @@ impl Copier {
     }
 
     /// Called when recording.log names the complete copy.
-    pub(super) fn on_entered(&mut self) {
+    pub(super) fn on_added_to_recording_log(&mut self) {
         (self.current, self.failures) = (None, 0);
     }
 
@@ -175,7 +176,7 @@ fn source_archive(
 ) -> SourceArchive {
     // Passes no credentials. This member's archive then authenticates itself to the source archive
     // with its own configured secret.
-    let mut source = SourceArchive::of_peer(member, settings, stream_id, &Secret::default());
+    let mut source = SourceArchive::for_peer(member, settings, stream_id, &Secret::default());
     if let (Ok(channel), 1..) = (ChannelUri::parse(&source.replication_channel), rate.0) {
         source.replication_channel = channel.with(RECORD_RATE_KEY, rate.0).to_string();
     }

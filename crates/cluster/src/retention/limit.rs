@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_on_a_minority_covers_nothing() {
+    fn a_snapshot_counts_only_if_a_quorum_has_it_or_a_newer_one() {
         let covered = |all: &[i64]| covered_by_quorum(all.iter().map(|&it| Position(it)), 2).0;
         assert_eq!([covered(&[96]), covered(&[32, 96]), covered(&[96, 32, 64])], [0, 32, 64]);
     }

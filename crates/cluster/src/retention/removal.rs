@@ -48,7 +48,7 @@ pub(crate) struct Limits {
     pub(crate) log: Position,
     /// True if no snapshot is being taken or copied. Only then may a snapshot that recording.log
     /// does not name be purged.
-    pub(crate) is_quiet: bool,
+    pub(crate) may_purge_unlisted: bool,
 }
 
 /// The result of a step, for counters and for the error log.
@@ -95,10 +95,11 @@ struct Refusals {
 }
 
 impl Refusals {
-    fn add(&mut self, what: &str, error: &RequestError, now: Nanos) -> Option<Event> {
+    fn add(&mut self, subject: &str, error: &RequestError, now: Nanos) -> Option<Event> {
         (self.count, self.retry_at) = (self.count.saturating_add(1), now + RETRY_INTERVAL);
         let is_reported = self.count.is_multiple_of(REFUSALS_UNTIL_REPORT);
-        is_reported.then(|| Event::Failed(format!("cannot remove {what}, still trying: {error}")))
+        is_reported
+            .then(|| Event::Failed(format!("cannot remove {subject}, still trying: {error}")))
     }
 }
 
@@ -117,7 +118,7 @@ impl Removal {
 
     /// Discards the cached description of the log's recording. Call this whenever that recording
     /// may have been replaced.
-    pub(crate) fn forget_log(&mut self) {
+    pub(crate) fn clear_cached_log(&mut self) {
         self.log = None;
     }
 
@@ -172,7 +173,7 @@ impl Removal {
             Step::Searching(request) => {
                 if let Some(answer) = archive.take(request) {
                     self.step = Step::Idle;
-                    if limits.is_quiet && persister.is_idle() {
+                    if limits.may_purge_unlisted && persister.is_idle() {
                         self.on_listed(
                             &answer.unwrap_or_default(),
                             archive,
@@ -205,7 +206,7 @@ impl Removal {
             self.search_from = 0;
             return Ok(Some(Event::Removed(count)));
         }
-        let invalid = recording_log.invalid_before(limits.snapshots);
+        let invalid = recording_log.invalid_snapshot_before(limits.snapshots);
         if let Some(id) = invalid.filter(|_| self.snapshot_refusals.retry_at <= now) {
             // If the catalog of the archive was lost, the id may belong to another recording now.
             let is_in_use = id == limits.log_recording || recording_log.has_snapshot(id);
@@ -215,7 +216,9 @@ impl Removal {
             };
         } else if let Some(step) = self.next_log_step(archive, limits, now) {
             self.step = step;
-        } else if limits.is_quiet && self.next_search.max(self.snapshot_refusals.retry_at) <= now {
+        } else if limits.may_purge_unlisted
+            && self.next_search.max(self.snapshot_refusals.retry_at) <= now
+        {
             self.next_search = now + SEARCH_INTERVAL;
             self.step = Step::Searching(archive.list_recordings(self.search_from, LISTING_LENGTH));
         }
@@ -239,7 +242,8 @@ impl Removal {
         // longer need it.
         let length_max = if self.log_refusals.count > 0 { 0 } else { PURGE_LENGTH_MAX };
         let first_base = log.start_position.0 & -i64::from(log.term_length);
-        let start = new_start(first_base, log.segment_length.into(), limits.log, length_max)?;
+        let start =
+            start_after_purge(first_base, log.segment_length.into(), limits.log, length_max)?;
         Some(Step::PurgingLog(start, archive.purge_segments(id, start)))
     }
 
@@ -257,7 +261,7 @@ impl Removal {
         answer: Result<i64, RequestError>,
         now: Nanos,
     ) -> Option<Event> {
-        if let Some(error) = answer.err().filter(|error| !is_unknown(error)) {
+        if let Some(error) = answer.err().filter(|error| !is_unknown_recording(error)) {
             self.step = Step::Idle;
             return self.snapshot_refusals.add("an old snapshot", &error, now);
         }
@@ -270,14 +274,14 @@ impl Removal {
         &mut self,
         listed: &[Recording],
         archive: &mut ArchiveClient,
-        named: &RecordingLog,
+        recording_log: &RecordingLog,
     ) {
         let own_id = self.cluster_id.to_string();
         for recording in listed {
             let id = RecordingId(recording.id);
             let channel = ChannelUri::parse(&recording.original_channel);
             let is_own = channel.is_ok_and(|it| it.value(SNAPSHOT_OF_KEY) == Some(&own_id));
-            if is_own && !named.names_snapshot(id) {
+            if is_own && !recording_log.has_snapshot_entry(id) {
                 // The next search begins here again, in case the archive refuses.
                 self.step = Step::PurgingSnapshot(id, archive.purge_recording(id.0));
                 self.next_search = Nanos(0);
@@ -294,7 +298,7 @@ impl Removal {
 /// The position at which the log begins after the next purge: the base of the last segment that
 /// begins at `limit` or before. One purge removes at most `length_max` bytes from `first_base` on,
 /// or one segment if that is longer. `None` if no whole segment can be purged.
-fn new_start(
+fn start_after_purge(
     first_base: i64,
     segment_length: i64,
     limit: Position,
@@ -305,7 +309,7 @@ fn new_start(
     Some(Position(first_base + count * segment_length))
 }
 
-fn is_unknown(error: &RequestError) -> bool {
+fn is_unknown_recording(error: &RequestError) -> bool {
     match error {
         RequestError::Refused { cause, .. } => cause.code == ArchiveErrorCode::UnknownRecording,
         error => matches!(error, RequestError::RecordingUnknown { .. }),
@@ -318,8 +322,9 @@ mod tests {
 
     #[test]
     fn only_whole_segments_before_the_limit_are_purged() {
-        let start =
-            |limit, length_max| new_start(64, 128, Position(limit), length_max).map(|it| it.0);
+        let start = |limit, length_max| {
+            start_after_purge(64, 128, Position(limit), length_max).map(|it| it.0)
+        };
         assert_eq!([0, 191, 192, 500].map(|it| start(it, 999)), [None, None, Some(192), Some(448)]);
         assert_eq!([0, 256].map(|length_max| start(500, length_max)), [Some(192), Some(320)]);
     }

@@ -29,7 +29,7 @@ const COPY_TIMEOUT: Nanos = Nanos::from_secs(10);
 const FAILURE_PAUSE: Nanos = Nanos::from_secs(5);
 
 /// What the leader knows now.
-pub(super) struct Facts<'a> {
+pub(super) struct LeaderState<'a> {
     pub(super) now: Nanos,
     /// The cluster time now, and that of the newest snapshot of any member, both since 1970.
     pub(super) log_time: Nanos,
@@ -40,7 +40,7 @@ pub(super) struct Facts<'a> {
     pub(super) member_count: usize,
     pub(super) quorum: usize,
     /// Whether the leader accepts requests: it executes no other one, and is not suspended.
-    pub(super) is_neutral: bool,
+    pub(super) accepts_requests: bool,
     /// Whether an operator waits for a snapshot by a follower.
     pub(super) is_requested: bool,
     /// The log position after the last request to a follower; `None` until it is in the log.
@@ -54,12 +54,12 @@ pub(super) struct Facts<'a> {
 pub(super) enum Decision {
     AskAll,
     /// Like `AskAll`, although a follower should have taken the snapshot.
-    FallBack,
-    Ask(MemberId),
+    FallBackToAll,
+    AskFollower(MemberId),
     /// The leader no longer waits for this follower, which makes no progress.
-    GiveUp(MemberId),
+    FollowerTimedOut(MemberId),
     /// The attempt has ended. Contains the position of the snapshot if a quorum has the snapshot.
-    Report(Option<Position>),
+    Finished(Option<Position>),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,137 +102,146 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub(super) fn step(&mut self, config: &SnapshotConfig, facts: &Facts<'_>) -> Option<Decision> {
+    pub(super) fn step(
+        &mut self,
+        config: &SnapshotConfig,
+        state: &LeaderState<'_>,
+    ) -> Option<Decision> {
         match self.phase {
-            Phase::Idle => self.begin_if_due(config, facts),
-            Phase::Choosing { deadline } => self.choose(deadline, facts),
+            Phase::Idle => self.begin_if_due(config, state),
+            Phase::Choosing { deadline } => self.choose(deadline, state),
             Phase::Taking { follower, applied, since } => {
-                self.watch_follower(follower, (applied, since), facts)
+                self.watch_follower(follower, (applied, since), state)
             }
-            Phase::Copying { position, deadline } => self.watch_copies(position, deadline, facts),
+            Phase::Copying { position, deadline } => self.watch_copies(position, deadline, state),
             Phase::ByAll { after } => {
-                let result = facts.result_by_all.filter(|result| result.position > after)?;
-                Some(self.end(result.is_taken.then_some(result.position), facts))
+                let result = state.result_by_all.filter(|result| result.position > after)?;
+                Some(self.end(result.is_taken.then_some(result.position), state))
             }
         }
     }
 
-    fn begin_if_due(&mut self, config: &SnapshotConfig, facts: &Facts<'_>) -> Option<Decision> {
-        let first_start = facts.snapshot_time.unwrap_or(facts.log_time);
+    fn begin_if_due(
+        &mut self,
+        config: &SnapshotConfig,
+        state: &LeaderState<'_>,
+    ) -> Option<Decision> {
+        let first_start = state.snapshot_time.unwrap_or(state.log_time);
         let start = *self.interval_start.get_or_insert(first_start);
-        let age = facts
+        let age = state
             .log_time
             .0
-            .saturating_sub(facts.snapshot_time.map_or(start, |it| it.max(start)).0);
+            .saturating_sub(state.snapshot_time.map_or(start, |it| it.max(start)).0);
         let newest =
-            facts.members().map(Status::snapshot_position).fold(self.due_position, Ord::max);
-        let growth = u64::try_from(facts.own.applied.0.saturating_sub(newest.0)).unwrap_or(0);
+            state.members().map(Status::snapshot_position).fold(self.due_position, Ord::max);
+        let growth = u64::try_from(state.own.applied.0.saturating_sub(newest.0)).unwrap_or(0);
         let Nanos(interval) = config.interval.0;
         let is_old = interval > 0 && age >= interval && growth > 0;
         let is_long = config.log_length > 0 && growth >= config.log_length;
-        let is_due = (is_old || is_long) && facts.now >= self.paused_until;
-        if !facts.is_neutral || !(is_due || facts.is_requested) {
+        let is_due = (is_old || is_long) && state.now >= self.paused_until;
+        if !state.accepts_requests || !(is_due || state.is_requested) {
             return None;
         }
-        self.due_position = facts.own.applied;
+        self.due_position = state.own.applied;
         self.failed.clear();
-        if facts.is_requested || config.by == SnapshotBy::Follower {
-            self.phase = Phase::Choosing { deadline: facts.now + CHOICE_TIMEOUT };
+        if state.is_requested || config.by == SnapshotBy::Follower {
+            self.phase = Phase::Choosing { deadline: state.now + CHOICE_TIMEOUT };
             return None;
         }
-        self.phase = Phase::ByAll { after: facts.own.applied };
+        self.phase = Phase::ByAll { after: state.own.applied };
         Some(Decision::AskAll)
     }
 
-    fn choose(&mut self, deadline: Nanos, facts: &Facts<'_>) -> Option<Decision> {
-        if !facts.is_neutral {
-            self.phase = Phase::Choosing { deadline: facts.now + CHOICE_TIMEOUT };
+    fn choose(&mut self, deadline: Nanos, state: &LeaderState<'_>) -> Option<Decision> {
+        if !state.accepts_requests {
+            self.phase = Phase::Choosing { deadline: state.now + CHOICE_TIMEOUT };
             return None;
         }
-        let able = facts.followers.iter().filter(|it| it.can_take).map(|it| it.member);
-        let untried = able.filter(|member| !self.failed.contains(member));
+        let capable = state.followers.iter().filter(|it| it.can_take_snapshot).map(|it| it.member);
+        let untried = capable.filter(|member| !self.failed.contains(member));
         if let Some(member) = untried.max_by_key(|&it| (Some(it) == self.last_follower, it)) {
             self.phase =
-                Phase::Taking { follower: member, applied: Position(-1), since: facts.now };
-            return Some(Decision::Ask(member));
+                Phase::Taking { follower: member, applied: Position(-1), since: state.now };
+            return Some(Decision::AskFollower(member));
         }
-        let have_all_failed = self.failed.len() + 1 >= facts.member_count;
-        if !have_all_failed && facts.now < deadline {
+        let have_all_failed = self.failed.len() + 1 >= state.member_count;
+        if !have_all_failed && state.now < deadline {
             return None;
         }
-        self.phase = Phase::ByAll { after: facts.own.applied };
-        Some(Decision::FallBack)
+        self.phase = Phase::ByAll { after: state.own.applied };
+        Some(Decision::FallBackToAll)
     }
 
     fn watch_follower(
         &mut self,
         follower: MemberId,
         (applied, since): (Position, Nanos),
-        facts: &Facts<'_>,
+        state: &LeaderState<'_>,
     ) -> Option<Decision> {
-        let position = facts.request_position?;
-        match facts.followers.iter().find(|status| status.member == follower) {
+        let position = state.request_position?;
+        match state.followers.iter().find(|status| status.member == follower) {
             Some(status) if status.snapshot_position() >= position => {
                 self.last_follower = Some(follower);
-                self.phase = Phase::Copying { position, deadline: facts.now + COPY_TIMEOUT };
+                self.phase = Phase::Copying { position, deadline: state.now + COPY_TIMEOUT };
             }
-            Some(status) if status.applied < position || status.is_taking => {
-                let timeout = if status.is_taking { WRITING_TIMEOUT } else { READING_TIMEOUT };
+            Some(status) if status.applied < position || status.is_taking_snapshot => {
+                let timeout =
+                    if status.is_taking_snapshot { WRITING_TIMEOUT } else { READING_TIMEOUT };
                 if status.applied != applied {
                     self.phase =
-                        Phase::Taking { follower, applied: status.applied, since: facts.now };
-                } else if facts.now >= since + timeout {
-                    self.on_follower_failed(follower, facts);
-                    return Some(Decision::GiveUp(follower));
+                        Phase::Taking { follower, applied: status.applied, since: state.now };
+                } else if state.now >= since + timeout {
+                    self.on_follower_failed(follower, state);
+                    return Some(Decision::FollowerTimedOut(follower));
                 }
             }
             // The follower has passed the request without a snapshot, or is in an election, or no
             // longer sends its status.
-            _ => self.on_follower_failed(follower, facts),
+            _ => self.on_follower_failed(follower, state),
         }
         None
     }
 
     /// Makes the next steps choose another follower.
-    pub(super) fn on_follower_failed(&mut self, follower: MemberId, facts: &Facts<'_>) {
+    pub(super) fn on_follower_failed(&mut self, follower: MemberId, state: &LeaderState<'_>) {
         self.failed.push(follower);
-        self.phase = Phase::Choosing { deadline: facts.now + CHOICE_TIMEOUT };
+        self.phase = Phase::Choosing { deadline: state.now + CHOICE_TIMEOUT };
     }
 
     fn watch_copies(
         &mut self,
         position: Position,
         deadline: Nanos,
-        facts: &Facts<'_>,
+        state: &LeaderState<'_>,
     ) -> Option<Decision> {
-        let newest = || facts.members().map(Status::snapshot_position);
-        if covered_by_quorum(newest(), facts.quorum) >= position {
-            return Some(self.end(Some(position), facts));
+        let newest = || state.members().map(Status::snapshot_position);
+        if covered_by_quorum(newest(), state.quorum) >= position {
+            return Some(self.end(Some(position), state));
         }
         if newest().all(|newest| newest < position) {
             // The follower has ended before any other member had a copy.
-            self.on_follower_failed(self.last_follower?, facts);
-        } else if facts.members().any(|status| status.is_copying) {
-            self.phase = Phase::Copying { position, deadline: facts.now + COPY_TIMEOUT };
-        } else if facts.now >= deadline {
-            return Some(self.end(None, facts));
+            self.on_follower_failed(self.last_follower?, state);
+        } else if state.members().any(|status| status.is_copying) {
+            self.phase = Phase::Copying { position, deadline: state.now + COPY_TIMEOUT };
+        } else if state.now >= deadline {
+            return Some(self.end(None, state));
         }
         None
     }
 
     /// Ends the snapshot. The next interval counts from this end, so that the cluster has time to
     /// serve clients even if each snapshot takes longer than the interval.
-    fn end(&mut self, taken: Option<Position>, facts: &Facts<'_>) -> Decision {
-        (self.phase, self.interval_start) = (Phase::Idle, Some(facts.log_time));
+    fn end(&mut self, taken: Option<Position>, state: &LeaderState<'_>) -> Decision {
+        (self.phase, self.interval_start) = (Phase::Idle, Some(state.log_time));
         match taken {
             Some(position) => self.due_position = position,
-            None => self.paused_until = facts.now + FAILURE_PAUSE,
+            None => self.paused_until = state.now + FAILURE_PAUSE,
         }
-        Decision::Report(taken)
+        Decision::Finished(taken)
     }
 }
 
-impl Facts<'_> {
+impl LeaderState<'_> {
     fn members(&self) -> impl Iterator<Item = &Status> {
         self.followers.iter().copied().chain([self.own])
     }
@@ -263,7 +272,7 @@ mod tests {
 
         /// The first decision of a few steps at this time.
         fn decide(&mut self, seconds: i64, followers: &[&Status]) -> Option<Decision> {
-            let facts = Facts {
+            let state = LeaderState {
                 now: Nanos::from_secs(seconds),
                 log_time: Nanos::from_secs(seconds),
                 snapshot_time: None,
@@ -271,12 +280,12 @@ mod tests {
                 followers,
                 member_count: self.member_count,
                 quorum: self.member_count / 2 + 1,
-                is_neutral: true,
+                accepts_requests: true,
                 is_requested: false,
                 request_position: Some(Position(1_000)),
                 result_by_all: None,
             };
-            (0..3).find_map(|_| self.schedule.step(&self.config, &facts))
+            (0..3).find_map(|_| self.schedule.step(&self.config, &state))
         }
     }
 
@@ -294,42 +303,52 @@ mod tests {
     #[test]
     fn a_snapshot_of_a_follower_succeeds_once_a_quorum_has_it() {
         let mut leader = Leader::new(BY_FOLLOWER);
-        assert_eq!(leader.decide(0, &[&status(1, 0)]), Some(Decision::Ask(MemberId(1))));
-        assert_eq!(leader.decide(90, &[&Status { is_taking: true, ..status(1, 0) }]), None);
+        assert_eq!(leader.decide(0, &[&status(1, 0)]), Some(Decision::AskFollower(MemberId(1))));
+        assert_eq!(
+            leader.decide(90, &[&Status { is_taking_snapshot: true, ..status(1, 0) }]),
+            None
+        );
         assert_eq!(leader.decide(91, &[&status(1, 1_000)]), None);
         leader.own = status(0, 1_000);
-        let taken = Decision::Report(Some(Position(1_000)));
+        let taken = Decision::Finished(Some(Position(1_000)));
         assert_eq!(leader.decide(92, &[&status(1, 1_000)]), Some(taken));
     }
 
     #[test]
-    fn the_leader_gives_up_a_follower_that_hangs_before_or_in_its_snapshot() {
+    fn the_leader_asks_another_follower_if_one_hangs_before_or_during_its_snapshot() {
         let reading = Status { applied: Position(968), ..status(2, 0) };
-        for (hung, timeout) in [(reading, 10), (Status { is_taking: true, ..status(2, 0) }, 1_800)]
+        for (hung, timeout) in
+            [(reading, 10), (Status { is_taking_snapshot: true, ..status(2, 0) }, 1_800)]
         {
             let (mut leader, followers) = (Leader::new(BY_FOLLOWER), [&status(1, 0), &hung]);
-            assert_eq!(leader.decide(0, &followers), Some(Decision::Ask(MemberId(2))));
+            assert_eq!(leader.decide(0, &followers), Some(Decision::AskFollower(MemberId(2))));
             assert_eq!([0, timeout - 1].map(|at| leader.decide(at, &followers)), [None, None]);
-            assert_eq!(leader.decide(timeout, &followers), Some(Decision::GiveUp(MemberId(2))));
-            assert_eq!(leader.decide(timeout, &followers), Some(Decision::Ask(MemberId(1))));
+            assert_eq!(
+                leader.decide(timeout, &followers),
+                Some(Decision::FollowerTimedOut(MemberId(2)))
+            );
+            assert_eq!(
+                leader.decide(timeout, &followers),
+                Some(Decision::AskFollower(MemberId(1)))
+            );
         }
     }
 
     #[test]
     fn all_members_take_the_snapshot_after_each_follower_has_failed() {
         let (mut leader, one, two) = (Leader::new(BY_FOLLOWER), status(1, 0), status(2, 0));
-        assert_eq!(leader.decide(0, &[&one, &two]), Some(Decision::Ask(MemberId(2))));
-        assert_eq!(leader.decide(0, &[&one]), Some(Decision::Ask(MemberId(1))));
-        assert_eq!(leader.decide(0, &[&one, &two]), Some(Decision::FallBack));
+        assert_eq!(leader.decide(0, &[&one, &two]), Some(Decision::AskFollower(MemberId(2))));
+        assert_eq!(leader.decide(0, &[&one]), Some(Decision::AskFollower(MemberId(1))));
+        assert_eq!(leader.decide(0, &[&one, &two]), Some(Decision::FallBackToAll));
     }
 
     #[test]
-    fn the_leader_waits_for_an_able_follower_unless_it_is_alone() {
-        let (mut leader, unable) =
-            (Leader::new(BY_FOLLOWER), Status { can_take: false, ..status(1, 0) });
-        assert_eq!(leader.decide(0, &[&unable]), None);
-        assert_eq!(leader.decide(3, &[&unable]), Some(Decision::FallBack));
+    fn the_leader_waits_for_a_capable_follower_unless_it_is_the_only_member() {
+        let (mut leader, incapable) =
+            (Leader::new(BY_FOLLOWER), Status { can_take_snapshot: false, ..status(1, 0) });
+        assert_eq!(leader.decide(0, &[&incapable]), None);
+        assert_eq!(leader.decide(3, &[&incapable]), Some(Decision::FallBackToAll));
         let mut single = Leader { member_count: 1, ..Leader::new(BY_FOLLOWER) };
-        assert_eq!(single.decide(0, &[]), Some(Decision::FallBack));
+        assert_eq!(single.decide(0, &[]), Some(Decision::FallBackToAll));
     }
 }

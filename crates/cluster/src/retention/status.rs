@@ -28,8 +28,8 @@ pub(crate) struct Status {
     /// term begins.
     pub(super) newest: Option<(SnapshotSet, Position)>,
     pub(super) wants_status: bool,
-    pub(super) can_take: bool,
-    pub(super) is_taking: bool,
+    pub(super) can_take_snapshot: bool,
+    pub(super) is_taking_snapshot: bool,
     pub(super) is_copying: bool,
 }
 
@@ -54,8 +54,8 @@ impl Status {
             cluster_id,
             member_id: self.member.0,
             wants_status: self.wants_status,
-            can_take: self.can_take,
-            is_taking: self.is_taking,
+            can_take: self.can_take_snapshot,
+            is_taking: self.is_taking_snapshot,
             is_copying: self.is_copying,
             recording_ids: &recording_ids,
         };
@@ -90,8 +90,8 @@ impl Status {
             recorded: Position(message.append_position),
             newest: set.map(|set| (set, term_base)),
             wants_status: message.wants_status,
-            can_take: message.can_take,
-            is_taking: message.is_taking,
+            can_take_snapshot: message.can_take,
+            is_taking_snapshot: message.is_taking,
             is_copying: message.is_copying,
         })
     }
@@ -131,7 +131,7 @@ impl Statuses {
 
     /// The recent statuses of the members that lead or follow in `term`, and whose election is
     /// complete. Only their snapshots are known to belong to the log of that term.
-    pub(super) fn in_service(&self, term: LeadershipTermId, now: Nanos) -> Vec<&Status> {
+    pub(super) fn active_in_term(&self, term: LeadershipTermId, now: Nanos) -> Vec<&Status> {
         let statuses = self.recent(now).map(|received| &received.status);
         statuses.filter(|status| status.term == Some(term)).collect()
     }
@@ -165,8 +165,8 @@ pub(super) mod tests {
             recorded: Position(1_000),
             newest: (snapshot > 0).then_some((set, Position(0))),
             wants_status: false,
-            can_take: true,
-            is_taking: false,
+            can_take_snapshot: true,
+            is_taking_snapshot: false,
             is_copying: false,
         }
     }
@@ -190,7 +190,7 @@ pub(super) mod tests {
         statuses.insert(status(1, 0), at(0));
         assert_eq!(statuses.lowest_needed(Position(0), at(1)), Some(Position(1_000)));
         assert_eq!(statuses.lowest_needed(Position(1_024), at(1)), None);
-        assert_eq!(statuses.lowest_needed(Position(0), at(3)), None, "silent");
+        assert_eq!(statuses.lowest_needed(Position(0), at(3)), None, "the status has expired");
         statuses.insert(status(1, 0), at(10));
         assert_eq!(statuses.lowest_needed(Position(0), at(10)), None, "no progress");
     }

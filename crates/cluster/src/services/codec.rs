@@ -288,7 +288,7 @@ mod tests {
         };
         let plain = answer(false);
         let Ok(Some(ToService::ClusterMembersResponse(plain))) = ToService::decode(&plain) else {
-            panic!("another message");
+            panic!("unexpected type of message");
         };
         assert_eq!((plain.correlation_id, plain.leader_member_id), (8, -1));
         assert_eq!(plain.active_members, members::to_text(&members).as_bytes());
@@ -296,7 +296,7 @@ mod tests {
         let Ok(Some(ToService::ClusterMembersExtendedResponse(extended))) =
             ToService::decode(&extended)
         else {
-            panic!("another message");
+            panic!("unexpected type of message");
         };
         assert_eq!((extended.member_id, extended.active_members.len()), (1, 2));
         assert_eq!(extended.passive_members.len(), 0);

@@ -7,7 +7,7 @@ use consensus::{MemberId, RecordingId, SnapshotEntry, SnapshotSet};
 use runtime::{Nanos, Now};
 use wire::position::Position;
 
-use super::log_seed::LogSeed;
+use super::log_seed::NewLogRecording;
 use super::remote::archive_of;
 use super::{JoinContext, JoinError};
 use crate::cluster_backup::plan::Snapshot;
@@ -36,7 +36,7 @@ pub(super) fn entries(set: &SnapshotSet) -> Vec<SnapshotEntry> {
 
 /// A copy of another member's snapshot. This member's archive replicates the snapshot, and then
 /// records the beginning of the new log.
-pub(super) struct Copy {
+pub(super) struct SnapshotCopy {
     source: SourceArchive,
     /// The source's descriptions of the snapshot's recordings, in the order of [`entries`].
     originals: Vec<Recording>,
@@ -50,13 +50,13 @@ pub(super) struct Copy {
 
 enum Step {
     Snapshot,
-    Log(Box<LogSeed>),
+    Log(Box<NewLogRecording>),
     /// Waits until the archive has stopped each new recording, and so has written all of its data.
     Stopping {
         log: RecordingId,
         /// The recordings that may not have stopped yet, with the positions where they must end.
-        open: Vec<(RecordingId, Position)>,
-        /// The request for the stop position of the last recording in `open`.
+        unstopped: Vec<(RecordingId, Position)>,
+        /// The request for the stop position of the last recording in `unstopped`.
         request: Option<Request<Option<Position>>>,
     },
 }
@@ -65,7 +65,7 @@ fn length(recording: &Recording) -> i64 {
     recording.stop_position.map_or(0, |stop| stop.0 - recording.start_position.0)
 }
 
-impl Copy {
+impl SnapshotCopy {
     pub(super) fn begin(
         context: &mut JoinContext<'_>,
         (source, set): (MemberId, &SnapshotSet),
@@ -98,7 +98,7 @@ impl Copy {
         archive: &mut ArchiveClient,
         now: Now,
     ) -> Result<Option<(RecordingId, Vec<SnapshotEntry>)>, JoinError> {
-        self.copies.take_answer(archive)?;
+        self.copies.poll_replication_id(archive)?;
         if let Some((_, error)) = archive.next_failure() {
             return Err(error.into());
         }
@@ -114,30 +114,32 @@ impl Copy {
                 }
                 if self.copies.poll(archive, &self.source, context.handle)? {
                     let (handle, id) = (context.handle, context.settings.cluster_id);
-                    let seed = LogSeed::begin(handle, id, &self.log, progress.position);
-                    self.step = Step::Log(Box::new(seed));
+                    let new_log = NewLogRecording::begin(handle, id, &self.log, progress.position);
+                    self.step = Step::Log(Box::new(new_log));
                     self.deadline = now.mono + PROGRESS_TIMEOUT;
                 }
             }
-            Step::Log(seed) => {
-                if let Some((log, end)) = seed.poll(archive)? {
+            Step::Log(new_log) => {
+                if let Some((log, end)) = new_log.poll(archive)? {
                     let ends = self.originals.iter().filter_map(|it| it.stop_position);
-                    let open = [(log, end)].into_iter().chain(self.copies.recordings().zip(ends));
-                    self.step = Step::Stopping { log, open: open.collect(), request: None };
+                    let unstopped =
+                        [(log, end)].into_iter().chain(self.copies.recordings().zip(ends));
+                    self.step =
+                        Step::Stopping { log, unstopped: unstopped.collect(), request: None };
                 }
             }
-            Step::Stopping { log, open, request } => {
-                let Some(&(id, end)) = open.last() else {
+            Step::Stopping { log, unstopped, request } => {
+                let Some(&(id, end)) = unstopped.last() else {
                     let entries = self.copies.copied().iter().map(|it| it.entry).collect();
                     return Ok(Some((*log, entries)));
                 };
-                let asked = *request.get_or_insert_with(|| archive.stop_position(id.0));
-                let Some(stop) = archive.take(asked).transpose()? else { return Ok(None) };
+                let pending = *request.get_or_insert_with(|| archive.stop_position(id.0));
+                let Some(stop) = archive.take(pending).transpose()? else { return Ok(None) };
                 *request = None;
                 if stop.is_some_and(|stop| stop != end) {
                     return Err(JoinError::Incomplete(id.0));
                 }
-                open.truncate(open.len() - usize::from(stop.is_some()));
+                unstopped.truncate(unstopped.len() - usize::from(stop.is_some()));
             }
         }
         Ok(None)

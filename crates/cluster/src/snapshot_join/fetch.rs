@@ -6,11 +6,11 @@ use runtime::Now;
 use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
 
-use super::copy::{Copy, entries};
-use super::journal::{Fetched, Journal, Signature};
+use super::copy::{SnapshotCopy, entries};
+use super::journal::{FetchedSnapshot, Journal, Signature};
 use super::leftovers::{Deletions, Listing};
 use super::remote::{Descriptions, SnapshotSearch};
-use super::terms::TermWalk;
+use super::terms::TermCollector;
 use super::{JoinContext, JoinError};
 
 /// How a fetch has ended.
@@ -36,7 +36,7 @@ pub(crate) struct Fetch {
 }
 
 /// The snapshot to copy.
-struct Offer {
+struct ChosenSnapshot {
     source: MemberId,
     set: SnapshotSet,
     /// The leader's recording of the log.
@@ -48,7 +48,7 @@ struct Offer {
 /// A copy that is under way, with a separate session with this member's archive.
 struct Copying {
     archive: ArchiveClient,
-    copy: Copy,
+    copy: SnapshotCopy,
     journal: Journal,
     terms: Vec<TermRecord>,
 }
@@ -67,14 +67,14 @@ enum Step {
     /// Asks the leader's archive where the log begins.
     CheckLog(Box<Descriptions>),
     FindSnapshot(Box<(Recording, SnapshotSearch)>),
-    CollectTerms(Box<(Offer, TermWalk)>),
+    CollectTerms(Box<(ChosenSnapshot, TermCollector)>),
     /// Asks the source's archive for the lengths of the snapshot's recordings.
-    Describe(Box<(Offer, Descriptions)>),
+    Describe(Box<(ChosenSnapshot, Descriptions)>),
     /// Connects to this member's archive.
-    Connect(Box<(Offer, Vec<Recording>, Connecting)>),
+    Connect(Box<(ChosenSnapshot, Vec<Recording>, Connecting)>),
     Copy(Box<Copying>),
     Clean(Box<Cleaning>),
-    Over(FetchResult),
+    Finished(FetchResult),
 }
 
 impl Fetch {
@@ -102,28 +102,28 @@ impl Fetch {
     /// Cancels the fetch. The caller must keep polling, so that the fetch deletes its copies.
     pub(crate) fn cancel(&mut self) {
         self.step = match std::mem::replace(&mut self.step, Step::Begin) {
-            Step::Copy(copying) => copying.give_up(FetchResult::Unnecessary),
+            Step::Copy(copying) => copying.abort(FetchResult::Unnecessary),
             step @ Step::Clean(_) => step,
-            _ => Step::Over(FetchResult::Unnecessary),
+            _ => Step::Finished(FetchResult::Unnecessary),
         };
     }
 
-    /// Returns the result once the fetch has ended. `named` returns the ids of the recordings in
-    /// recording.log. The caller polls the client of the driver.
+    /// Returns the result once the fetch has ended. `ids_in_use` returns the ids of the recordings
+    /// in recording.log. The caller polls the client of the driver.
     pub(crate) fn poll(
         &mut self,
         context: &mut JoinContext<'_>,
-        named: impl FnOnce() -> Vec<i64>,
+        ids_in_use: impl FnOnce() -> Vec<i64>,
         now: Now,
     ) -> Option<FetchResult> {
         let next = match std::mem::replace(&mut self.step, Step::Begin) {
             Step::Copy(copying) => copying.advance(context, now),
-            Step::Clean(cleaning) => cleaning.advance(context, named, now),
+            Step::Clean(cleaning) => cleaning.advance(context, ids_in_use, now),
             step => self
                 .prepare(step, context, now)
-                .unwrap_or_else(|error| Step::Over(FetchResult::Failed(error))),
+                .unwrap_or_else(|error| Step::Finished(FetchResult::Failed(error))),
         };
-        let Step::Over(result) = next else {
+        let Step::Finished(result) = next else {
             self.step = next;
             return None;
         };
@@ -151,15 +151,16 @@ impl Fetch {
             }
             Step::CheckLog(descriptions) => {
                 if let Some(log) = descriptions.poll(now)?.and_then(|mut all| all.pop()) {
-                    return Ok(self.on_log(log, context));
+                    return Ok(self.on_leader_log(log, context));
                 }
             }
-            Step::FindSnapshot(finding) => {
-                if let Some((source, set)) = finding.1.poll(context, now)? {
+            Step::FindSnapshot(searching) => {
+                if let Some((source, set)) = searching.1.poll(context, now)? {
                     (context.progress.source, context.progress.position) = (source, set.position);
-                    let walk = TermWalk::new(&self.leader, &set, now);
-                    let offer = Offer { source, set, log: finding.0.clone(), terms: Vec::new() };
-                    return Ok(Step::CollectTerms(Box::new((offer, walk))));
+                    let collector = TermCollector::new(&self.leader, &set, now);
+                    let chosen =
+                        ChosenSnapshot { source, set, log: searching.0.clone(), terms: Vec::new() };
+                    return Ok(Step::CollectTerms(Box::new((chosen, collector))));
                 }
             }
             _ => return prepare_copy(step, context, now),
@@ -168,9 +169,9 @@ impl Fetch {
     }
 
     /// Decides from the description of the leader's log whether this member needs a snapshot.
-    fn on_log(&self, log: Recording, context: &mut JoinContext<'_>) -> Step {
+    fn on_leader_log(&self, log: Recording, context: &mut JoinContext<'_>) -> Step {
         if self.log_end.is_some_and(|end| end >= log.start_position) {
-            return Step::Over(FetchResult::Unnecessary);
+            return Step::Finished(FetchResult::Unnecessary);
         }
         context.progress.begin();
         // A snapshot at position 0 is the beginning of a log, and has no leadership term. So the
@@ -189,10 +190,10 @@ fn prepare_copy(step: Step, context: &mut JoinContext<'_>, now: Now) -> Result<S
             let Some(terms) = collecting.1.poll(context, now)? else {
                 return Ok(Step::CollectTerms(collecting));
             };
-            let offer = Offer { terms, ..collecting.0 };
-            let ids = entries(&offer.set).into_iter().map(|entry| entry.recording_id);
-            let descriptions = Descriptions::request(context, offer.source, ids, now)?;
-            Ok(Step::Describe(Box::new((offer, descriptions))))
+            let chosen = ChosenSnapshot { terms, ..collecting.0 };
+            let ids = entries(&chosen.set).into_iter().map(|entry| entry.recording_id);
+            let descriptions = Descriptions::request(context, chosen.source, ids, now)?;
+            Ok(Step::Describe(Box::new((chosen, descriptions))))
         }
         Step::Describe(mut describing) => {
             let Some(originals) = describing.1.poll(now)? else {
@@ -206,13 +207,13 @@ fn prepare_copy(step: Step, context: &mut JoinContext<'_>, now: Now) -> Result<S
             let Some(archive) = connecting.2.poll(now)? else {
                 return Ok(Step::Connect(connecting));
             };
-            let (Offer { source, set, log, terms }, originals, _) = *connecting;
+            let (ChosenSnapshot { source, set, log, terms }, originals, _) = *connecting;
             // An earlier attempt may have left a journal, with recordings that still have to be
             // deleted.
             let mut journal = context.journal.read()?.unwrap_or_default();
             journal.fetched = None;
             journal.add_copies(originals.iter().map(Signature::of));
-            let copy = Copy::begin(context, (source, &set), originals, log, now)?;
+            let copy = SnapshotCopy::begin(context, (source, &set), originals, log, now)?;
             context.journal.store(&journal)?;
             context.progress.phase = JoinPhase::Copying;
             Ok(Step::Copy(Box::new(Copying { archive, copy, journal, terms })))
@@ -227,12 +228,12 @@ impl Copying {
             Ok(false) => Step::Copy(self),
             Ok(true) => {
                 self.archive.close();
-                Step::Over(FetchResult::Fetched)
+                Step::Finished(FetchResult::Fetched)
             }
             // The journal may describe the snapshot although its write has failed. So the copies
             // stay, and the next attempt or the next start deletes or installs them.
-            Err(error @ JoinError::Journal(_)) => Step::Over(FetchResult::Failed(error)),
-            Err(error) => self.give_up(FetchResult::Failed(error)),
+            Err(error @ JoinError::Journal(_)) => Step::Finished(FetchResult::Failed(error)),
+            Err(error) => self.abort(FetchResult::Failed(error)),
         }
     }
 
@@ -245,12 +246,12 @@ impl Copying {
         let progress = &mut *context.progress;
         progress.bytes_copied = progress.bytes_total;
         let (terms, source) = (std::mem::take(&mut self.terms), progress.source);
-        self.journal.fetched = Some(Fetched { source, log, terms, snapshots });
+        self.journal.fetched = Some(FetchedSnapshot { source, log, terms, snapshots });
         context.journal.store(&self.journal)?;
         Ok(true)
     }
 
-    fn give_up(self: Box<Self>, result: FetchResult) -> Step {
+    fn abort(self: Box<Self>, result: FetchResult) -> Step {
         let Self { mut archive, copy, journal, .. } = *self;
         copy.stop(&mut archive);
         let listing = Listing::begin(&mut archive);
@@ -262,28 +263,28 @@ impl Cleaning {
     fn advance(
         mut self: Box<Self>,
         context: &JoinContext<'_>,
-        named: impl FnOnce() -> Vec<i64>,
+        ids_in_use: impl FnOnce() -> Vec<i64>,
         now: Now,
     ) -> Step {
         // After an error the journal stays, so that the next start deletes the copies.
-        if matches!(self.poll(context, named, now), Ok(false)) {
+        if matches!(self.poll(context, ids_in_use, now), Ok(false)) {
             return Step::Clean(self);
         }
         self.archive.close();
-        Step::Over(self.result)
+        Step::Finished(self.result)
     }
 
     /// Returns true once the copies and the journal are deleted.
     fn poll(
         &mut self,
         context: &JoinContext<'_>,
-        named: impl FnOnce() -> Vec<i64>,
+        ids_in_use: impl FnOnce() -> Vec<i64>,
         now: Now,
     ) -> Result<bool, JoinError> {
         let _ = self.archive.poll(now)?;
         let Some(deletions) = &mut self.deletions else {
             if let Some(all) = self.listing.poll(&mut self.archive)? {
-                let ids = super::leftovers(&self.journal, &all, &named(), context.settings);
+                let ids = super::leftovers(&self.journal, &all, &ids_in_use(), context.settings);
                 self.deletions = Some(Deletions::new(ids));
             }
             return Ok(false);

@@ -20,7 +20,7 @@ use wire::archive::catalog;
 use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
 
-use super::journal::{Fetched, Journal, JournalFile};
+use super::journal::{FetchedSnapshot, Journal, JournalFile};
 use super::progress::Progress;
 use crate::config::{Config, Settings};
 use crate::directory::Directory;
@@ -108,7 +108,7 @@ fn prepare_new_log(
     }
     // A pending truncation of the old log must not be applied to the new log. If the member crashes
     // before the switch, the archive reports any corrupt part of the old log again.
-    directory.forget_cut()?;
+    directory.clear_pending_truncation()?;
     // A member stores a term before it follows the leader of that term (rule P1).
     if directory.node_state.candidate_term() < term {
         directory.node_state.store(term, position, now.epoch_millis())?;
@@ -119,7 +119,7 @@ fn prepare_new_log(
 
 /// Syncs the new recordings and the catalog in the archive's directory, because the archive may be
 /// configured to sync nothing. After a power cut, recording.log must not name a missing log.
-fn sync_copies(files: &dyn Files, archive: &Path, fetched: &Fetched) -> io::Result<()> {
+fn sync_copies(files: &dyn Files, archive: &Path, fetched: &FetchedSnapshot) -> io::Result<()> {
     let ids = fetched.snapshots.iter().map(|entry| entry.recording_id).chain([fetched.log]);
     let prefixes: Vec<String> = ids.map(|id| format!("{}-", id.0)).collect();
     for Entry { name, .. } in files.list(archive)? {
@@ -133,7 +133,7 @@ fn sync_copies(files: &dyn Files, archive: &Path, fetched: &Fetched) -> io::Resu
 
 /// The length of the snapshot in bytes; `None` if the archive lacks one of the new recordings. An
 /// archive that does not sync its files can lose them in a power cut.
-fn stored_length(fetched: &Fetched, all: &[Recording], position: Position) -> Option<i64> {
+fn stored_length(fetched: &FetchedSnapshot, all: &[Recording], position: Position) -> Option<i64> {
     let find = |id: i64| all.iter().find(|recording| recording.id == id);
     find(fetched.log.0).filter(|log| log.stop_position == Some(position))?;
     let length = |entry: &SnapshotEntry| {

@@ -37,7 +37,7 @@ pub(crate) struct Journal {
     /// The ids of the recordings that recording.log named before the installation.
     pub(super) replaced: Vec<i64>,
     /// The snapshot to install, once it is copied.
-    pub(super) fetched: Option<Fetched>,
+    pub(super) fetched: Option<FetchedSnapshot>,
 }
 
 /// The properties that a copy shares with its original: stream id, initial term id and start time.
@@ -47,7 +47,7 @@ pub(super) struct Signature([i64; 3]);
 
 /// A completely copied snapshot, with everything that the installation writes to recording.log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fetched {
+pub(super) struct FetchedSnapshot {
     pub(super) source: MemberId,
     pub(super) log: RecordingId,
     pub(super) terms: Vec<TermRecord>,
@@ -109,7 +109,8 @@ impl Journal {
                 service_id: service_id.try_into().ok()?,
             })
         })?;
-        let fetched = log.first().map(|&(source, log)| Fetched { source, log, terms, snapshots });
+        let fetched =
+            log.first().map(|&(source, log)| FetchedSnapshot { source, log, terms, snapshots });
         Some(Self { copies, replaced, fetched })
     }
 }
@@ -196,7 +197,8 @@ mod tests {
             service_id: -1,
         };
         let (terms, snapshots) = (vec![TermRecord { term, base: Position(64) }], vec![entry]);
-        let fetched = Fetched { source: MemberId(1), log: RecordingId(8), terms, snapshots };
+        let fetched =
+            FetchedSnapshot { source: MemberId(1), log: RecordingId(8), terms, snapshots };
         Journal {
             copies: vec![Signature([107, -5, 3])],
             replaced: vec![0, 1],

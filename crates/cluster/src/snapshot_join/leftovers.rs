@@ -14,13 +14,13 @@ use crate::log_archive::environment::EVENT_TIMEOUT;
 /// Number of descriptions that one request asks for.
 const PAGE_LENGTH: usize = 100;
 
-/// The ids of the recordings in `all` that are to be deleted. `named` are the ids in recording.log,
-/// which are never deleted. Recordings that do not belong to a join stay, because other programs
-/// may use the archive.
+/// The ids of the recordings in `all` that are to be deleted. `ids_in_use` are the ids in
+/// recording.log, which are never deleted. Recordings that do not belong to a join stay, because
+/// other programs may use the archive.
 pub(crate) fn leftovers(
     journal: &Journal,
     all: &[Recording],
-    named: &[i64],
+    ids_in_use: &[i64],
     settings: &Settings,
 ) -> Vec<i64> {
     let alias = log_seed::alias(settings.cluster_id);
@@ -34,7 +34,7 @@ pub(crate) fn leftovers(
             || is_new_log(recording)
     };
     let ids = all.iter().filter(belongs_to_join).map(|recording| recording.id);
-    ids.filter(|id| !named.contains(id)).collect()
+    ids.filter(|id| !ids_in_use.contains(id)).collect()
 }
 
 /// Lists all recordings of an archive.

@@ -23,7 +23,7 @@ pub(super) fn alias(cluster_id: i32) -> String {
 }
 
 /// A log recording that is being created.
-pub(super) struct LogSeed {
+pub(super) struct NewLogRecording {
     channel: ChannelUri,
     stream_id: StreamId,
     /// The position of the snapshot.
@@ -41,7 +41,7 @@ enum Step {
     Closed(RecordingId),
 }
 
-impl LogSeed {
+impl NewLogRecording {
     /// `original` is the leader's recording of the log, whose parameters the new one needs.
     pub(super) fn begin(
         handle: &Handle,

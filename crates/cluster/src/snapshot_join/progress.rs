@@ -56,7 +56,7 @@ impl Progress {
     }
 
     /// Stores the values in the counters. Adds the counters when the first join begins.
-    pub(crate) fn show(&mut self, handle: &Handle) {
+    pub(crate) fn publish(&mut self, handle: &Handle) {
         if self.counters.is_empty() && self.phase != JoinPhase::Idle {
             let id = self.cluster_id;
             let add = |(type_id, name)| {
@@ -81,7 +81,7 @@ impl Progress {
     }
 
     /// Whether the driver has answered the requests for all counters.
-    pub(crate) fn is_shown(&self) -> bool {
+    pub(crate) fn are_counters_ready(&self) -> bool {
         !self.counters.iter().any(|slot| matches!(slot, Slot::Requested(_)))
     }
 

@@ -23,7 +23,7 @@ pub(super) fn archive_of(
     member: MemberId,
 ) -> Result<SourceArchive, JoinError> {
     let (member, stream_id) = (context.member(member)?, context.archive_stream());
-    Ok(SourceArchive::of_peer(member, context.settings, stream_id, &context.archive.secret))
+    Ok(SourceArchive::for_peer(member, context.settings, stream_id, &context.archive.secret))
 }
 
 /// Gets the descriptions of some recordings from the archive of another member.
@@ -158,7 +158,7 @@ impl SnapshotSearch {
         let (endpoint, secret) = (&context.member(member)?.consensus, &context.archive.secret);
         let (replies, deadline) = ((&self.channel, stream(context)), now.mono + RESPONSE_TIMEOUT);
         let query =
-            Query::with_replies_on(replies, endpoint, secret.bytes(), context.handle, deadline)?;
+            Query::with_reply_channel(replies, endpoint, secret.bytes(), context.handle, deadline)?;
         self.query = Some((member, query));
         Ok(())
     }

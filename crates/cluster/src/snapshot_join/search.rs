@@ -6,7 +6,7 @@ use consensus::{LeadershipTermId, MemberId, NewLeadershipTerm, PeerMessage};
 use runtime::{Nanos, Now};
 
 use super::JoinContext;
-use super::terms::{QUESTION_INTERVAL, ask};
+use super::terms::{QUESTION_INTERVAL, ask_for_next_term};
 
 /// Asks all members for their leadership term. Only a leader answers.
 pub(crate) struct LeaderSearch {
@@ -55,13 +55,13 @@ impl LeaderSearch {
         let others = settings.members.iter().map(|it| it.id).filter(|&id| id != settings.own.id);
         let possible_followers = others.clone().filter(|id| !self.leaderless.contains(id)).count();
         let has_no_quorum = possible_followers < settings.consensus.quorum();
-        let is_hopeless = has_no_quorum && !self.waits_for_election;
-        if self.leader.is_some() || is_hopeless || now.mono >= self.deadline {
+        let is_leader_impossible = has_no_quorum && !self.waits_for_election;
+        if self.leader.is_some() || is_leader_impossible || now.mono >= self.deadline {
             return Some(self.leader);
         }
         if now.mono >= self.next_question {
             self.next_question = now.mono + QUESTION_INTERVAL;
-            others.for_each(|member| ask(context, member, self.log_term));
+            others.for_each(|member| ask_for_next_term(context, member, self.log_term));
         }
         None
     }

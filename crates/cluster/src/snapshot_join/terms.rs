@@ -22,7 +22,11 @@ const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Asks a member which term follows `log_term` in its log. Only a leader answers. The question is a
 /// `CanvassPosition` with the log position -1, so that no member takes it for a report of this
 /// member's log.
-pub(super) fn ask(context: &mut JoinContext<'_>, member: MemberId, log_term: LeadershipTermId) {
+pub(super) fn ask_for_next_term(
+    context: &mut JoinContext<'_>,
+    member: MemberId,
+    log_term: LeadershipTermId,
+) {
     let question = PeerMessage::CanvassPosition(CanvassPosition {
         log_leadership_term_id: log_term,
         log_position: Position(-1),
@@ -34,7 +38,7 @@ pub(super) fn ask(context: &mut JoinContext<'_>, member: MemberId, log_term: Lea
 }
 
 /// Collects the term records of one leader, from the first term to that of a snapshot.
-pub(super) struct TermWalk {
+pub(super) struct TermCollector {
     /// The leader, and its term.
     leader: (MemberId, LeadershipTermId),
     /// Term and position of the snapshot.
@@ -46,7 +50,7 @@ pub(super) struct TermWalk {
     deadline: Nanos,
 }
 
-impl TermWalk {
+impl TermCollector {
     pub(super) fn new(leader: &NewLeadershipTerm, set: &SnapshotSet, now: Now) -> Self {
         Self {
             leader: (leader.leader_member_id, leader.leadership_term_id),
@@ -62,8 +66,8 @@ impl TermWalk {
         self.records.last().map_or(LeadershipTermId::NONE, |record| record.term)
     }
 
-    /// Whether there is nothing more to ask: the walk has reached the term of the snapshot, or that
-    /// of the leader.
+    /// Whether there is nothing more to ask: the records have reached the term of the snapshot, or
+    /// that of the leader.
     fn is_over(&self) -> bool {
         self.last() >= self.snapshot.0.min(self.leader.1)
     }
@@ -99,7 +103,7 @@ impl TermWalk {
         }
         if now.mono >= self.next_question {
             self.next_question = now.mono + QUESTION_INTERVAL;
-            ask(context, self.leader.0, self.last());
+            ask_for_next_term(context, self.leader.0, self.last());
         }
         Ok(None)
     }
@@ -112,7 +116,7 @@ impl TermWalk {
         if self.records.last().is_some_and(has_entry) && position <= self.end {
             Ok(std::mem::take(&mut self.records))
         } else {
-            Err(JoinError::OtherLog { term, position })
+            Err(JoinError::SnapshotNotInLog { term, position })
         }
     }
 }
@@ -142,14 +146,14 @@ mod tests {
         }
     }
 
-    /// The terms that a walk to a snapshot at position 640 in term 3 returns after these answers.
+    /// The terms that these answers yield for a snapshot at position 640 in term 3.
     fn terms_after(answers: &[NewLeadershipTerm]) -> Option<Vec<(i64, i64)>> {
         let (term, position, module) = (LeadershipTermId(3), Position(640), RecordingId(1));
         let set = SnapshotSet { term, position, timestamp: 0, module, services: Vec::new() };
-        let mut walk = TermWalk::new(&answer(-1, (0, 0, 0)), &set, Now::default());
-        answers.iter().for_each(|answer| walk.on_answer(answer, Now::default()));
-        assert!(walk.is_over());
-        let records = walk.finish().ok()?;
+        let mut collector = TermCollector::new(&answer(-1, (0, 0, 0)), &set, Now::default());
+        answers.iter().for_each(|answer| collector.on_answer(answer, Now::default()));
+        assert!(collector.is_over());
+        let records = collector.finish().ok()?;
         Some(records.iter().map(|record| (record.term.0, record.base.0)).collect())
     }
 
@@ -167,6 +171,6 @@ mod tests {
         let first = answer(-1, (0, 0, 64));
         assert_eq!(terms_after(&[first, answer(0, (4, 64, 900))]), None, "no term 3");
         assert_eq!(terms_after(&[first, answer(0, (3, 64, 608))]), None, "term 3 ends earlier");
-        assert_eq!(terms_after(&[first, answer(0, (3, 640, 900))]), None, "it begins later");
+        assert_eq!(terms_after(&[first, answer(0, (3, 640, 900))]), None, "term 3 begins later");
     }
 }

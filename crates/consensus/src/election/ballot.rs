@@ -117,7 +117,8 @@ pub(crate) fn propose(ctx: &mut Context, membership: Membership) -> bool {
 /// (docs/membership.md). Candidates that run Aeron send no membership and are accepted.
 fn may_vote_for(ctx: &Context, candidate: MemberId) -> bool {
     let membership = ctx.members.get(candidate).and_then(Member::membership);
-    membership.is_none_or(|it| it.is_of(&ctx.config.members)) && ctx.is_seated_by(candidate)
+    membership.is_none_or(|proposal| proposal.is_of(&ctx.config.members))
+        && ctx.is_in_membership_of(candidate)
 }
 
 /// Stores the membership that a candidate proposes, before the vote for the candidate. Returns
@@ -200,8 +201,8 @@ fn is_elected(ctx: &Context) -> bool {
     ctx.electorate
         .membership
         .as_ref()
-        .is_some_and(|it| ctx.is_electable(it, |member| member.vote == voted))
-        && ctx.has_shared_constraints()
+        .is_some_and(|own| ctx.is_electable(own, |member| member.vote == voted))
+        && ctx.has_shared_all_memberships()
 }
 
 /// Whether a leader of `term` has announced itself.
@@ -217,8 +218,8 @@ impl CandidateBallot {
     pub(crate) fn handle(mut self, ctx: &mut Context, input: &Input<'_>) -> Election {
         match input {
             Input::Peer(PeerMessage::Vote(answer)) => {
-                let is_mine = answer.candidate_member_id == ctx.id();
-                if is_mine && answer.candidate_term_id == ctx.votes.candidate() {
+                let is_for_this_member = answer.candidate_member_id == ctx.id();
+                if is_for_this_member && answer.candidate_term_id == ctx.votes.candidate() {
                     let (log, now) =
                         ((answer.log_leadership_term_id, answer.log_position), ctx.mono());
                     ctx.members.on_log_report(answer.follower_member_id, log, now);

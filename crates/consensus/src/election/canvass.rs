@@ -58,7 +58,7 @@ struct TermComparison {
     end_at_leader: Position,
     /// The lowest term found so far for which our base and the leader's differ, and the smaller of
     /// the two bases.
-    differs: Option<(LeadershipTermId, Position)>,
+    divergence: Option<(LeadershipTermId, Position)>,
     last_sent: Nanos,
 }
 
@@ -85,8 +85,8 @@ enum Probe {
         at_high: Position,
     },
     /// Searches for the lowest term that differs. The leader's base equals ours for the term
-    /// `same`, but not for the term `other`.
-    Search { same: LeadershipTermId, other: LeadershipTermId },
+    /// `agreeing`, but not for the term `differing`.
+    Search { agreeing: LeadershipTermId, differing: LeadershipTermId },
 }
 
 /// Enters CANVASS, and forgets the earlier reports of the members.
@@ -123,10 +123,10 @@ pub(crate) fn on_peer_report(ctx: &mut Context, input: &Input<'_>) {
             }
         }
         PeerMessage::NewLeadershipTerm(m) => {
-            answer_older_leader(ctx, m.leader_member_id, m.leadership_term_id);
+            answer_if_older_leader(ctx, m.leader_member_id, m.leadership_term_id);
         }
         PeerMessage::CommitPosition(m) => {
-            answer_older_leader(ctx, m.leader_member_id, m.leadership_term_id);
+            answer_if_older_leader(ctx, m.leader_member_id, m.leadership_term_id);
         }
         _ => {}
     }
@@ -134,7 +134,7 @@ pub(crate) fn on_peer_report(ctx: &mut Context, input: &Input<'_>) {
 
 /// Whether a leader's term is below our last log term. If so, reports our log to the leader, which
 /// then steps down (V3).
-pub(crate) fn answer_older_leader(
+pub(crate) fn answer_if_older_leader(
     ctx: &mut Context,
     leader: MemberId,
     term: LeadershipTermId,
@@ -148,7 +148,7 @@ pub(crate) fn answer_older_leader(
 }
 
 /// Whether the term table that a leader reports is consistent (F6).
-pub(crate) fn is_coherent(ctx: &mut Context, message: &NewLeadershipTerm) -> bool {
+pub(crate) fn is_consistent(ctx: &mut Context, message: &NewLeadershipTerm) -> bool {
     if !ctx.is_plausible(message.leadership_term_id) || message.leadership_term_id.0 < 0 {
         return false;
     }
@@ -157,7 +157,7 @@ pub(crate) fn is_coherent(ctx: &mut Context, message: &NewLeadershipTerm) -> boo
     let next_end = message.next_log_position.unwrap_or(message.log_position);
     // The next term must lie between the receiver's last term and the leader's term. Positions must
     // not decrease from term to term, and must not exceed the end of the leader's log.
-    let coherent = message.term_base_log_position.0 >= 0
+    let consistent = message.term_base_log_position.0 >= 0
         && message.term_base_log_position <= message.log_position
         && next.is_none_or(|next| {
             message.log_leadership_term_id < next
@@ -170,7 +170,7 @@ pub(crate) fn is_coherent(ctx: &mut Context, message: &NewLeadershipTerm) -> boo
         })
         && next_base <= next_end
         && next_end <= message.log_position;
-    let accepted = coherent || !ctx.config.rules.f6_refuse_incoherent_terms;
+    let accepted = consistent || !ctx.config.rules.f6_refuse_incoherent_terms;
     ctx.counters.refused += u64::from(!accepted);
     accepted
 }
@@ -229,8 +229,8 @@ impl Canvass {
             ctx.members.is_unanimous_candidate(own, ctx.leadership.closed_leader, quorum)
                 || is_quorum_enough && ctx.members.is_quorum_candidate(own, quorum);
         let is_candidate = is_candidate
-            && ctx.is_electable(&ctx.membership_in(ctx.votes.candidate()), |it| {
-                ctx.members.would_vote(it, own)
+            && ctx.is_electable(&ctx.membership_in(ctx.votes.candidate()), |member| {
+                ctx.members.would_vote(member, own)
             });
         if !is_candidate {
             return Election::Canvass(self);
@@ -253,7 +253,7 @@ impl Canvass {
     pub(crate) fn fingerprint(&self, ctx: &Context, writer: &mut FingerprintWriter<'_>) {
         let Self { startup_deadline: _, last_sent: _, comparison } = self;
         writer.word(2);
-        if writer.with_waits {
+        if writer.with_fine_steps {
             writer.flag(ctx.mono() >= self.deadline(ctx));
         }
         if let Some(comparison) = comparison {
@@ -263,20 +263,20 @@ impl Canvass {
 
     /// Handles the message of a leader (rules V1, V3, F1 and F6).
     fn on_leader(mut self, ctx: &mut Context, message: &NewLeadershipTerm) -> Election {
-        if !is_coherent(ctx, message) {
+        if !is_consistent(ctx, message) {
             return Election::Canvass(self);
         }
         let (leader, term) = (message.leader_member_id, message.leadership_term_id);
         if ctx.leadership.closed_leader == Some(leader) {
             ctx.leadership.closed_leader = None;
         }
-        if answer_older_leader(ctx, leader, term) {
+        if answer_if_older_leader(ctx, leader, term) {
             return Election::Canvass(self);
         }
         // The leader's set of voting members does not include this member with its present cluster
         // directory, for example because this member's disk was replaced. The leader may begin
         // another election to include this member.
-        if !ctx.is_seated_by(leader) {
+        if !ctx.is_in_membership_of(leader) {
             return Election::Canvass(self);
         }
         if ctx.config.rules.v1_promise && term < ctx.votes.promised() {
@@ -286,7 +286,7 @@ impl Canvass {
         // If copying a log has just failed, waits before the next attempt: see `Wait::CopyRetry`.
         let pause = ctx.wait(Wait::CopyRetry);
         let failed = ctx.history.failed_copies;
-        if failed.is_some_and(|it| !it.is_retry_due(term, pause, ctx.mono())) {
+        if failed.is_some_and(|copies| !copies.is_retry_due(term, pause, ctx.mono())) {
             return Election::Canvass(self);
         }
         let log_term = ctx.log.terms.last();
@@ -317,7 +317,7 @@ impl Canvass {
             Some(comparison) if comparison.is_with(leader, term, log_term) => {
                 let (comparison, is_done) = comparison.on_answer(ctx, message);
                 if is_done {
-                    return finish(ctx, &comparison.answer, comparison.differs);
+                    return finish(ctx, &comparison.answer, comparison.divergence);
                 }
                 self.comparison = Some(comparison);
             }
@@ -349,7 +349,7 @@ impl Canvass {
         // candidate it would propose its own list, and later candidates would need a majority of
         // that list too. But members with different lists do not vote for each other, so perhaps
         // no later candidate could win.
-        if ctx.members.has_other_list(leader) || !ctx.may_be_candidate() {
+        if ctx.members.has_other_member_list(leader) || !ctx.may_be_candidate() {
             ballot::force_election(ctx);
             return Election::Canvass(self);
         }
@@ -391,7 +391,7 @@ impl TermComparison {
             run,
             probe: Probe::High,
             end_at_leader: answer.next_term_base_log_position.unwrap_or(Position(0)),
-            differs: None,
+            divergence: None,
             last_sent: ctx.mono(),
         })
     }
@@ -408,7 +408,7 @@ impl TermComparison {
     }
 
     fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
-        let Self { answer, log_term, run, probe, end_at_leader, differs, last_sent: _ } = self;
+        let Self { answer, log_term, run, probe, end_at_leader, divergence, last_sent: _ } = self;
         PeerMessage::NewLeadershipTerm(*answer).write_fingerprint(writer);
         writer.term(*log_term);
         let Run { low, high, base, is_first } = run;
@@ -416,24 +416,26 @@ impl TermComparison {
         writer.term(*high);
         writer.position(*base);
         writer.flag(*is_first);
-        let (at, same, other) = match probe {
+        let (at, agreeing, differing) = match probe {
             Probe::High => (None, None, None),
             Probe::Low { at_high } => (Some(*at_high), None, None),
-            Probe::Search { same, other } => (None, Some(*same), Some(*other)),
+            Probe::Search { agreeing, differing } => (None, Some(*agreeing), Some(*differing)),
         };
         writer.maybe_position(at);
-        writer.maybe_term(same);
-        writer.maybe_term(other);
+        writer.maybe_term(agreeing);
+        writer.maybe_term(differing);
         writer.position(*end_at_leader);
-        writer.maybe_term(differs.map(|(term, _)| term));
-        writer.maybe_position(differs.map(|(_, base)| base));
+        writer.maybe_term(divergence.map(|(term, _)| term));
+        writer.maybe_position(divergence.map(|(_, base)| base));
     }
 
     fn probed_term(&self) -> LeadershipTermId {
         match self.probe {
             Probe::High => self.run.high,
             Probe::Low { .. } => self.run.low,
-            Probe::Search { same, other } => LeadershipTermId(same.0 + (other.0 - same.0) / 2),
+            Probe::Search { agreeing, differing } => {
+                LeadershipTermId(agreeing.0 + (differing.0 - agreeing.0) / 2)
+            }
         }
     }
 
@@ -476,33 +478,38 @@ impl TermComparison {
                     return false;
                 }
                 if base != own {
-                    self.differs = Some((high, base.min(own)));
+                    self.divergence = Some((high, base.min(own)));
                 }
                 self.next_run(log, base)
             }
             Probe::Low { at_high } => {
                 if base != own {
-                    self.differs = Some((low, base.min(own)));
+                    self.divergence = Some((low, base.min(own)));
                 } else if at_high != own {
                     return self.search(log, low, high);
                 }
                 self.next_run(log, base)
             }
-            Probe::Search { same, .. } if base != own => self.search(log, same, probed),
-            Probe::Search { other, .. } => self.search(log, probed, other),
+            Probe::Search { agreeing, .. } if base != own => self.search(log, agreeing, probed),
+            Probe::Search { differing, .. } => self.search(log, probed, differing),
         }
     }
 
-    /// Continues the binary search between `same`, whose bases agree, and `other`, whose bases
-    /// differ. Returns true if the comparison is done.
-    fn search(&mut self, log: &Log, same: LeadershipTermId, other: LeadershipTermId) -> bool {
-        if other.0 - same.0 > 1 {
-            self.probe = Probe::Search { same, other };
+    /// Continues the binary search between two terms: our base of `agreeing` equals the leader's,
+    /// and that of `differing` does not. Returns true if the comparison is done.
+    fn search(
+        &mut self,
+        log: &Log,
+        agreeing: LeadershipTermId,
+        differing: LeadershipTermId,
+    ) -> bool {
+        if differing.0 - agreeing.0 > 1 {
+            self.probe = Probe::Search { agreeing, differing };
             return false;
         }
-        // The leader's base of `same` equals ours, and its base of `other` is higher. So our base
-        // is the smaller one.
-        self.differs = Some((other, self.run.base));
+        // The leader's base of `agreeing` equals ours, and its base of `differing` is higher. So
+        // our base is the smaller one.
+        self.divergence = Some((differing, self.run.base));
         self.next_run(log, self.run.base)
     }
 
@@ -526,12 +533,12 @@ impl TermComparison {
 fn finish(
     ctx: &mut Context,
     answer: &NewLeadershipTerm,
-    differs: Option<(LeadershipTermId, Position)>,
+    divergence: Option<(LeadershipTermId, Position)>,
 ) -> Election {
     // Where our last term ends in the leader's log.
     let end = answer.next_term_base_log_position.unwrap_or(answer.log_position);
-    let position = differs.map_or(end, |(_, base)| base).min(ctx.log.recorded);
-    let drop_from = differs.map(|(term, _)| term);
+    let position = divergence.map_or(end, |(_, base)| base).min(ctx.log.recorded);
+    let drop_from = divergence.map(|(term, _)| term);
     if position < ctx.log.recorded {
         let committed = ctx.log.protected_position();
         if position < committed && ctx.config.rules.f5_never_cut_committed {

@@ -1,5 +1,5 @@
 //! The election states FOLLOWER_LOG_REPLICATION to FOLLOWER_READY, and the follower's work after
-//! the election (`Step::Service`).
+//! the election (`Step::Following`).
 //!
 //! A follower stores the record of an older leadership term in recording.log before it copies the
 //! data of that term (rule F2 in docs/election.md). It records the leader's term before it reports
@@ -54,7 +54,7 @@ enum Step {
     },
     /// FOLLOWER_LOG_INIT, FOLLOWER_LOG_AWAIT and FOLLOWER_READY: joins the live log.
     LogJoin(Join),
-    Service,
+    Following,
 }
 
 /// The phase of a member that follows a leader.
@@ -71,7 +71,7 @@ pub(crate) struct Follower {
     /// When the leader's last commit position or announcement of its term arrived.
     last_message_at: Nanos,
     /// When the leader's host last refused a message because the leader's port was closed.
-    refused_at: Option<Nanos>,
+    unreachable_at: Option<Nanos>,
     /// When this member last made progress. It makes progress when its recording grows, when an
     /// archive action begins or ends, and when a message of the leader arrives while the recording
     /// has all committed entries.
@@ -109,7 +109,7 @@ impl Follower {
             Step::LogJoin(Join::AwaitImage) => ElectionState::FollowerLogInit,
             Step::LogJoin(Join::Joined) => ElectionState::FollowerReady,
             Step::LogJoin(_) => ElectionState::FollowerLogAwait,
-            Step::Service => ElectionState::Closed,
+            Step::Following => ElectionState::Closed,
         }
     }
 
@@ -132,7 +132,7 @@ impl Follower {
             log_session_id,
             leader_position,
             last_message_at: _,
-            refused_at: _,
+            unreachable_at: _,
             last_progress: _,
             last_report: _,
             is_settled: _,
@@ -167,7 +167,7 @@ impl Follower {
                 writer.word(4);
                 writer.word(join.code());
             }
-            Step::Service => writer.word(5),
+            Step::Following => writer.word(5),
         }
     }
 
@@ -176,7 +176,7 @@ impl Follower {
         let is_reading = match &self.step {
             Step::Replay(Some(replay)) => replay.is_reading(),
             Step::Catchup { join, .. } => *join == Join::Joined,
-            Step::Service => true,
+            Step::Following => true,
             _ => false,
         };
         is_reading.then(|| self.readable_position(ctx).min(ctx.log.recorded))
@@ -237,7 +237,7 @@ impl Follower {
             }
             Input::Archive(archive) => self.on_archive(ctx, archive, input),
             Input::PortUnreachable(member) if *member == self.leader => {
-                self.refused_at = Some(ctx.mono());
+                self.unreachable_at = Some(ctx.mono());
                 Election::Follower(self)
             }
             Input::Recorded(_) => {
@@ -272,12 +272,12 @@ impl Follower {
             PeerMessage::CanvassPosition(m) => {
                 m.follower_member_id == self.leader
                     && self.has_leader_left(ctx, m.log_leadership_term_id)
-                    && !self.is_ending(ctx)
+                    && !self.is_terminating(ctx)
                     && ctx.is_plausible(m.log_leadership_term_id)
             }
             PeerMessage::RequestVote(m) => {
                 m.candidate_term_id > self.term
-                    && !self.is_ending(ctx)
+                    && !self.is_terminating(ctx)
                     && ctx.is_plausible(m.candidate_term_id)
             }
             PeerMessage::StopCatchup(m) if m.leadership_term_id == self.term => {
@@ -301,8 +301,8 @@ impl Follower {
     /// were asked to terminate. It is also so if this member's election is complete and its present
     /// leader has requested a termination. A request of an earlier leader does not count: it may
     /// never be committed.
-    fn is_ending(&self, ctx: &Context) -> bool {
-        let is_requested = |term| term == self.term && matches!(self.step, Step::Service);
+    fn is_terminating(&self, ctx: &Context) -> bool {
+        let is_requested = |term| term == self.term && matches!(self.step, Step::Following);
         ctx.control.termination.is_some_and(|it| it.deadline.is_some() || is_requested(it.term))
     }
 
@@ -312,13 +312,13 @@ impl Follower {
 
     fn on_leader_message(&mut self, ctx: &mut Context, commit: Position) {
         let now = ctx.mono();
-        if matches!(self.step, Step::Service) {
+        let is_following = matches!(self.step, Step::Following);
+        if is_following {
             ctx.waits.pauses.on_heartbeat(now - self.last_message_at, now);
         }
         self.last_message_at = now;
         ctx.leadership.last_update = now;
-        if matches!(self.step, Step::Service) && ctx.leadership.commit_position <= ctx.log.recorded
-        {
+        if is_following && ctx.leadership.commit_position <= ctx.log.recorded {
             // The recording has everything that earlier messages reported as committed.
             self.last_progress = now;
         }
@@ -328,7 +328,7 @@ impl Follower {
     /// Handles a message of another leader. Returns true if that leader has a higher term, so that
     /// this member must leave its own leader.
     fn on_other_leader(&self, ctx: &mut Context, leader: MemberId, term: LeadershipTermId) -> bool {
-        canvass::answer_older_leader(ctx, leader, term);
+        canvass::answer_if_older_leader(ctx, leader, term);
         term > self.term && ctx.is_plausible(term)
     }
 
@@ -389,7 +389,7 @@ impl Follower {
 
     /// Whether this member has subscribed to the leader's log.
     fn has_subscribed(&self) -> bool {
-        matches!(self.step, Step::Catchup { .. } | Step::LogJoin(_) | Step::Service)
+        matches!(self.step, Step::Catchup { .. } | Step::LogJoin(_) | Step::Following)
     }
 
     /// Continues after a copy of a part of the log has ended: a new canvass determines the next
@@ -416,9 +416,9 @@ impl Follower {
         let now = ctx.mono();
         let timeout = ctx.wait(Wait::Heartbeat);
         if self.leader_deadline(ctx) <= now {
-            if self.is_leader_refused(ctx) {
+            if self.is_leader_unreachable(ctx) {
                 ctx.leadership.closed_leader = Some(self.leader);
-                ctx.leadership.refused_term = Some(self.term);
+                ctx.leadership.unreachable_term = Some(self.term);
             }
             return restart(ctx);
         }
@@ -428,7 +428,7 @@ impl Follower {
             self.is_settled = true;
             ctx.settle_membership(self.leader);
         }
-        loss::end_if_recovered(ctx, self.term, matches!(self.step, Step::Service));
+        loss::end_if_recovered(ctx, self.term, matches!(self.step, Step::Following));
         match self.step {
             Step::Replication { .. } => {
                 if self.last_progress + timeout <= now {
@@ -441,8 +441,8 @@ impl Follower {
             Step::Replay(_) => self.advance_replay(ctx),
             Step::Catchup { .. } => self.advance_catchup(ctx, timeout),
             Step::LogJoin(_) => self.advance_join(ctx, timeout),
-            Step::Service if self.is_stuck(ctx) => restart(ctx),
-            Step::Service => Election::Follower(self),
+            Step::Following if self.is_stuck(ctx) => restart(ctx),
+            Step::Following => Election::Follower(self),
         }
     }
 
@@ -528,8 +528,8 @@ impl Follower {
             *is_live = true;
             ctx.out.archive(ArchiveAction::AddLiveDestination);
         }
-        let is_read =
-            ctx.log.position >= target || self.pace.is_kept(ctx.log.position, target, ctx.mono());
+        let is_read = ctx.log.position >= target
+            || self.pace.has_kept_up(ctx.log.position, target, ctx.mono());
         // As in Aeron, a snapshot at the end of the catch-up is completed first.
         let is_read = is_read && ctx.control.state != ModuleState::Snapshot;
         if *is_stopped && is_read {
@@ -561,7 +561,7 @@ impl Follower {
     /// Completes the election, and reports the append position to the leader at once.
     fn complete(mut self, ctx: &mut Context) -> Election {
         self.last_report = None;
-        self.step = Step::Service;
+        self.step = Step::Following;
         self.report(ctx);
         ctx.history.is_node_start = false;
         Election::Follower(self)

@@ -1,5 +1,5 @@
 //! The election states LEADER_LOG_REPLICATION to LEADER_READY, and the leader's work after the
-//! election. A leader whose election is complete is called "in service" (`Step::Service`).
+//! election (`Step::Leading`).
 //!
 //! A new leader records its term before it announces the term or creates the log's publication
 //! (rule L1 in docs/election.md). It counts only followers that have recorded this term. It commits
@@ -42,7 +42,7 @@ enum Step {
     },
     /// LEADER_READY: waits until a quorum is ready and the `NewLeadershipTerm` event is in the log.
     Ready,
-    Service,
+    Leading,
 }
 
 /// The phase of a member that won a term.
@@ -71,7 +71,7 @@ pub(crate) struct Leader {
     is_settled: bool,
     /// When this leader completed its election. Until then, this is the time at which it won the
     /// ballot.
-    served_since: Nanos,
+    completed_at: Nanos,
     /// The progress of each follower in its last catch-up.
     paces: BTreeMap<MemberId, Pace>,
     step: Step,
@@ -102,7 +102,7 @@ pub(crate) fn win(ctx: &mut Context) -> Election {
         last_commit_sent: None,
         quorum_fell_at: None,
         is_settled: false,
-        served_since: now,
+        completed_at: now,
         paces: BTreeMap::new(),
         step: Step::Replication,
     })
@@ -115,7 +115,7 @@ impl Leader {
             Step::Replay(_) => ElectionState::LeaderReplay,
             Step::Recording | Step::Joining { .. } => ElectionState::LeaderInit,
             Step::Ready => ElectionState::LeaderReady,
-            Step::Service => ElectionState::Closed,
+            Step::Leading => ElectionState::Closed,
         }
     }
 
@@ -138,7 +138,7 @@ impl Leader {
             last_commit_sent: _,
             quorum_fell_at: _,
             is_settled: _,
-            served_since: _,
+            completed_at: _,
             paces: _,
             step,
         } = self;
@@ -149,8 +149,8 @@ impl Leader {
         // Positions below the base differ in their effect in two cases: when the model check runs
         // one event per step (docs/model-check.md), and in tests that switch off rules.
         let with_low_positions =
-            writer.with_waits || ctx.config.rules != crate::config::Rules::default();
-        let floor = if self.is_in_service() { ctx.log.committed() } else { Position(0) };
+            writer.with_fine_steps || ctx.config.rules != crate::config::Rules::default();
+        let floor = if self.is_election_complete() { ctx.log.committed() } else { Position(0) };
         let is_written = with_low_positions || *quorum_position >= *base;
         writer.maybe_position(is_written.then_some(floor.max(*quorum_position)));
         match step {
@@ -159,12 +159,12 @@ impl Leader {
             Step::Recording => writer.word(2),
             Step::Joining { is_sent } => writer.word(3 + i64::from(*is_sent)),
             Step::Ready => writer.word(5),
-            Step::Service => writer.word(6),
+            Step::Leading => writer.word(6),
         }
     }
 
-    pub(crate) fn is_in_service(&self) -> bool {
-        matches!(self.step, Step::Service)
+    pub(crate) fn is_election_complete(&self) -> bool {
+        matches!(self.step, Step::Leading)
     }
 
     /// How far this member may read the log: up to the base of its term while it replays its
@@ -182,18 +182,17 @@ impl Leader {
     }
 
     /// Whether the `NewLeadershipTerm` event is to be appended now, because a quorum is ready.
-    pub(crate) fn is_event_due(&self, ctx: &Context) -> bool {
+    pub(crate) fn is_term_event_due(&self, ctx: &Context) -> bool {
         let timeout = ctx.wait(Wait::Heartbeat);
         matches!(self.step, Step::Ready)
             && ctx.members.has_ready_quorum(self.base, ctx.mono(), timeout, ctx.config.quorum())
     }
 
-    /// Called when the `NewLeadershipTerm` event was appended. The election is over, and this
-    /// leader is in service.
+    /// Called when the `NewLeadershipTerm` event was appended. This completes the election.
     pub(crate) fn complete(&mut self, ctx: &mut Context) {
-        self.step = Step::Service;
+        self.step = Step::Leading;
         let now = ctx.mono();
-        self.served_since = now;
+        self.completed_at = now;
         if ctx.control.state == ModuleState::Active {
             ctx.control.toggle = Toggle::Neutral;
         } else if ctx.control.state == ModuleState::Suspended {
@@ -264,10 +263,10 @@ impl Leader {
             PeerMessage::AppendPosition(m) => self.on_append_position(ctx, m),
             PeerMessage::CatchupPosition(m) => on_catchup(ctx, m),
             PeerMessage::NewLeadershipTerm(m) => {
-                canvass::answer_older_leader(ctx, m.leader_member_id, m.leadership_term_id);
+                canvass::answer_if_older_leader(ctx, m.leader_member_id, m.leadership_term_id);
             }
             PeerMessage::CommitPosition(m) => {
-                canvass::answer_older_leader(ctx, m.leader_member_id, m.leadership_term_id);
+                canvass::answer_if_older_leader(ctx, m.leader_member_id, m.leadership_term_id);
             }
             PeerMessage::TerminationAck(m) if m.leadership_term_id == ctx.leadership.term => {
                 if let Some(member) = ctx.members.get_mut(m.member_id) {
@@ -323,13 +322,13 @@ impl Leader {
         let (now, published) = (ctx.mono(), ctx.log.published);
         let Some(member) = ctx.members.get_mut(report.follower_member_id) else { return };
         // The heartbeat timeout grows with the pauses between the reports of a follower.
-        if let Some(last) = member.followed_at.filter(|_| self.is_in_service()) {
+        if let Some(last) = member.acknowledged_at.filter(|_| self.is_election_complete()) {
             ctx.waits.pauses.on_heartbeat(now - last, now);
         }
         member.acknowledged = Some(report.log_position);
         member.ready_position = Some(report.log_position);
         member.last_report_at = Some(now);
-        member.followed_at = Some(now);
+        member.acknowledged_at = Some(now);
         if member.catchup.is_none() && !report.is_catchup {
             return;
         }
@@ -337,10 +336,10 @@ impl Leader {
         // within `live_add_window` of the end, so at half that distance it has had time to do so.
         let is_near = published.0 - report.log_position.0 <= ctx.config.live_add_window() / 2;
         let pace = self.paces.entry(report.follower_member_id).or_default();
-        let keeps_pace = pace.is_kept(report.log_position, published, now) && is_near;
+        let has_kept_up = pace.has_kept_up(report.log_position, published, now) && is_near;
         // The follower has caught up. If `StopCatchup` is lost, the follower's next reports have
         // the catch-up flag again, and one of them gets the same answer.
-        if report.log_position >= published || keeps_pace {
+        if report.log_position >= published || has_kept_up {
             if member.catchup.take().is_some() {
                 ctx.out.archive(ArchiveAction::StopCatchup { member: report.follower_member_id });
             }
@@ -358,11 +357,11 @@ impl Leader {
         self.update_quorum(ctx);
         self.send_heartbeats(ctx);
         let has_quorum = ctx.members.has_active_quorum(now, timeout, ctx.config.quorum());
-        let is_ending = ctx.control.state == ModuleState::Terminating;
-        if !has_quorum && !is_ending && ctx.config.rules.l4_step_down {
+        let is_terminating = ctx.control.state == ModuleState::Terminating;
+        if !has_quorum && !is_terminating && ctx.config.rules.l4_step_down {
             return restart(ctx);
         }
-        if self.is_newcomer_due(ctx) {
+        if self.should_admit_newcomer(ctx) {
             return restart(ctx);
         }
         match &mut self.step {
@@ -399,10 +398,10 @@ impl Leader {
             }
             // Sessions expire only while the module is ACTIVE. In other states it does not read
             // session messages, nor the keep-alives that follow them in the same stream.
-            Step::Service if ctx.control.state == ModuleState::Active => {
+            Step::Leading if ctx.control.state == ModuleState::Active => {
                 ctx.state.sessions.expire(now)
             }
-            Step::Service | Step::Recording | Step::Joining { .. } | Step::Ready => {}
+            Step::Leading | Step::Recording | Step::Joining { .. } | Step::Ready => {}
         }
         Election::Leader(self)
     }
@@ -410,11 +409,11 @@ impl Leader {
     /// Whether to begin an election, so that a member that has started with an empty cluster
     /// directory can take part. A leader that has just completed its election first gives the
     /// followers time to report.
-    fn is_newcomer_due(&self, ctx: &Context) -> bool {
-        self.is_in_service()
-            && self.served_since + ctx.wait(Wait::Heartbeat) <= ctx.mono()
+    fn should_admit_newcomer(&self, ctx: &Context) -> bool {
+        self.is_election_complete()
+            && self.completed_at + ctx.wait(Wait::Heartbeat) <= ctx.mono()
             && ctx.control.state == ModuleState::Active
-            && ctx.has_newcomer()
+            && ctx.can_admit_newcomer()
     }
 
     fn after_replication(&self, ctx: &mut Context) -> Step {
@@ -441,7 +440,7 @@ impl Leader {
             let committed = self.quorum_position.min(ctx.log.position);
             if committed < ctx.log.committed() && self.quorum_fell_at != Some(ctx.log.committed()) {
                 self.quorum_fell_at = Some(ctx.log.committed());
-                ctx.counters.quorum_fell += u64::from(self.is_in_service());
+                ctx.counters.quorum_fell += u64::from(self.is_election_complete());
             }
             ctx.commit(committed);
             let is_committed = ctx.log.committed() > self.base || !rules.settle_by_commit;
@@ -455,8 +454,10 @@ impl Leader {
     /// Sends heartbeats: always the commit position, and during the election the term as well.
     fn send_heartbeats(&mut self, ctx: &mut Context) {
         let (now, interval) = (ctx.mono(), ctx.wait(Wait::HeartbeatInterval));
-        let in_service = self.is_in_service();
-        if !in_service && is_due(self.last_term_sent, interval, now) && ctx.log.session_id.is_some()
+        let is_complete = self.is_election_complete();
+        if !is_complete
+            && is_due(self.last_term_sent, interval, now)
+            && ctx.log.session_id.is_some()
         {
             self.last_term_sent = Some(now);
             let log_term =
@@ -464,8 +465,8 @@ impl Leader {
             self.send_term(ctx, None, log_term);
         }
         let position = self.announced_commit(ctx);
-        let rose = position > ctx.leadership.commit_position && self.commit_due(ctx) <= now;
-        if rose || is_heartbeat_due(self.last_commit_sent, interval, now) {
+        let has_risen = position > ctx.leadership.commit_position && self.commit_due(ctx) <= now;
+        if has_risen || is_heartbeat_due(self.last_commit_sent, interval, now) {
             self.last_commit_sent = Some(now);
             ctx.leadership.commit_position = position;
             let message = CommitPosition {
@@ -481,7 +482,7 @@ impl Leader {
     pub(crate) fn tick_due(&self, ctx: &Context) -> Option<Nanos> {
         let interval = ctx.wait(Wait::HeartbeatInterval);
         let heartbeat = self.last_commit_sent.map_or_else(|| ctx.mono(), |last| last + interval);
-        self.is_in_service().then(|| heartbeat.min(self.commit_due(ctx)))
+        self.is_election_complete().then(|| heartbeat.min(self.commit_due(ctx)))
     }
 
     /// When the next commit position is sent to the followers; `Nanos::MAX` if the newest one was
@@ -491,7 +492,7 @@ impl Leader {
             return Nanos::MAX;
         }
         match self.last_commit_sent {
-            Some(last) if self.is_in_service() => last + ctx.wait(Wait::CommitInterval),
+            Some(last) if self.is_election_complete() => last + ctx.wait(Wait::CommitInterval),
             _ => ctx.mono(),
         }
     }
@@ -499,7 +500,7 @@ impl Leader {
     /// The commit position for the followers. Once the election is complete, the position never
     /// falls. During the election it is the quorum position, which may fall.
     fn announced_commit(&self, ctx: &Context) -> Position {
-        if self.is_in_service() {
+        if self.is_election_complete() {
             self.quorum_position.max(ctx.log.committed())
         } else {
             self.quorum_position

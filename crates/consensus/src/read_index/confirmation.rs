@@ -29,7 +29,7 @@ pub(super) struct Confirmations {
     confirmed: Vec<(Seat, i64)>,
     /// The members that confirm one request. This is a field only to avoid an allocation for each
     /// request.
-    supporters: Vec<Seat>,
+    confirming_seats: Vec<Seat>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ impl Confirmations {
             requests: Vec::new(),
             last_round: (0, Nanos(0)),
             confirmed: Vec::new(),
-            supporters: Vec::new(),
+            confirming_seats: Vec::new(),
         }
     }
 
@@ -77,9 +77,13 @@ impl Confirmations {
             confirmation;
         let ReadRole::Leader { membership, .. } = context.role else { return };
         let seat = Seat { member: MemberId(member_id), incarnation: Incarnation(incarnation) };
-        let is_seated =
-            membership.incarnation_of(seat.member).is_some_and(|it| it.may_be(seat.incarnation));
-        if !self.leads_in(context, leadership_term_id) || !is_seated || round > self.last_round.0 {
+        let has_same_directory = membership
+            .incarnation_of(seat.member)
+            .is_some_and(|known| known.may_be(seat.incarnation));
+        if !self.leads_in(context, leadership_term_id)
+            || !has_same_directory
+            || round > self.last_round.0
+        {
             return;
         }
         match self.confirmed.iter_mut().find(|(known, _)| known.member == seat.member) {
@@ -100,14 +104,15 @@ impl Confirmations {
         else {
             return self.requests.clear();
         };
-        let Self { requests, confirmed, supporters, .. } = self;
+        let Self { requests, confirmed, confirming_seats, .. } = self;
         requests.retain(|&WaitingRequest { request, first_round, deadline }| {
             let member = MemberId(request.member_id);
             let requester = Seat { member, incarnation: Incarnation(request.incarnation) };
             let followers = confirmed.iter().filter(|(_, round)| *round >= first_round);
-            supporters.clear();
-            supporters.extend(followers.map(|(seat, _)| *seat).chain([context.own, requester]));
-            if needs_confirmation && !membership.has_majority(supporters) {
+            confirming_seats.clear();
+            confirming_seats
+                .extend(followers.map(|(seat, _)| *seat).chain([context.own, requester]));
+            if needs_confirmation && !membership.has_majority(confirming_seats) {
                 return now < deadline;
             }
             let response = ReadPositionResponse {
@@ -128,7 +133,8 @@ impl Confirmations {
             self.last_round = (round + 1, now);
             let (leadership_term_id, member_id) = (context.term.0, context.own.member.0);
             let probe = LeadershipProbe { leadership_term_id, round: round + 1, member_id }.into();
-            let followers = membership.seats.iter().filter(|it| it.member != context.own.member);
+            let followers =
+                membership.seats.iter().filter(|seat| seat.member != context.own.member);
             followers.for_each(|seat| send(seat.member, &probe));
         }
     }

@@ -25,7 +25,7 @@ impl Sessions {
         // between them. Only the first uncommitted event can be divided in this way. From now on
         // this member reads the log from the commit position, so it never reads the beginning of
         // that event. It keeps the session here instead: if the next leader's log has the remaining
-        // fragments, `on_rest` opens the session again.
+        // fragments, `on_remaining_fragments` opens the session again.
         let uncommitted = self.sessions.iter().filter(|(_, session)| session.opened > position);
         if let Some((&id, session)) = uncommitted.min_by_key(|(_, session)| session.opened) {
             self.first_uncommitted = Some((id, session.clone()));

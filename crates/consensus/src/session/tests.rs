@@ -44,7 +44,7 @@ fn codes(sessions: &mut Sessions) -> Vec<EventCode> {
 fn open(sessions: &mut Sessions, position: i64) -> ClusterSessionId {
     let id = sessions.connect(&request(768), CLUSTER, NOW).unwrap();
     sessions.on_verdict(id, Verdict::Accepted { principal: b"p" }, CLUSTER, NOW);
-    assert_eq!(sessions.to_append().unwrap().0, id);
+    assert_eq!(sessions.next_to_append().unwrap().0, id);
     sessions.appended(id, Position(position), CLUSTER, NOW);
     id
 }
@@ -83,7 +83,7 @@ fn a_challenge_is_answered_before_the_session_opens() {
     let mut sessions = Sessions::new(10, TIMEOUT);
     let id = sessions.connect(&request(768), CLUSTER, NOW).unwrap();
     sessions.on_verdict(id, Verdict::Challenge { challenge: b"?" }, CLUSTER, NOW);
-    assert!(sessions.to_append().is_none());
+    assert!(sessions.next_to_append().is_none());
     sessions.on_challenge_response(id, CorrelationId(78), b"!", NOW);
     let all = drained(&mut sessions);
     let last =
@@ -95,7 +95,7 @@ fn a_challenge_is_answered_before_the_session_opens() {
 }
 
 #[test]
-fn silent_sessions_are_closed_and_silent_clients_forgotten() {
+fn a_timeout_closes_an_open_session_and_removes_a_pending_one() {
     let mut sessions = Sessions::new(10, TIMEOUT);
     let id = open(&mut sessions, 64);
     let pending = sessions.connect(&request(768), CLUSTER, NOW).unwrap();
@@ -142,7 +142,7 @@ fn a_new_leader_notifies_clients_and_sends_an_ok_that_is_still_missing() {
     assert_eq!(drained(&mut sessions).len(), 2);
     // In the first election since the start of its node, a leader closes the session instead.
     sessions.begin_leadership(true, CLUSTER, NOW);
-    assert!(matches!(sessions.to_append(), Some((found, _)) if found == id));
+    assert!(matches!(sessions.next_to_append(), Some((found, _)) if found == id));
 }
 
 /// A client that was gone when this member began to lead never takes its events. Its queue must be
@@ -203,16 +203,16 @@ fn a_session_opens_again_once_the_rest_of_its_event_is_read() {
     sessions.on_commit(Position(1_408));
     sessions.roll_back(Position(1_408), CLUSTER, NOW);
     assert!(!sessions.is_open(id));
-    sessions.on_rest(Position(2_048), NOW);
+    sessions.on_remaining_fragments(Position(2_048), NOW);
     assert!(!sessions.is_open(id), "the end of another message");
-    sessions.on_rest(Position(4_096), NOW);
+    sessions.on_remaining_fragments(Position(4_096), NOW);
     assert!(sessions.is_open(id));
     assert_eq!(sessions.session(id).unwrap().principal, b"p");
 }
 
-/// `on_rest` is called for the remaining fragments of an event that was only partly committed. A
-/// member that begins to lead has read its whole log, so no fragments of an earlier event can
-/// follow. Fragments that later end at the same position belong to another event.
+/// `on_remaining_fragments` is called for the remaining fragments of an event that was only partly
+/// committed. A member that begins to lead has read its whole log, so no fragments of an earlier
+/// event can follow. Fragments that later end at the same position belong to another event.
 #[test]
 fn remaining_fragments_do_not_reopen_a_session_from_an_earlier_leadership() {
     let mut sessions = Sessions::new(10, TIMEOUT);
@@ -220,7 +220,7 @@ fn remaining_fragments_do_not_reopen_a_session_from_an_earlier_leadership() {
     sessions.roll_back(Position(1_408), CLUSTER, NOW);
     sessions.begin_leadership(false, CLUSTER, NOW);
     sessions.roll_back(Position(1_408), CLUSTER, NOW);
-    sessions.on_rest(Position(4_096), NOW);
+    sessions.on_remaining_fragments(Position(4_096), NOW);
     assert!(sessions.session(id).is_none());
 }
 
@@ -257,7 +257,7 @@ fn a_session_that_a_service_closed_stays_closing_in_a_later_leadership() {
 }
 
 #[test]
-fn a_new_leadership_sends_an_ok_that_the_client_did_not_take_before() {
+fn a_reelected_leader_sends_an_ok_event_that_was_still_queued_before_the_election() {
     let mut sessions = Sessions::new(10, TIMEOUT);
     open(&mut sessions, 64);
     sessions.on_commit(Position(64));

@@ -43,7 +43,7 @@ pub(super) struct Clients {
     /// Id of the newest notice. Acknowledgements of older ones do not count.
     notice_id: i64,
     /// Whether clients that did not acknowledge the announcement are diverted.
-    diverts: bool,
+    is_diverting: bool,
     /// Whether the newest notice is a pause.
     is_pausing: bool,
     /// Whether the pause lasts for at least [`UNACKNOWLEDGED_WAIT`].
@@ -98,7 +98,7 @@ impl Clients {
         for id in open_sessions(sessions) {
             let announced = self.clients.get(&id);
             let has_acknowledged = announced.is_some_and(|client| !client.is_awaited);
-            let is_diverted = self.diverts && !has_acknowledged;
+            let is_diverted = self.is_diverting && !has_acknowledged;
             self.has_minimum_wait |= is_diverted || announced.is_none();
             let client = self.clients.entry(id).or_default();
             (client.is_awaited, client.unsent) = (has_acknowledged, Some(NoticeKind::Pause));
@@ -134,7 +134,7 @@ impl Clients {
 
     /// Whether the leader may stop reading the ingress. `waited` is the time since the pause began.
     pub(super) fn have_paused(&mut self, log_end: Position, waited: Nanos) -> bool {
-        if self.diverts && log_end > self.last_growth.0 {
+        if self.is_diverting && log_end > self.last_growth.0 {
             self.last_growth = (log_end, waited);
         }
         let is_wait_over = waited >= self.last_growth.1 + UNACKNOWLEDGED_WAIT;
@@ -145,8 +145,8 @@ impl Clients {
 impl Consensus {
     /// Sets whether a transfer of leadership diverts the clients that ignore its notices: see
     /// [`ClientNotice::Divert`]. By default it does not.
-    pub fn set_diverting_clients(&mut self, diverts: bool) {
-        self.transfers.clients.diverts = diverts;
+    pub fn set_diverting_clients(&mut self, is_diverting: bool) {
+        self.transfers.clients.is_diverting = is_diverting;
     }
 
     /// Handles a client's acknowledgement of a notice. Pass in the client's earlier messages first.

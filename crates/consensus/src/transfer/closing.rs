@@ -48,7 +48,9 @@ impl Consensus {
     }
 
     pub(super) fn advance_closing(&mut self) {
-        let Some(mut closing) = self.transfers.closing.filter(|it| !it.is_done) else { return };
+        let Some(mut closing) = self.transfers.closing.filter(|closing| !closing.is_done) else {
+            return;
+        };
         let (now, term) = (self.ctx.mono(), self.ctx.leadership.term);
         let search_end = closing.began + SEARCH_TIMEOUT;
         if self.leads() && !self.is_transferring() && closing.attempted_in != Some(term) {
@@ -69,7 +71,7 @@ impl Consensus {
         let (ctx, survey) = (&self.ctx, &self.transfers.survey);
         !self.leads()
             && ctx.control.termination.is_none()
-            && survey.may_others_serve(ctx)
-            && survey.serving_count(ctx) < ctx.config.quorum()
+            && survey.may_others_form_quorum(ctx)
+            && survey.caught_up_count(ctx) < ctx.config.quorum()
     }
 }

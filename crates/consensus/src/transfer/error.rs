@@ -80,8 +80,8 @@ impl fmt::Display for TransferError {
             }
             Self::NoQuorum => "too few other members are running to form a quorum",
             Self::Behind => {
-                "the successor has not caught up within 5 s, or too few members for a quorum \
-                 have: try again later"
+                "the successor, or a quorum of members, has not caught up within 5 s: try again \
+                 later"
             }
             Self::NotDrained => {
                 "leader and successor have not applied the whole log within 500 ms, so the leader \

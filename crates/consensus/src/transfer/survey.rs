@@ -134,25 +134,27 @@ impl Survey {
     /// As the leader: whether a member answers no queries, but is a follower that has caught up.
     /// Such a member runs Aeron or an earlier version of Coracle. It counts for a quorum, but
     /// cannot take over.
-    fn follows_silently(&self, ctx: &Context, id: MemberId) -> bool {
+    fn follows_without_answering(&self, ctx: &Context, id: MemberId) -> bool {
         let is_silent =
             !self.reports.contains_key(&id) && self.began + SILENCE_TIMEOUT <= ctx.mono();
         let is_following = ctx.members.get(id).is_some_and(|member| {
-            member.followed_at.is_some_and(|at| at > self.began) && member.catchup.is_none()
+            member.acknowledged_at.is_some_and(|at| at > self.began) && member.catchup.is_none()
         });
         is_silent && is_following && ctx.leadership.role == Role::Leader
     }
 
     /// Number of other members that have completed the election and have caught up.
-    pub(super) fn serving_count(&self, ctx: &Context) -> usize {
-        let is_serving = |&id: &MemberId| self.is_ready(ctx, id) || self.follows_silently(ctx, id);
-        ctx.members.others().filter(is_serving).count()
+    pub(super) fn caught_up_count(&self, ctx: &Context) -> usize {
+        let has_caught_up =
+            |&id: &MemberId| self.is_ready(ctx, id) || self.follows_without_answering(ctx, id);
+        ctx.members.others().filter(has_caught_up).count()
     }
 
     /// Whether the other members are a quorum, or may be one once they have caught up.
-    pub(super) fn may_others_serve(&self, ctx: &Context) -> bool {
-        let may_serve =
-            |&id: &MemberId| self.may_become_ready(ctx, id) || self.follows_silently(ctx, id);
-        ctx.members.others().filter(may_serve).count() >= ctx.config.quorum()
+    pub(super) fn may_others_form_quorum(&self, ctx: &Context) -> bool {
+        let may_catch_up = |&id: &MemberId| {
+            self.may_become_ready(ctx, id) || self.follows_without_answering(ctx, id)
+        };
+        ctx.members.others().filter(may_catch_up).count() >= ctx.config.quorum()
     }
 }

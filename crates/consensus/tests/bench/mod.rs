@@ -205,7 +205,7 @@ impl Bench {
         actions
     }
 
-    /// The only member of a cluster, in service.
+    /// The only member of a cluster, after its election.
     pub fn single() -> Self {
         let mut bench = Self::with(1, &Recovery::empty(), |_| {});
         bench.peers();

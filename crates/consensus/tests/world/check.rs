@@ -156,7 +156,7 @@ impl Check {
         }
     }
 
-    /// Checks a leader in service: the record of its term is on more than half of the disks (L3).
+    /// Checks an active leader: the record of its term is on more than half of the disks (L3).
     /// `bases` has the base of the term on each disk.
     pub fn serves(&mut self, index: usize, term: i64, bases: &[Option<Position>]) {
         let copies = bases.iter().filter(|base| **base == bases[index]).count();

@@ -186,12 +186,12 @@ impl Disk {
     /// newest term is not older than that of the replaced disk.
     pub fn forget_former(&mut self, committed: usize) {
         let settled = self.known.as_ref().and_then(|known| known.settled.as_ref());
-        let is_seated = settled.is_some_and(|settled| {
+        let is_in_membership = settled.is_some_and(|settled| {
             settled.seats.iter().any(|seat| seat.incarnation == self.incarnation)
         });
         let newest = |disk: &Self| disk.terms.iter().map(|record| record.term).max();
         let has_terms = self.former.as_ref().is_none_or(|former| newest(self) >= newest(former));
-        if is_seated && has_terms && self.log.len() >= committed {
+        if is_in_membership && has_terms && self.log.len() >= committed {
             self.former = None;
         }
     }

@@ -7,7 +7,7 @@ use wire::position::Position;
 use super::{ClusterControl, ControlError, DriverDirectory, Gauge, Toggle, role_name, toggle_name};
 
 /// How often to check for the result.
-const INTERVAL: Nanos = Nanos::from_millis(10);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 
 /// Why [`ClusterControl::snapshot_by_follower`] failed.
 #[derive(Debug, thiserror::Error)]
@@ -50,7 +50,7 @@ impl ClusterControl {
         let deadline = os::clock::now().mono + timeout;
         self.request_follower_snapshot()?;
         loop {
-            os::thread::sleep(INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
             let now = os::clock::now();
             match self.snapshot_counter(SnapshotCounter::FollowerToggle) {
                 Some(TOGGLE_REQUESTED) if self.is_alive(now) => {}

@@ -7,7 +7,7 @@ use runtime::Nanos;
 use super::{ClusterControl, ControlError, DriverDirectory};
 
 /// How often to check for the result.
-const INTERVAL: Nanos = Nanos::from_millis(2);
+const POLL_INTERVAL: Nanos = Nanos::from_millis(2);
 /// How long to wait for the result. A running member reports one within 11 s.
 const TIMEOUT: Nanos = Nanos::from_secs(15);
 
@@ -60,7 +60,7 @@ impl ClusterControl {
             return Err(TransferRequestError::Busy);
         }
         loop {
-            os::thread::sleep(INTERVAL);
+            os::thread::sleep(POLL_INTERVAL);
             // Reads the value before checking the registration, because the counter may be freed
             // and reused at any time.
             let (result, now) = (decode_result(control.get()), os::clock::now());

@@ -9,7 +9,7 @@ use cluster_client::reports::ReportReceiver;
 use runtime::{Nanos, Work};
 use wire::numbered::{AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, NOT_NUMBERED, OpenEpoch};
 
-use super::mailbox::Report;
+use super::mailbox::WorkerEvent;
 use super::{ConnectionError, Received};
 
 /// Time until a message without an answer is sent again.
@@ -17,19 +17,19 @@ const RESEND_AFTER: Nanos = Nanos::from_secs(1);
 /// Time until a message is offered again after back pressure.
 const BACK_PRESSURE_INTERVAL: Nanos = Nanos::from_millis(1);
 /// Before it sends numbered messages, the client asks the service to open an epoch (`OpenEpoch`).
-/// If this many of these requests get an unrelated ("foreign") reply, the client concludes that the
+/// If this many of these requests get an unrelated reply, the client concludes that the
 /// service does not use numbered messages. One such reply is no proof: the service may greet each
 /// new session.
-const FOREIGN_REPLIES_MAX: u32 = 3;
+const UNRELATED_REPLIES_MAX: u32 = 3;
 
 pub(super) struct Exchange {
     /// Messages accepted from callers that have not yet been offered to the cluster or put into the
     /// window of `numbering`.
     pub(super) unsent: VecDeque<Vec<u8>>,
     /// Events for the mailbox, in the order in which they occurred.
-    pub(super) reports: Vec<Report>,
+    pub(super) events: Vec<WorkerEvent>,
     /// `None` unless the connection receives the reports of a service's `Outbox`.
-    pub(super) receiver: Option<ReportReceiver>,
+    pub(super) report_receiver: Option<ReportReceiver>,
     /// `None` if messages are sent without numbers.
     numbering: Option<Numbering>,
 }
@@ -50,13 +50,13 @@ struct Numbering {
 #[derive(Default)]
 struct Handshake {
     /// Whether no message has arrived since the last request for an epoch.
-    is_reply_due: bool,
-    foreign_replies: u32,
+    awaits_reply: bool,
+    unrelated_replies: u32,
 }
 
 impl Exchange {
     pub(super) const fn without_numbers() -> Self {
-        Self { unsent: VecDeque::new(), reports: Vec::new(), receiver: None, numbering: None }
+        Self { unsent: VecDeque::new(), events: Vec::new(), report_receiver: None, numbering: None }
     }
 
     /// `client` must be a random number: it is the name of this client.
@@ -85,8 +85,8 @@ impl Exchange {
     /// Marks all unanswered messages to be sent again. Called for each new session and leadership
     /// term.
     pub(super) fn on_new_leader(&mut self) {
-        if let Some(receiver) = &mut self.receiver {
-            receiver.on_new_leader();
+        if let Some(report_receiver) = &mut self.report_receiver {
+            report_receiver.on_new_leader();
         }
         if let Some(numbering) = &mut self.numbering {
             numbering.numbered.on_new_leader();
@@ -109,16 +109,16 @@ impl Exchange {
         };
         let mut work = Work::NONE;
         if self.is_ready()
-            && let Some(receiver) = &mut self.receiver
+            && let Some(report_receiver) = &mut self.report_receiver
         {
-            work = receiver.poll_send(now, &mut try_offer);
+            work = report_receiver.poll_send(now, &mut try_offer);
         }
         if let Some(numbering) = &mut self.numbering {
             work = work.and(numbering.send(&mut self.unsent, now, try_offer));
         } else {
             while self.unsent.front().is_some_and(|message| try_offer(message)) {
                 self.unsent.pop_front();
-                self.reports.push(Report::Offered);
+                self.events.push(WorkerEvent::Offered);
                 work.done += 1;
             }
         }
@@ -143,25 +143,26 @@ impl Exchange {
         if self.numbering.is_none() && message == NOT_NUMBERED {
             return Err(ConnectionError::ServiceNeedsNumbers);
         }
-        if let Some(receiver) = &mut self.receiver
-            && super::reports::on_message(receiver, message, &mut self.reports)?
+        if let Some(report_receiver) = &mut self.report_receiver
+            && super::reports::on_message(report_receiver, message, &mut self.events)?
         {
             return Ok(());
         }
-        let foreign = || Report::Received(Received::Message { timestamp, payload: message.into() });
+        let foreign =
+            || WorkerEvent::Received(Received::Message { timestamp, payload: message.into() });
         let Some(numbering) = &mut self.numbering else {
-            self.reports.push(foreign());
+            self.events.push(foreign());
             return Ok(());
         };
         match numbering.numbered.on_message(message) {
             Answer::Executed { number, payload } => {
                 let number = numbering.number_offset + number.cast_unsigned();
                 let answer = Received::Answer { number, payload: payload.into() };
-                self.reports.push(Report::Received(answer));
+                self.events.push(WorkerEvent::Received(answer));
             }
             Answer::Foreign if numbering.is_for_earlier_name(message) => {}
-            Answer::Foreign => self.reports.push(foreign()),
-            Answer::Forgotten { .. } => numbering.continue_under_new_name(&mut self.reports),
+            Answer::Foreign => self.events.push(foreign()),
+            Answer::Forgotten { .. } => numbering.continue_under_new_name(&mut self.events),
             Answer::Nothing => {}
         }
         numbering.check_handshake(message)
@@ -181,7 +182,7 @@ impl Numbering {
         }
         let sent = self.numbered.poll_send(now, offer);
         if let Some(handshake) = &mut self.handshake {
-            handshake.is_reply_due |= sent > 0;
+            handshake.awaits_reply |= sent > 0;
         }
         Work::done(sent).due(self.numbered.next_deadline())
     }
@@ -197,10 +198,10 @@ impl Numbering {
             self.handshake = None;
             return Ok(());
         }
-        handshake.foreign_replies += u32::from(std::mem::take(&mut handshake.is_reply_due));
+        handshake.unrelated_replies += u32::from(std::mem::take(&mut handshake.awaits_reply));
         let evidence = if OpenEpoch::decode(message).is_some_and(|it| it.client == self.client) {
             "it sent the client's opening message back"
-        } else if handshake.foreign_replies >= FOREIGN_REPLIES_MAX {
+        } else if handshake.unrelated_replies >= UNRELATED_REPLIES_MAX {
             "it replies to the client's opening message with other data"
         } else {
             return Ok(());
@@ -208,13 +209,13 @@ impl Numbering {
         Err(ConnectionError::ServiceNotNumbered { evidence })
     }
 
-    /// Gives up the messages in the window, because the service no longer knows which of them it
-    /// has executed. Then gives this client a new name, so that late refusals of those messages
-    /// cannot affect later ones.
-    fn continue_under_new_name(&mut self, reports: &mut Vec<Report>) {
-        reports.extend(self.numbered.unanswered().map(|(number, _)| {
+    /// Reports the messages in the window as unanswered, because the service no longer knows which
+    /// of them it has executed. Then gives this client a new name, so that late refusals of those
+    /// messages cannot affect later ones.
+    fn continue_under_new_name(&mut self, events: &mut Vec<WorkerEvent>) {
+        events.extend(self.numbered.unanswered().map(|(number, _)| {
             let number = self.number_offset + number.cast_unsigned();
-            Report::Received(Received::Unanswered { number })
+            WorkerEvent::Received(Received::Unanswered { number })
         }));
         self.number_offset = self.submitted;
         // A random name plus 1 is as unlikely to be in use as another random name.
@@ -254,23 +255,23 @@ mod tests {
     }
 
     #[test]
-    fn a_forgotten_client_gives_up_its_window_and_continues_with_the_next_number() {
+    fn a_forgotten_client_reports_its_window_as_unanswered_and_continues_with_the_next_number() {
         let mut exchange = Exchange::with_numbers(77, 2);
         round_trip(&mut exchange, &mut Deduplication::default());
         assert!(exchange.is_ready());
         exchange.unsent.extend([b"a".to_vec(), b"b".to_vec(), b"c".to_vec()]);
-        let mut forgetful = Deduplication::default();
-        (0..3).for_each(|_| round_trip(&mut exchange, &mut forgetful));
+        let mut empty_service = Deduplication::default();
+        (0..3).for_each(|_| round_trip(&mut exchange, &mut empty_service));
         let expected = [
             Received::Unanswered { number: 1 },
             Received::Unanswered { number: 2 },
             Received::Answer { number: 3, payload: b"c".to_vec() },
         ];
-        assert_eq!(exchange.reports, expected.map(Report::Received));
+        assert_eq!(exchange.events, expected.map(WorkerEvent::Received));
     }
 
     #[test]
-    fn only_repeated_foreign_replies_show_that_a_service_has_no_numbers() {
+    fn only_repeated_unrelated_replies_show_that_a_service_does_not_use_numbered_messages() {
         let mut exchange = Exchange::with_numbers(77, 2);
         let mut greet_twice = |second| {
             assert_eq!(exchange.send(Nanos::from_secs(second), |_| Ok(())).unwrap().done, 1);

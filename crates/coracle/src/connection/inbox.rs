@@ -63,13 +63,13 @@ impl Received {
 #[derive(Default)]
 pub(super) struct Inbox {
     queue: VecDeque<Received>,
-    answers_bytes: usize,
-    others_bytes: usize,
+    answer_bytes: usize,
+    other_bytes: usize,
 }
 
 impl Inbox {
     pub(super) fn push(&mut self, mut received: Received) {
-        if received.may_be_dropped() && self.others_bytes >= LENGTH_MAX {
+        if received.may_be_dropped() && self.other_bytes >= LENGTH_MAX {
             if let Some(Received::Dropped { count }) = self.queue.back_mut() {
                 *count += 1;
                 return;
@@ -91,11 +91,11 @@ impl Inbox {
     }
 
     pub(super) const fn has_room_for_answers(&self) -> bool {
-        self.answers_bytes < LENGTH_MAX
+        self.answer_bytes < LENGTH_MAX
     }
 
     const fn bytes_of_kind(&mut self, received: &Received) -> &mut usize {
-        if received.is_result_of_send() { &mut self.answers_bytes } else { &mut self.others_bytes }
+        if received.is_result_of_send() { &mut self.answer_bytes } else { &mut self.other_bytes }
     }
 }
 
@@ -115,6 +115,6 @@ mod tests {
         assert!(matches!(inbox.pop(), Some(Received::Message { .. })));
         assert_eq!(inbox.pop(), Some(Received::Dropped { count: 3 }));
         assert!(matches!(inbox.pop(), Some(Received::Answer { number: 1, .. })));
-        assert_eq!((inbox.answers_bytes, inbox.others_bytes), (0, 0));
+        assert_eq!((inbox.answer_bytes, inbox.other_bytes), (0, 0));
     }
 }

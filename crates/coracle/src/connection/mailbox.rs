@@ -17,10 +17,9 @@ use super::query::QueryTable;
 use super::reports::ReportProgress;
 use super::{ConnectionError, ConnectionStatus, Received};
 
-/// An event that the worker thread passes to the callers. Not to be confused with the reports of a
-/// service's `Outbox`, which are `Received::Report`.
+/// An event that the worker thread passes to the callers.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Report {
+pub(super) enum WorkerEvent {
     Status(ConnectionStatus),
     /// The connection can take messages of up to this many bytes.
     Open {
@@ -63,7 +62,7 @@ struct State {
     waiting_for_inbox: BTreeSet<CallId>,
     waiting_for_flush: BTreeSet<CallId>,
     /// Woken once the lock is released, because a waker may run any code.
-    due_wakers: Vec<Waker>,
+    wakers_to_call: Vec<Waker>,
 }
 
 #[derive(Default)]
@@ -91,7 +90,7 @@ impl Mailbox {
             waiting_for_slot: BTreeSet::new(),
             waiting_for_inbox: BTreeSet::new(),
             waiting_for_flush: BTreeSet::new(),
-            due_wakers: Vec::new(),
+            wakers_to_call: Vec::new(),
         };
         Self { state: Mutex::new(state), queries: QueryTable::default(), wake_worker }
     }
@@ -104,15 +103,15 @@ impl Mailbox {
         self.with_state(|state| state.longest_message.unwrap_or(0))
     }
 
-    /// For the worker: delivers `reports`, and appends the newly accepted messages to `unsent`.
+    /// For the worker: delivers `events`, and appends the newly accepted messages to `unsent`.
     /// Returns how many it appended.
     pub(super) fn synchronize(
         &self,
-        reports: &mut Vec<Report>,
+        events: &mut Vec<WorkerEvent>,
         unsent: &mut VecDeque<Vec<u8>>,
     ) -> usize {
         self.with_state(|state| {
-            reports.drain(..).for_each(|report| state.on_report(report));
+            events.drain(..).for_each(|event| state.on_event(event));
             let count = state.outgoing.len();
             unsent.append(&mut state.outgoing);
             count
@@ -154,7 +153,7 @@ impl Mailbox {
     fn with_state<T>(&self, action: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let result = action(&mut state);
-        let wakers = mem::take(&mut state.due_wakers);
+        let wakers = mem::take(&mut state.wakers_to_call);
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
         result
@@ -162,16 +161,16 @@ impl Mailbox {
 }
 
 impl State {
-    fn on_report(&mut self, report: Report) {
-        match report {
-            Report::Status(status) if self.ended.is_none() => self.status = status,
-            Report::Status(_) => {}
-            Report::Open { longest_message } => {
+    fn on_event(&mut self, event: WorkerEvent) {
+        match event {
+            WorkerEvent::Status(status) if self.ended.is_none() => self.status = status,
+            WorkerEvent::Status(_) => {}
+            WorkerEvent::Open { longest_message } => {
                 self.longest_message = Some(longest_message);
                 self.wake_all();
             }
-            Report::Received(received) => self.on_received(received),
-            Report::Offered => self.finish_message(),
+            WorkerEvent::Received(received) => self.on_received(received),
+            WorkerEvent::Offered => self.finish_message(),
         }
     }
 
@@ -185,7 +184,7 @@ impl State {
                     Received::Answer { payload, .. } => Ok(payload),
                     _ => Err(ConnectionError::Forgotten),
                 });
-                self.due_wakers.extend(call.waker.take());
+                self.wakers_to_call.extend(call.waker.take());
                 return;
             }
         }
@@ -206,7 +205,7 @@ impl State {
         match self.waiting_for_slot.pop_first().and_then(|id| self.calls.get_mut(&id)) {
             Some(call) => {
                 call.has_slot = true;
-                self.due_wakers.extend(call.waker.take());
+                self.wakers_to_call.extend(call.waker.take());
             }
             None => self.free_slots += 1,
         }
@@ -237,12 +236,12 @@ impl State {
     /// Wakes the calls in one of the sets of waiting calls, and empties the set.
     fn wake(&mut self, set: impl FnOnce(&mut Self) -> &mut BTreeSet<CallId>) {
         for id in mem::take(set(self)) {
-            self.due_wakers.extend(self.calls.get_mut(&id).and_then(|call| call.waker.take()));
+            self.wakers_to_call.extend(self.calls.get_mut(&id).and_then(|call| call.waker.take()));
         }
     }
 
     fn wake_all(&mut self) {
-        self.due_wakers.extend(self.calls.values_mut().filter_map(|call| call.waker.take()));
+        self.wakers_to_call.extend(self.calls.values_mut().filter_map(|call| call.waker.take()));
     }
 
     /// The result of a call that cannot complete yet: an error if the connection has ended,
@@ -273,13 +272,15 @@ impl Call {
     }
 
     pub(super) async fn wait_until_open(&self) -> Result<(), ConnectionError> {
-        self.until(|state| state.error_if_ended().or_else(|| state.longest_message.map(|_| Ok(()))))
-            .await
+        self.retry_until(|state| {
+            state.error_if_ended().or_else(|| state.longest_message.map(|_| Ok(())))
+        })
+        .await
     }
 
     /// Submits a message whose answer goes to the inbox.
     pub(super) async fn send(&self, message: &[u8]) -> Result<u64, ConnectionError> {
-        self.until(|state| {
+        self.retry_until(|state| {
             if state.inbox.has_room_for_answers() {
                 return Some(Ok(()));
             }
@@ -297,7 +298,7 @@ impl Call {
 
     async fn submit(&self, message: &[u8], is_request: bool) -> Result<u64, ConnectionError> {
         let mut is_first_outgoing = false;
-        let accepted = self.until(|state| {
+        let accepted = self.retry_until(|state| {
             let result = state.accept(self.id, message)?;
             if let (Ok(number), true) = (&result, is_request) {
                 state.requests.insert(*number, self.id);
@@ -326,7 +327,7 @@ impl Call {
     }
 
     pub(super) async fn receive(&self) -> Result<Received, ConnectionError> {
-        self.until(|state| {
+        self.retry_until(|state| {
             let had_room = state.inbox.has_room_for_answers();
             let Some(received) = state.inbox.pop() else {
                 state.waiting_for_inbox.insert(self.id);
@@ -342,7 +343,7 @@ impl Call {
     }
 
     pub(super) async fn flush(&self) -> Result<(), ConnectionError> {
-        self.until(|state| {
+        self.retry_until(|state| {
             if state.unfinished_messages == 0 {
                 return Some(Ok(()));
             }
@@ -353,7 +354,7 @@ impl Call {
     }
 
     /// Calls `attempt` now, and again each time this call is woken, until it returns a value.
-    async fn until<T>(&self, mut attempt: impl FnMut(&mut State) -> Option<T>) -> T {
+    async fn retry_until<T>(&self, mut attempt: impl FnMut(&mut State) -> Option<T>) -> T {
         poll_fn(|context| self.poll(context, &mut attempt)).await
     }
 
@@ -398,19 +399,19 @@ mod tests {
 
     fn open_mailbox(window: usize) -> Arc<Mailbox> {
         let mailbox = Arc::new(Mailbox::new(window, Box::new(|| ())));
-        report(&mailbox, Report::Open { longest_message: 100 });
+        deliver(&mailbox, WorkerEvent::Open { longest_message: 100 });
         mailbox
     }
 
-    /// Delivers a report; returns the messages that were accepted since the last one.
-    fn report(mailbox: &Mailbox, report: Report) -> VecDeque<Vec<u8>> {
+    /// Delivers an event; returns the messages that were accepted since the last one.
+    fn deliver(mailbox: &Mailbox, event: WorkerEvent) -> VecDeque<Vec<u8>> {
         let mut unsent = VecDeque::new();
-        mailbox.synchronize(&mut vec![report], &mut unsent);
+        mailbox.synchronize(&mut vec![event], &mut unsent);
         unsent
     }
 
-    fn answer(number: u64, length: usize) -> Report {
-        Report::Received(Received::Answer { number, payload: vec![0; length] })
+    fn answer(number: u64, length: usize) -> WorkerEvent {
+        WorkerEvent::Received(Received::Answer { number, payload: vec![0; length] })
     }
 
     fn poll_once<F: Future>(future: Pin<&mut F>) -> Option<F::Output> {
@@ -423,23 +424,23 @@ mod tests {
     }
 
     #[test]
-    fn a_cancelled_send_sends_nothing_and_passes_its_slot_to_the_next_in_line() {
+    fn a_cancelled_send_sends_nothing_and_passes_its_slot_to_the_next_waiting_call() {
         let mailbox = open_mailbox(1);
         let [mut first, mut cancelled, mut third, mut late] =
             [b"1", b"2", b"3", b"4"].map(|message| send(&mailbox, message));
         assert_eq!(poll_once(first.as_mut()), Some(1));
         assert_eq!((poll_once(cancelled.as_mut()), poll_once(third.as_mut())), (None, None));
-        assert_eq!(report(&mailbox, answer(1, 0)), [b"1"]);
+        assert_eq!(deliver(&mailbox, answer(1, 0)), [b"1"]);
         drop(cancelled);
         assert_eq!((poll_once(late.as_mut()), poll_once(third.as_mut())), (None, Some(2)));
-        assert_eq!(report(&mailbox, answer(2, 0)), [b"3"]);
+        assert_eq!(deliver(&mailbox, answer(2, 0)), [b"3"]);
     }
 
     #[test]
     fn the_answer_to_a_cancelled_request_is_discarded() {
         let mailbox = open_mailbox(1);
         assert_eq!(poll_once(pin!(Call::new(&mailbox).submit_request(b"1"))), Some(Ok(1)));
-        report(&mailbox, answer(1, 0));
+        deliver(&mailbox, answer(1, 0));
         assert_eq!(poll_once(pin!(Call::new(&mailbox).receive())), None);
         mailbox.with_state(|state| assert!(state.calls.is_empty() && state.requests.is_empty()));
     }
@@ -448,7 +449,7 @@ mod tests {
     fn send_waits_while_too_many_answers_are_not_received() {
         let mailbox = open_mailbox(4);
         assert_eq!(poll_once(send(&mailbox, b"1").as_mut()), Some(1));
-        report(&mailbox, answer(1, 16 << 20));
+        deliver(&mailbox, answer(1, 16 << 20));
         let mut second = send(&mailbox, b"2");
         assert_eq!(poll_once(second.as_mut()), None);
         assert!(poll_once(pin!(Call::new(&mailbox).receive())).is_some());
@@ -456,10 +457,10 @@ mod tests {
     }
 
     #[test]
-    fn after_the_end_receive_returns_what_has_arrived_and_then_the_error() {
+    fn receive_on_an_ended_connection_returns_the_queued_events_and_then_the_error() {
         let mailbox = open_mailbox(1);
         let event = Received::NewSession { session_id: 2 };
-        report(&mailbox, Report::Received(event.clone()));
+        deliver(&mailbox, WorkerEvent::Received(event.clone()));
         mailbox.end(ConnectionError::Closed);
         let receive = || poll_once(pin!(Call::new(&mailbox).receive()));
         assert_eq!((receive(), receive()), (Some(Ok(event)), Some(Err(ConnectionError::Closed))));

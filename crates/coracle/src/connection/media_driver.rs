@@ -53,10 +53,10 @@ impl MediaDriver {
                 return Ok(Err(format!("no media driver runs in {}", path.display())));
             }
             DriverChoice::Automatic => {
-                let usual =
+                let standard_directory =
                     std::env::var_os("AERON_DIR").map_or_else(default_directory, Into::into);
-                if is_running(&usual, now) {
-                    return Ok(Ok(usual));
+                if is_running(&standard_directory, now) {
+                    return Ok(Ok(standard_directory));
                 }
                 default_parent(ports)
             }
@@ -92,7 +92,7 @@ struct EmbeddedDriver {
 
 impl EmbeddedDriver {
     fn launch(parent: &Path, ports: &Ports, now: Now) -> Result<Self, String> {
-        remove_leftovers(parent);
+        remove_abandoned_directories(parent);
         let directory = parent.join(format!("{DIRECTORY_PREFIX}{:016x}", ports.seed));
         // Fails if the path exists, so another user cannot prepare the directory.
         let created = DirBuilder::new().mode(0o700).create(&directory);
@@ -135,7 +135,7 @@ fn default_parent(ports: &Ports) -> PathBuf {
 
 /// Removes the directories of embedded drivers whose processes were killed. Detects these by their
 /// free lock files. Process ids would not work, because containers may share the parent directory.
-fn remove_leftovers(parent: &Path) {
+fn remove_abandoned_directories(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let is_embedded = entry.file_name().to_string_lossy().starts_with(DIRECTORY_PREFIX)
             && entry.file_type().is_ok_and(|kind| kind.is_dir());
@@ -170,12 +170,12 @@ mod tests {
         let files = [driver::LOCK_FILE_NAME, wire::cnc::FILE_NAME];
         let dead = create("coracle-embedded-dead", &files);
         let starting = create("coracle-embedded-starting", &files[..1]);
-        let of_node = create("coracle-orders", &files);
+        let node_directory = create("coracle-orders", &files);
         let launch =
             || EmbeddedDriver::launch(&parent, &os::ports(None).unwrap(), os::clock::now());
         let (first, _second) = (launch().unwrap(), launch().unwrap());
         let running = first.directory.clone();
-        assert!(!dead.exists() && starting.exists() && of_node.exists() && running.exists());
+        assert!(!dead.exists() && starting.exists() && node_directory.exists() && running.exists());
         drop(first);
         assert!(!running.exists());
         fs::remove_dir_all(&parent).unwrap();

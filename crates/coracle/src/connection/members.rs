@@ -33,10 +33,10 @@ pub(super) fn parse(list: &str, base_port: u16) -> Result<Vec<Member>, Connectio
     let mut members: Vec<Member> = Vec::new();
     // Lists from Aeron's tools may end with a comma.
     let entries = list.trim().trim_end_matches(',').split(',').map(str::trim);
-    for (place, entry) in (0..=u16::MAX).zip(entries) {
+    for (index, entry) in (0..=u16::MAX).zip(entries) {
         let error =
             |rule| ConnectionError::InvalidArgument(format!("members {list:?}: {entry:?}: {rule}"));
-        let member = parse_member(entry, place, base_port).map_err(error)?;
+        let member = parse_member(entry, index, base_port).map_err(error)?;
         if members.iter().any(|earlier| earlier.id == member.id) {
             return Err(error("an earlier entry has the same member id"));
         }
@@ -45,12 +45,12 @@ pub(super) fn parse(list: &str, base_port: u16) -> Result<Vec<Member>, Connectio
     Ok(members)
 }
 
-fn parse_member(entry: &str, place: u16, base_port: u16) -> Result<Member, &'static str> {
+fn parse_member(entry: &str, index: u16, base_port: u16) -> Result<Member, &'static str> {
     let (id, address) = match entry.split_once('=') {
         Some((id, address)) => {
             (id.trim().parse().map_err(|_| "expected a member id before =")?, address.trim())
         }
-        None => (place, entry),
+        None => (index, entry),
     };
     let (host, port) = split_address(address)?;
     let default = u32::from(base_port) + PORTS_PER_MEMBER * u32::from(id) + INGRESS_PORT_OFFSET;
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_ids_and_ports_follow_from_the_place_in_the_list() {
+    fn missing_ids_and_ports_are_derived_from_the_index_in_the_list() {
         assert_eq!(endpoints("a, b ,c"), "0=a:9002,1=b:9102,2=c:9202");
         assert_eq!(endpoints("a:1,b:2,"), "0=a:1,1=b:2");
         assert_eq!(endpoints("2=c,0=a:7"), "2=c:9202,0=a:7");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_entry_is_named() {
+    fn the_error_names_the_invalid_entry() {
         for entry in ["b:0", "b:70000", "b:", "x=b", "0=b", "b|mtu", "udp://b:1", "999=b", "b c"] {
             let error = parse(&format!("a,{entry}"), 9_000).unwrap_err().to_string();
             assert!(error.contains(&format!(": {entry:?}: ")), "{error}");
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configured_local_address_must_be_a_destination() {
+    fn a_configured_local_address_must_not_be_the_wildcard_address() {
         let current = |address| LocalEndpoint::new(&[], Some(address)).map(|it| it.current());
         assert_eq!(current("::1"), Ok(Ok("[::1]:0".to_string())));
         assert!(current("0.0.0.0:7").is_err());

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn the_secret_appears_in_no_text() {
+    fn errors_and_debug_output_do_not_contain_the_secret() {
         assert!(!error_of("secrets", "sesame").contains("sesame"));
         assert!(!error_of("secret", &"sesame".repeat(200)).contains("sesame"));
         assert!(!format!("{:?}", ConnectOptions::new().secret("sesame")).contains("sesame"));

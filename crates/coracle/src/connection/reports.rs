@@ -1,10 +1,9 @@
 //! Receives the reports of a service's `Outbox` for a connection (docs/reports.md). A report is a
-//! numbered message that the service keeps until its recipient acknowledges it. The type
-//! `mailbox::Report` is something else: any event that the worker thread passes to the callers.
+//! numbered message that the service keeps until its recipient acknowledges it.
 
 use cluster_client::reports::{ReportEvent, ReportReceiver};
 
-use super::mailbox::Report;
+use super::mailbox::WorkerEvent;
 use super::{ConnectionError, Received};
 
 /// Passes a message to the receiver, and its result to the mailbox. Returns false if the message
@@ -12,7 +11,7 @@ use super::{ConnectionError, Received};
 pub(super) fn on_message(
     receiver: &mut ReportReceiver,
     message: &[u8],
-    to_mailbox: &mut Vec<Report>,
+    to_mailbox: &mut Vec<WorkerEvent>,
 ) -> Result<bool, ConnectionError> {
     let received = match receiver.on_message(message).map_err(ConnectionError::Reports)? {
         ReportEvent::Report { number, payload } => {
@@ -23,7 +22,7 @@ pub(super) fn on_message(
         }
         event => return Ok(event != ReportEvent::Foreign),
     };
-    to_mailbox.push(Report::Received(received));
+    to_mailbox.push(WorkerEvent::Received(received));
     Ok(true)
 }
 

@@ -21,7 +21,7 @@ use runtime::{Nanos, Now, Ports, Work};
 
 use super::blocking::to_nanos;
 use super::exchange::Exchange;
-use super::mailbox::{Mailbox, Report};
+use super::mailbox::{Mailbox, WorkerEvent};
 use super::media_driver::MediaDriver;
 use super::members::{LocalEndpoint, Member};
 use super::query::QueryWorker;
@@ -168,7 +168,7 @@ impl Worker {
             Exchange::without_numbers()
         };
         let after = options.reports_after.cast_signed();
-        exchange.receiver = options.recipient.map(|it| ReportReceiver::new(it, after));
+        exchange.report_receiver = options.recipient.map(|it| ReportReceiver::new(it, after));
         let ingress_endpoints = members.iter().map(Member::to_string).collect::<Vec<_>>().join(",");
         Ok(Self {
             queries: QueryWorker::new(options.clone(), ingress_endpoints.clone(), &ports),
@@ -195,7 +195,7 @@ impl Worker {
             let now = os::clock::now();
             self.acknowledge_reports(mailbox);
             let work = self.do_work(now).map(|work| work.and(self.serve_queries(mailbox, now)));
-            let taken = mailbox.synchronize(&mut self.exchange.reports, &mut self.exchange.unsent);
+            let taken = mailbox.synchronize(&mut self.exchange.events, &mut self.exchange.unsent);
             result = work.map(|work| {
                 let is_embedded = self.driver.is_embedded();
                 let idle = if is_embedded { &mut embedded_idle } else { &mut external_idle };
@@ -210,7 +210,7 @@ impl Worker {
     }
 
     fn acknowledge_reports(&mut self, mailbox: &Mailbox) {
-        if let Some(receiver) = &mut self.exchange.receiver {
+        if let Some(receiver) = &mut self.exchange.report_receiver {
             receiver.acknowledge(mailbox.processed_report());
         }
     }
@@ -287,39 +287,39 @@ impl Worker {
             self.leadership_term_id = session.leadership_term_id();
             exchange.on_new_leader();
             let status = ConnectionStatus::Connected { session_id, leader_member_id };
-            exchange.reports.push(Report::Status(status));
+            exchange.events.push(WorkerEvent::Status(status));
             if !self.has_session && self.connect_deadline.is_none() {
-                exchange.reports.push(Report::Received(Received::NewSession { session_id }));
+                exchange.events.push(WorkerEvent::Received(Received::NewSession { session_id }));
             }
             self.has_session = true;
         }
         if exchange.is_ready() && self.connect_deadline.take().is_some() {
             let longest_message = longest.saturating_sub(exchange.header_length());
-            exchange.reports.push(Report::Open { longest_message });
+            exchange.events.push(WorkerEvent::Open { longest_message });
         }
         exchange.send(now.mono, |message| session.offer(message))
     }
 
     fn report_disconnection(&mut self, cause: String) {
         self.leadership_term_id = None;
-        self.exchange.reports.push(Report::Status(ConnectionStatus::Reconnecting { cause }));
+        self.exchange.events.push(WorkerEvent::Status(ConnectionStatus::Reconnecting { cause }));
     }
 
     fn session_config(&self) -> Result<cluster_client::Config, Failure> {
         let ConnectOptions { term_length, connect_timeout, name, .. } = &self.options;
         let endpoint = self.local_endpoint.current().map_err(Failure::Temporary)?;
-        let egress_terms = term_length.map(|length| format!("|term-length={length}"));
-        let ingress_terms = term_length.unwrap_or(INGRESS_TERM_LENGTH);
+        let egress_term_parameter = term_length.map(|length| format!("|term-length={length}"));
+        let ingress_term_length = term_length.unwrap_or(INGRESS_TERM_LENGTH);
         let defaults = cluster_client::Config::default();
         // At least one attempt should fail within the connect timeout, because its error shows
         // which members were reached.
         let attempt_timeout = to_nanos(*connect_timeout / 2).max(Nanos::from_secs(1));
         Ok(cluster_client::Config {
-            ingress_channel: format!("aeron:udp?term-length={ingress_terms}"),
+            ingress_channel: format!("aeron:udp?term-length={ingress_term_length}"),
             ingress_endpoints: self.ingress_endpoints.clone(),
             egress_channel: format!(
                 "aeron:udp?endpoint={endpoint}{}",
-                egress_terms.unwrap_or_default()
+                egress_term_parameter.unwrap_or_default()
             ),
             message_timeout: attempt_timeout.min(defaults.message_timeout),
             name: name.clone(),
@@ -349,7 +349,7 @@ impl Worker {
     /// out, and lets an embedded driver send the close request.
     fn close(&mut self) {
         if let (Phase::Session(session), Some(receiver)) =
-            (&mut self.phase, &self.exchange.receiver)
+            (&mut self.phase, &self.exchange.report_receiver)
             && let Some(message) = receiver.last_acknowledgement()
         {
             // If this acknowledgement is lost, the service sends its last reports again to the next
@@ -387,7 +387,7 @@ fn receive(
             }
         }
         EgressEvent::NewLeader { leader_member_id, .. } => {
-            exchange.reports.push(Report::Received(Received::NewLeader { leader_member_id }));
+            exchange.events.push(WorkerEvent::Received(Received::NewLeader { leader_member_id }));
         }
         EgressEvent::AdminResponse { .. } => {}
     });

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cpu_that_the_process_cannot_use_is_refused_with_its_option() {
+    fn the_error_for_an_unusable_cpu_names_the_option() {
         for is_index in ["false", "true"] {
             let options = [
                 ("aeron.receiver.cpu.affinity", "1023"),

@@ -32,8 +32,9 @@ const SHORT_STATUS_INTERVAL: Nanos = Nanos::from_millis(100);
 /// example if the reader of a pipe has stopped.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 /// An error that occurs again and again is written only once in this time, in milliseconds.
-const ERROR_REPEAT_MS: i64 = 60_000;
-/// At most this many errors are written in [`ERROR_REPEAT_MS`]. The error logs have all of them.
+const ERROR_REPEAT_INTERVAL_MS: i64 = 60_000;
+/// At most this many errors are written in [`ERROR_REPEAT_INTERVAL_MS`]. The error logs have all of
+/// them.
 const ERROR_COUNT_MAX: usize = 20;
 /// The text of an error is cut after this many characters.
 const ERROR_LENGTH_MAX: usize = 500;
@@ -82,7 +83,7 @@ impl EventWriter {
         let watcher = Watcher {
             observer,
             detector: EventDetector::default(),
-            errors: NewErrors::since(os::clock::now()),
+            errors: ErrorLogWatcher::since(os::clock::now()),
             format: options.event_format,
             notifies_systemd: options.notifies_systemd,
             target,
@@ -108,7 +109,7 @@ impl Drop for EventWriter {
 struct Watcher {
     observer: Observer,
     detector: EventDetector,
-    errors: NewErrors,
+    errors: ErrorLogWatcher,
     format: EventFormat,
     notifies_systemd: bool,
     target: Box<dyn Write + Send>,
@@ -161,7 +162,7 @@ impl Watcher {
 }
 
 /// Turns new entries in the error logs of the parts into events.
-struct NewErrors {
+struct ErrorLogWatcher {
     /// Errors that last occurred before this time, in milliseconds since 1970, are not new.
     start_ms: i64,
     /// The sum of all error counters when the logs were last read, and the time of that reading.
@@ -169,11 +170,11 @@ struct NewErrors {
     /// How often each error had occurred at the last reading, by its part and its text. The error
     /// logs have a fixed length, which limits this map.
     counts: BTreeMap<(String, String), i32>,
-    /// The texts that were written in the last [`ERROR_REPEAT_MS`], with their times.
+    /// The texts that were written in the last [`ERROR_REPEAT_INTERVAL_MS`], with their times.
     written: BTreeMap<String, i64>,
 }
 
-impl NewErrors {
+impl ErrorLogWatcher {
     fn since(now: Now) -> Self {
         let (counts, written) = (BTreeMap::new(), BTreeMap::new());
         Self { start_ms: now.epoch_millis(), last_reading: (0, 0), counts, written }
@@ -186,7 +187,8 @@ impl NewErrors {
             return Vec::new();
         }
         self.last_reading = (total, now_ms);
-        self.written.retain(|_, time_ms| (0..ERROR_REPEAT_MS).contains(&(now_ms - *time_ms)));
+        self.written
+            .retain(|_, time_ms| (0..ERROR_REPEAT_INTERVAL_MS).contains(&(now_ms - *time_ms)));
         let (previous_counts, mut events) = (std::mem::take(&mut self.counts), Vec::new());
         for (part, error) in observer.place().errors().unwrap_or_default() {
             // An error of Aeron continues with a stack trace.

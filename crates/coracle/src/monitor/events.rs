@@ -16,7 +16,7 @@ use maintenance::JoinReporter;
 /// The monitor reports a missing quorum if the member knows no leader for this many milliseconds.
 const NO_QUORUM_MS: i64 = 3_000;
 /// The leader's monitor reports a follower that has sent nothing for this many milliseconds.
-const SILENCE_MS: i64 = 3_000;
+const FOLLOWER_SILENCE_MS: i64 = 3_000;
 /// Clients that are refused at the session limit are reported at most once in this many
 /// milliseconds.
 const SESSION_LIMIT_INTERVAL_MS: i64 = 10_000;
@@ -113,11 +113,11 @@ impl EventDetector {
         if is_restarted || status.consensus().is_none() {
             self.member = None;
         }
-        if let Some(present) = status.consensus() {
-            if let Some(join) = &present.join {
+        if let Some(current) = status.consensus() {
+            if let Some(join) = &current.join {
                 self.joins.on_join(join, status.time_ms, &mut changes);
             }
-            self.member.get_or_insert_default().advance(present, status.time_ms, &mut changes);
+            self.member.get_or_insert_default().advance(current, status.time_ms, &mut changes);
         }
         changes
             .into_iter()
@@ -131,32 +131,32 @@ fn describe_running(status: &Status) -> String {
         (Some(member), _) => {
             let name =
                 member.member_id.map_or_else(|| "a member".into(), |id| format!("member {id}"));
-            format!("{name} of cluster {} runs", member.cluster_id)
+            format!("{name} of cluster {} is running", member.cluster_id)
         }
-        (None, Some(_)) => "the driver and the archive run".to_string(),
-        (None, None) => "the driver runs".to_string(),
+        (None, Some(_)) => "the driver and the archive are running".to_string(),
+        (None, None) => "the driver is running".to_string(),
     }
 }
 
 impl MemberHistory {
-    fn advance(&mut self, present: &ConsensusStatus, now_ms: i64, changes: &mut Vec<Change>) {
-        let previous = self.previous.replace(present.clone());
-        self.find_election_changes(previous.as_ref(), present, now_ms, changes);
-        self.find_leader_changes(present, changes);
+    fn advance(&mut self, current: &ConsensusStatus, now_ms: i64, changes: &mut Vec<Change>) {
+        let previous = self.previous.replace(current.clone());
+        self.find_election_changes(previous.as_ref(), current, now_ms, changes);
+        self.find_leader_changes(current, changes);
         if let Some(previous) = &previous {
-            find_request_results(previous, present, changes);
-            maintenance::find_changes(previous, present, changes);
+            find_request_results(previous, current, changes);
+            maintenance::find_changes(previous, current, changes);
         }
-        self.find_refused_clients(present, now_ms, changes);
+        self.find_refused_clients(current, now_ms, changes);
     }
 
     fn find_refused_clients(
         &mut self,
-        present: &ConsensusStatus,
+        current: &ConsensusStatus,
         now_ms: i64,
         changes: &mut Vec<Change>,
     ) {
-        let total = present.session_over_limit_count;
+        let total = current.session_over_limit_count;
         let (reported, report_ms) =
             *self.reported_over_limit.get_or_insert((total, now_ms - SESSION_LIMIT_INTERVAL_MS));
         if total > reported && (now_ms - report_ms).abs() >= SESSION_LIMIT_INTERVAL_MS {
@@ -172,16 +172,17 @@ impl MemberHistory {
     fn find_election_changes(
         &mut self,
         previous: Option<&ConsensusStatus>,
-        present: &ConsensusStatus,
+        current: &ConsensusStatus,
         now_ms: i64,
         changes: &mut Vec<Change>,
     ) {
-        let (old, new) = (previous.map_or(Phase::InService, |it| it.phase), present.phase);
-        let (term, position) = (present.leadership_term_id, present.commit_position);
+        let (old, new) = (previous.map_or(Phase::InService, |it| it.phase), current.phase);
+        let (term, position) = (current.leadership_term_id, current.commit_position);
         // An election may have begun and ended between two readings. Then only the changed election
         // count shows it.
-        let is_counted = previous.is_some_and(|it| it.election_count != present.election_count);
-        let has_started = old == Phase::InService && (new != Phase::InService || is_counted);
+        let has_count_changed =
+            previous.is_some_and(|it| it.election_count != current.election_count);
+        let has_started = old == Phase::InService && (new != Phase::InService || has_count_changed);
         if has_started {
             self.election_start_ms = now_ms;
             changes.push(match previous {
@@ -198,13 +199,13 @@ impl MemberHistory {
                 changes.push((Level::Info, "CATCH_UP_ENDED", text));
             }
             if new == Phase::CatchUp {
-                let text = format!("copies the leader's log, at commit position {position}");
+                let text = format!("copying the leader's log, at commit position {position}");
                 changes.push((Level::Info, "CATCH_UP_STARTED", text));
             }
         }
         if new == Phase::InService && (has_started || old != Phase::InService) {
             self.has_reported_no_quorum = false;
-            let mut text = format!("{} in term {term} at commit position {position}", present.role);
+            let mut text = format!("{} in term {term} at commit position {position}", current.role);
             // The duration is not known if the whole election was between two readings.
             if !has_started {
                 text += &format!(", after {} ms", now_ms - self.election_start_ms);
@@ -221,16 +222,16 @@ impl MemberHistory {
         }
     }
 
-    fn find_leader_changes(&mut self, present: &ConsensusStatus, changes: &mut Vec<Change>) {
-        let term = present.leadership_term_id;
-        if let Some(leader) = present.leader_member_id
+    fn find_leader_changes(&mut self, current: &ConsensusStatus, changes: &mut Vec<Change>) {
+        let term = current.leadership_term_id;
+        if let Some(leader) = current.leader_member_id
             && self.reported_leader.replace((term, leader)) != Some((term, leader))
         {
             changes.push((Level::Info, "NEW_LEADER", format!("member {leader} leads term {term}")));
         }
-        let silent = present.followers.iter().filter(|it| it.silence_ms >= SILENCE_MS);
+        let silent = current.followers.iter().filter(|it| it.silence_ms >= FOLLOWER_SILENCE_MS);
         let silent: BTreeSet<i32> = silent.map(|follower| follower.member_id).collect();
-        for follower in &present.followers {
+        for follower in &current.followers {
             let (id, position) = (follower.member_id, follower.log_position);
             match (self.silent_followers.contains(&id), silent.contains(&id)) {
                 (false, true) => {
@@ -252,28 +253,33 @@ impl MemberHistory {
 /// Finds snapshots that were taken or have failed, suspensions, and resumptions.
 fn find_request_results(
     previous: &ConsensusStatus,
-    present: &ConsensusStatus,
+    current: &ConsensusStatus,
     changes: &mut Vec<Change>,
 ) {
     // A snapshot that only this member took, as a follower, is reported as `FOLLOWER_SNAPSHOT`.
-    let with_others = |it: &ConsensusStatus| it.snapshot_count - it.follower_snapshot_count;
-    if present.snapshot_count > previous.snapshot_count
-        && with_others(present) > with_others(previous)
+    let cluster_wide_count = |it: &ConsensusStatus| it.snapshot_count - it.follower_snapshot_count;
+    if current.snapshot_count > previous.snapshot_count
+        && cluster_wide_count(current) > cluster_wide_count(previous)
     {
-        let position = present.snapshot_position.map(|it| format!(" at log position {it}"));
+        let position = current.snapshot_position.map(|it| format!(" at log position {it}"));
         changes.push((Level::Info, "SNAPSHOT", format!("taken{}", position.unwrap_or_default())));
     }
-    if let Some(position) = present.failed_snapshot_position
+    if let Some(position) = current.failed_snapshot_position
         && previous.failed_snapshot_position != Some(position)
     {
         let text = format!("no quorum has recorded the snapshot at log position {position}");
         changes.push((Level::Warning, "SNAPSHOT_FAILED", text));
     }
-    let is_in = |status: &ConsensusStatus, state| status.module_state == state_name(state as i64);
-    let text = format!("at commit position {}", present.commit_position);
-    if is_in(present, ModuleState::Suspended) && !is_in(previous, ModuleState::Suspended) {
+    let is_in_state =
+        |status: &ConsensusStatus, state| status.module_state == state_name(state as i64);
+    let text = format!("at commit position {}", current.commit_position);
+    if is_in_state(current, ModuleState::Suspended)
+        && !is_in_state(previous, ModuleState::Suspended)
+    {
         changes.push((Level::Warning, "SUSPENDED", text));
-    } else if is_in(previous, ModuleState::Suspended) && is_in(present, ModuleState::Active) {
+    } else if is_in_state(previous, ModuleState::Suspended)
+        && is_in_state(current, ModuleState::Active)
+    {
         changes.push((Level::Info, "RESUMED", text));
     }
 }
@@ -351,7 +357,7 @@ mod tests {
         );
         assert_eq!(fixture.after(1, |it| it.module_state = "suspended".into()), "SUSPENDED");
         assert_eq!(fixture.after(1, |it| it.module_state = "active".into()), "RESUMED");
-        let silent = Follower { silence_ms: SILENCE_MS, ..Follower::default() };
+        let silent = Follower { silence_ms: FOLLOWER_SILENCE_MS, ..Follower::default() };
         assert_eq!(fixture.after(1, |it| it.followers = vec![silent]), "FOLLOWER_SILENT");
         assert_eq!(fixture.after(1, |_| {}), "");
         assert_eq!(fixture.after(1, |it| it.followers[0].silence_ms = 0), "FOLLOWER_BACK");
@@ -367,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_one_line_whatever_its_text() {
+    fn line_breaks_in_the_text_of_an_event_are_escaped() {
         let event = Event::new(&Status::default(), Level::Warning, "ERROR", "a\n\"b\"".to_string());
         assert_eq!(event.to_text(), "1970-01-01T00:00:00.000Z monitor ERROR: a\\n\"b\"");
         assert!(event.to_json().to_string().contains(r#""message":"a\n\"b\"""#));

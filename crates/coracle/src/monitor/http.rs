@@ -21,7 +21,7 @@ const REQUEST_LENGTH_MAX: usize = 16 << 10;
 const HEADER_COUNT_MAX: usize = 100;
 /// A connection is closed after this time, even if the response is not complete.
 const CONNECTION_LIFETIME: Nanos = Nanos::from_secs(10);
-/// Longest time between two calls of [`Handler::on_time`].
+/// Longest time between two calls of [`Handler::on_tick`].
 const POLL_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The token of the event that ends the server.
@@ -35,7 +35,7 @@ pub(super) trait Handler: Send + 'static {
     fn respond(&mut self, path: &str, now: Now) -> Response;
 
     /// Called several times a second, also without requests.
-    fn on_time(&mut self, _now: Now) {}
+    fn on_tick(&mut self, _now: Now) {}
 }
 
 pub(super) struct Response {
@@ -107,7 +107,7 @@ fn serve(mut poll: Poll, listener: &TcpListener, mut handler: impl Handler) {
     let mut connections: VecDeque<Connection> = VecDeque::new();
     loop {
         let now = os::clock::now();
-        handler.on_time(now);
+        handler.on_tick(now);
         // Accepts only one connection in each round. So a flood of new connections cannot displace
         // a connection before it had many chances to be served.
         let accepted = listener.accept().ok();
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_silent_client_makes_room_for_a_new_one() {
+    fn at_the_connection_limit_a_new_client_replaces_the_oldest_one() {
         let server = server();
         let mut silent: Vec<_> = (0..CONNECTION_COUNT_MAX).map(|_| send(&server, b"")).collect();
         assert!(response(send(&server, b"GET /a HTTP/1.1\r\n\r\n")).ends_with("/a\n"));

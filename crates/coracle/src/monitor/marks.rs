@@ -17,14 +17,14 @@ use wire::message::Message as _;
 const LINK_LENGTH_MAX: u64 = 4096;
 /// A process whose last heartbeat is older than this, in milliseconds, counts as dead. This is the
 /// default of Aeron.
-pub(super) const LIVENESS_MS: i64 = 10_000;
-/// Replaces [`LIVENESS_MS`] if the lock of the directory is free. A free lock does not prove that
-/// the owner is dead, because Aeron takes no lock. But while Aeron runs, it writes a heartbeat
-/// every second, so its heartbeat never gets this old.
-const UNLOCKED_LIVENESS_MS: i64 = 2_500;
+pub(super) const LIVENESS_TIMEOUT_MS: i64 = 10_000;
+/// Replaces [`LIVENESS_TIMEOUT_MS`] if the lock of the directory is free. A free lock does not
+/// prove that the owner is dead, because Aeron takes no lock. But while Aeron runs, it writes a
+/// heartbeat every second, so its heartbeat never gets this old.
+const UNLOCKED_LIVENESS_TIMEOUT_MS: i64 = 2_500;
 
 /// The header of the mark file of a consensus module, a backup or an archive.
-pub(super) struct Mark {
+pub(super) struct MarkFile {
     pub(super) path: PathBuf,
     pub(super) owner: Owner,
     pub(super) process_id: i64,
@@ -44,14 +44,14 @@ pub(super) enum Owner {
     Archive { archive_id: i64 },
 }
 
-impl Mark {
+impl MarkFile {
     /// Reads the mark file of a cluster directory.
     pub(super) fn of_cluster(directory: &Path) -> io::Result<Self> {
         use wire::cluster::mark::{MARK_FILE_NAME, MarkFileHeader};
 
         let (path, bytes) = read_header(directory, MARK_FILE_NAME)?;
         let header = MarkFileHeader::decode(&bytes).ok().filter(|header| header.version > 0);
-        let header = header.ok_or_else(|| incomplete(&path))?;
+        let header = header.ok_or_else(|| incomplete_error(&path))?;
         let owner = match header.component_type {
             ComponentType::Backup => Owner::Backup,
             _ => Owner::Member {
@@ -77,7 +77,7 @@ impl Mark {
 
         let (path, bytes) = read_header(directory, MARK_FILE_NAME)?;
         let header = MarkFileHeader::decode(&bytes).ok().filter(|header| header.version > 0);
-        let header = header.ok_or_else(|| incomplete(&path))?;
+        let header = header.ok_or_else(|| incomplete_error(&path))?;
         Ok(Self {
             path,
             owner: Owner::Archive { archive_id: header.archive_id },
@@ -92,8 +92,8 @@ impl Mark {
     /// Whether the owner runs, judging by its heartbeat and by the lock of its directory.
     pub(super) fn is_alive(&self, now: Now) -> bool {
         match now.epoch_millis().saturating_sub(self.heartbeat_ms) {
-            ..UNLOCKED_LIVENESS_MS => true,
-            LIVENESS_MS.. => false,
+            ..UNLOCKED_LIVENESS_TIMEOUT_MS => true,
+            LIVENESS_TIMEOUT_MS.. => false,
             _ => !read_only::is_unlocked(&self.lock_path),
         }
     }
@@ -107,7 +107,7 @@ fn read_header(directory: &Path, name: &str) -> io::Result<(PathBuf, Vec<u8>)> {
     Ok((path, bytes))
 }
 
-fn incomplete(path: &Path) -> io::Error {
+fn incomplete_error(path: &Path) -> io::Error {
     io::Error::other(format!("{}: the last start failed or is not complete", path.display()))
 }
 
@@ -213,10 +213,10 @@ mod tests {
     }
 
     #[test]
-    fn a_member_of_aeron_is_alive_in_a_directory_that_has_a_free_lock_of_coracle() {
+    fn a_free_lock_shortens_the_liveness_timeout_but_a_recent_heartbeat_still_counts() {
         let (directory, now) = (directory("marks-lock"), os::clock::now());
         let is_alive_at_age = |age_ms: i64| {
-            let mark = Mark {
+            let mark = MarkFile {
                 path: PathBuf::new(),
                 owner: Owner::Backup,
                 process_id: 1,

@@ -15,7 +15,7 @@ use wire::cluster::snapshot_join::JoinPhase;
 use wire::counters::{CounterTypeId, SystemCounter};
 
 use super::counters::{Counters, key_i64};
-use super::marks::{LIVENESS_MS, Mark, Owner};
+use super::marks::{LIVENESS_TIMEOUT_MS, MarkFile, Owner};
 use super::member::{MemberCounters, snapshot_position};
 use super::peers::Peers;
 use super::place::Place;
@@ -164,7 +164,7 @@ impl Observer {
             }
             Err(error) => format!("the driver is not running, or cannot be read: {error}"),
             Ok((_, age)) if age.is_none() || is_unlocked() => "the driver is not running".into(),
-            Ok((_, Some(age @ LIVENESS_MS..))) => {
+            Ok((_, Some(age @ LIVENESS_TIMEOUT_MS..))) => {
                 format!("the driver has written no heartbeat for {} s", age / 1000)
             }
             Ok((driver, _)) => {
@@ -197,10 +197,10 @@ impl Observer {
         problems: &mut Vec<String>,
     ) -> Option<ArchiveStatus> {
         let directory = self.place.archive_directory.as_deref();
-        let mark = directory.map(Mark::of_archive).transpose();
+        let mark = directory.map(MarkFile::of_archive).transpose();
         let mark = mark.inspect_err(|error| problems.push(error.to_string())).ok().flatten();
         let archive_id = match (&mark, directory) {
-            (Some(Mark { owner: Owner::Archive { archive_id }, .. }), _) => Some(*archive_id),
+            (Some(MarkFile { owner: Owner::Archive { archive_id }, .. }), _) => Some(*archive_id),
             (_, Some(_)) => None,
             (_, None) => Some(key_i64(counters.newest(ARCHIVE_CONTROL_SESSIONS, &[])?, 0)),
         };
@@ -234,7 +234,7 @@ impl Observer {
         problems: &mut Vec<String>,
     ) -> Option<MemberStatus> {
         let directory = self.place.cluster_directory.as_deref();
-        let mark = directory.map(Mark::of_cluster).transpose();
+        let mark = directory.map(MarkFile::of_cluster).transpose();
         let mark = mark.inspect_err(|error| problems.push(error.to_string())).ok().flatten();
         let is_alive = mark.as_ref().map_or_else(|| directory.is_none(), |mark| mark.is_alive(now));
         let (cluster_id, member_id) = match mark.as_ref().map(|mark| &mark.owner) {
@@ -276,24 +276,28 @@ impl Observer {
 /// Why a running member is not ready; `None` if it is.
 fn why_not_ready(member: &MemberStatus) -> Option<String> {
     let consensus = member.consensus.as_ref()?;
-    let is_in = |state: ModuleState| consensus.module_state == state_name(state as i64);
+    let is_in_state = |state: ModuleState| consensus.module_state == state_name(state as i64);
     if let Some(join) = consensus.join.as_ref().filter(|it| it.phase == JoinPhase::Copying.name()) {
         let (source, copied, total) = (join.source_member_id, join.copied_bytes, join.total_bytes);
         return Some(format!(
-            "the member copies a snapshot from member {source}: {copied} of {total} bytes"
+            "the member is copying a snapshot from member {source}: {copied} of {total} bytes"
         ));
     }
     let text = match consensus.phase {
-        _ if is_in(ModuleState::Init) => "the member starts, or waits for its services",
+        _ if is_in_state(ModuleState::Init) => {
+            "the member is starting, or waiting for its services"
+        }
         Phase::Voting => "the member knows no leader",
-        Phase::Replay => "the member replays its log",
-        Phase::CatchUp => "the member catches up with the leader",
-        Phase::Joining => "the member joins a new leadership term",
-        Phase::InService if is_in(ModuleState::Active) || is_in(ModuleState::Snapshot) => {
+        Phase::Replay => "the member is replaying its log",
+        Phase::CatchUp => "the member is catching up with the leader",
+        Phase::Joining => "the member is joining a new leadership term",
+        Phase::InService
+            if is_in_state(ModuleState::Active) || is_in_state(ModuleState::Snapshot) =>
+        {
             return None;
         }
-        Phase::InService if is_in(ModuleState::Suspended) => "the cluster is suspended",
-        Phase::InService => "the member shuts down",
+        Phase::InService if is_in_state(ModuleState::Suspended) => "the cluster is suspended",
+        Phase::InService => "the member is shutting down",
     };
     Some(text.to_string())
 }

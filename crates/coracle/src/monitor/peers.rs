@@ -34,12 +34,12 @@ pub(super) struct Peers {
     /// For each image by its correlation id, the position at which its newest message was read.
     read_positions: BTreeMap<i64, i64>,
     /// The newest report of each member by its id, and when it was read.
-    reports: BTreeMap<i32, (Report, Nanos)>,
+    reports: BTreeMap<i32, (PositionReport, Nanos)>,
 }
 
 /// A message in which a member reports a position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Report {
+struct PositionReport {
     member_id: i32,
     is_from_leader: bool,
     leadership_term_id: i64,
@@ -131,7 +131,7 @@ fn read_tail(path: &Path, position: i64) -> Option<(u64, Vec<u8>)> {
 }
 
 /// The last report in `bytes`, which were read at `term_offset` in a term buffer.
-fn newest_report(term_offset: u64, bytes: &[u8]) -> Option<Report> {
+fn newest_report(term_offset: u64, bytes: &[u8]) -> Option<PositionReport> {
     // Frames have no link to their predecessor. But they are aligned to the length of a header,
     // and each header contains its own offset.
     (0..bytes.len()).step_by(DATA_HEADER_LENGTH).rev().find_map(|start| {
@@ -141,11 +141,11 @@ fn newest_report(term_offset: u64, bytes: &[u8]) -> Option<Report> {
         if header.frame_type != FrameType::DATA || !is_at_its_offset {
             return None;
         }
-        report_in(frame.get(DATA_HEADER_LENGTH..usize::try_from(header.frame_length).ok()?)?)
+        decode_report(frame.get(DATA_HEADER_LENGTH..usize::try_from(header.frame_length).ok()?)?)
     })
 }
 
-fn report_in(message: &[u8]) -> Option<Report> {
+fn decode_report(message: &[u8]) -> Option<PositionReport> {
     let (member_id, is_from_leader, leadership_term_id, log_position) =
         match PeerMessage::decode(message).ok()?? {
             PeerMessage::CommitPosition(it) => {
@@ -159,7 +159,7 @@ fn report_in(message: &[u8]) -> Option<Report> {
             }
             _ => return None,
         };
-    Some(Report { member_id, is_from_leader, leadership_term_id, log_position })
+    Some(PositionReport { member_id, is_from_leader, leadership_term_id, log_position })
 }
 
 #[cfg(test)]

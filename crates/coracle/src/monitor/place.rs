@@ -7,7 +7,7 @@ use memory::error_log::ErrorRecord;
 use memory::loss_report::LossRecord;
 use wire::{archive, cluster, cnc, loss_report};
 
-use super::marks::{Mark, Owner, cluster_mark_files, errors_in_mark_file, exists, with_path};
+use super::marks::{MarkFile, Owner, cluster_mark_files, errors_in_mark_file, exists, with_path};
 use crate::NodeOptions;
 use crate::directory::DriverDirectory;
 
@@ -53,8 +53,8 @@ impl Place {
     /// Reads from the mark files which directory the driver has used at the last start.
     pub(super) fn update_aeron_directory(&mut self) -> io::Result<()> {
         let mark = match (&self.cluster_directory, &self.archive_directory) {
-            (Some(cluster), _) => Mark::of_cluster(cluster)?,
-            (None, Some(archive)) => Mark::of_archive(archive)?,
+            (Some(cluster), _) => MarkFile::of_cluster(cluster)?,
+            (None, Some(archive)) => MarkFile::of_archive(archive)?,
             (None, None) => return Ok(()),
         };
         self.aeron_directory = mark.aeron_directory;
@@ -109,13 +109,13 @@ impl Place {
     pub fn errors(&self) -> io::Result<Vec<(String, ErrorRecord)>> {
         let mut paths = Vec::new();
         if let Some(cluster) = self.cluster_directory.as_deref().filter(|path| path.is_dir()) {
-            let services = match Mark::of_cluster(cluster).map(|mark| mark.owner) {
+            let services = match MarkFile::of_cluster(cluster).map(|mark| mark.owner) {
                 Ok(Owner::Member { services_directory, .. }) => services_directory,
                 _ => PathBuf::new(),
             };
             paths = cluster_mark_files(cluster, &services)?;
         }
-        let archive = self.archive_directory.as_deref().map(Mark::of_archive);
+        let archive = self.archive_directory.as_deref().map(MarkFile::of_archive);
         paths.extend(archive.and_then(Result::ok).map(|mark| mark.path));
         let mut errors = Vec::new();
         for path in paths {

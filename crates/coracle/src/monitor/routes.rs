@@ -82,8 +82,8 @@ impl Handler for Routes {
         let json = |value: Value| ok("application/json", format!("{value}\n"));
         match path {
             "/" => ok("text/html; charset=utf-8", STATUS_PAGE.to_string()),
-            "/health" => check(status.is_healthy, status),
-            "/ready" => check(status.is_ready, status),
+            "/health" => health_response(status.is_healthy, status),
+            "/ready" => health_response(status.is_ready, status),
             "/metrics" => {
                 let losses = self.observer.place().losses().unwrap_or_default();
                 ok(metrics::CONTENT_TYPE, metrics::render(&self.sample, &losses))
@@ -98,7 +98,7 @@ impl Handler for Routes {
         }
     }
 
-    fn on_time(&mut self, now: Now) {
+    fn on_tick(&mut self, now: Now) {
         if now.mono < self.point_deadline {
             return;
         }
@@ -111,7 +111,7 @@ impl Handler for Routes {
     }
 }
 
-fn check(has_passed: bool, status: &Status) -> Response {
+fn health_response(has_passed: bool, status: &Status) -> Response {
     if has_passed {
         return Response::text("200 OK", "ok");
     }

@@ -198,7 +198,7 @@ pub enum Phase {
     CatchUp,
     /// A leader was elected, and the member connects to the log of the new leadership term.
     Joining,
-    /// The member leads or follows.
+    /// The member is active: its election is complete, and it leads or follows.
     InService,
 }
 

@@ -9,13 +9,13 @@ use crate::node_options::NodeOptions;
 #[derive(Debug)]
 pub(super) struct Key {
     pub(super) name: &'static str,
-    pub(super) is_in: fn(&NodeOptions) -> bool,
+    pub(super) is_set_in: fn(&NodeOptions) -> bool,
     /// The properties whose values follow from the key.
     pub(super) properties: &'static [&'static str],
 }
 
 /// The properties that follow from the endpoints of the members.
-pub(super) const OF_MEMBERS: &[&str] = &[
+pub(super) const MEMBER_LIST_PROPERTIES: &[&str] = &[
     "aeron.cluster.members",
     "aeron.archive.control.channel",
     "aeron.archive.replication.channel",
@@ -27,37 +27,45 @@ pub(super) const OF_MEMBERS: &[&str] = &[
 pub(super) static KEYS: [Key; 17] = [
     Key {
         name: "directory",
-        is_in: |keys| keys.directory.is_some(),
+        is_set_in: |keys| keys.directory.is_some(),
         properties: &["aeron.dir", "aeron.archive.dir", "aeron.cluster.dir"],
     },
     Key {
         name: "aeron_directory",
-        is_in: |keys| keys.aeron_directory.is_some(),
+        is_set_in: |keys| keys.aeron_directory.is_some(),
         properties: &["aeron.dir"],
     },
     Key {
         name: "cluster_id",
-        is_in: |keys| keys.cluster_id.is_some(),
+        is_set_in: |keys| keys.cluster_id.is_some(),
         properties: &["aeron.cluster.id"],
     },
     Key {
         name: "member_id",
-        is_in: |keys| keys.member_id.is_some(),
+        is_set_in: |keys| keys.member_id.is_some(),
         properties: &["aeron.cluster.member.id"],
     },
-    Key { name: "hosts", is_in: |keys| keys.hosts.is_some(), properties: OF_MEMBERS },
-    Key { name: "members", is_in: |keys| keys.members.is_some(), properties: OF_MEMBERS },
+    Key {
+        name: "hosts",
+        is_set_in: |keys| keys.hosts.is_some(),
+        properties: MEMBER_LIST_PROPERTIES,
+    },
+    Key {
+        name: "members",
+        is_set_in: |keys| keys.members.is_some(),
+        properties: MEMBER_LIST_PROPERTIES,
+    },
     // A profile only changes defaults, so every property overrides it.
-    Key { name: "profile", is_in: |keys| keys.profile.is_some(), properties: &[] },
-    Key { name: "threads", is_in: |keys| keys.threads.is_some(), properties: &[] },
+    Key { name: "profile", is_set_in: |keys| keys.profile.is_some(), properties: &[] },
+    Key { name: "threads", is_set_in: |keys| keys.threads.is_some(), properties: &[] },
     Key {
         name: "service",
-        is_in: |keys| keys.service.is_some() || keys.services.is_some(),
+        is_set_in: |keys| keys.service.is_some() || keys.services.is_some(),
         properties: &[],
     },
     Key {
         name: "idle",
-        is_in: |keys| keys.idle.is_some(),
+        is_set_in: |keys| keys.idle.is_some(),
         properties: &[
             "aeron.cluster.idle.strategy",
             "aeron.archive.idle.strategy",
@@ -66,7 +74,7 @@ pub(super) static KEYS: [Key; 17] = [
     },
     Key {
         name: "term_length",
-        is_in: |keys| keys.term_length.is_some(),
+        is_set_in: |keys| keys.term_length.is_some(),
         properties: &[
             "aeron.term.buffer.length",
             "aeron.ipc.term.buffer.length",
@@ -76,32 +84,32 @@ pub(super) static KEYS: [Key; 17] = [
     },
     Key {
         name: "time_unit",
-        is_in: |keys| keys.time_unit.is_some(),
+        is_set_in: |keys| keys.time_unit.is_some(),
         properties: &["aeron.cluster.clock"],
     },
     Key {
         name: "snapshot_interval",
-        is_in: |keys| keys.snapshot_interval.is_some(),
+        is_set_in: |keys| keys.snapshot_interval.is_some(),
         properties: &[retention::INTERVAL],
     },
     Key {
         name: "snapshot_log_length",
-        is_in: |keys| keys.snapshot_log_length.is_some(),
+        is_set_in: |keys| keys.snapshot_log_length.is_some(),
         properties: &[retention::LOG_LENGTH],
     },
     Key {
         name: "snapshot_by",
-        is_in: |keys| keys.snapshot_by.is_some(),
+        is_set_in: |keys| keys.snapshot_by.is_some(),
         properties: &[retention::BY],
     },
     Key {
         name: "keep_snapshots",
-        is_in: |keys| keys.keep_snapshots.is_some(),
+        is_set_in: |keys| keys.keep_snapshots.is_some(),
         properties: &[retention::KEEP],
     },
     Key {
         name: "secret_file",
-        is_in: |keys| keys.secret_file.is_some(),
+        is_set_in: |keys| keys.secret_file.is_some(),
         properties: &["coracle.archive.secret.file", "coracle.cluster.secret.file"],
     },
 ];
@@ -109,7 +117,7 @@ pub(super) static KEYS: [Key; 17] = [
 /// Substrings of property names. The matching properties determine where a member is, how it keeps
 /// its data, and which clients may use it. `is_variable_ignored` selects by this list. `coracle.`
 /// matches all of Coracle's own properties.
-const IDENTITY_AND_SAFETY: [&str; 15] = [
+const IGNORED_VARIABLE_PATTERNS: [&str; 15] = [
     ".dir",
     ".channel",
     ".id",
@@ -140,5 +148,5 @@ pub(crate) fn is_variable_ignored(property: &str) -> bool {
     // configuration file each need their own id.
     let is_exempt =
         property == "aeron.cluster.service.id" || property.starts_with("coracle.monitor.");
-    !is_exempt && IDENTITY_AND_SAFETY.iter().any(is_contained)
+    !is_exempt && IGNORED_VARIABLE_PATTERNS.iter().any(is_contained)
 }

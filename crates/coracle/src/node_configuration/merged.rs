@@ -12,7 +12,7 @@ use std::path::Path;
 use node::{Config, Profile, SettingsError, Threads};
 use runtime::config::SettingError;
 
-use super::keys::{KEYS, Key, OF_MEMBERS, is_variable_ignored};
+use super::keys::{KEYS, Key, MEMBER_LIST_PROPERTIES, is_variable_ignored};
 use crate::driver_threads::ThreadLayout;
 use crate::node_options::{self, MEMBER_ID, MEMBERS, NodeOptions, NodeOptionsError};
 use crate::properties::{
@@ -57,15 +57,16 @@ impl MergedOptions {
         }
         // A member list in a property file replaces the keys `members` and `hosts` of the
         // configuration file, so that this member's endpoints are derived from that list too.
-        let listed = given.last(MEMBERS).filter(|it| matches!(it.origin, Origin::PropertyFile(_)));
-        let listed = listed.filter(|_| options.has_members());
-        let has_replaced_members = listed.is_some();
-        if let Some(listed) = listed {
-            (options.members, options.hosts) = (Some(listed.value.clone()), None);
+        let member_list =
+            given.last(MEMBERS).filter(|it| matches!(it.origin, Origin::PropertyFile(_)));
+        let member_list = member_list.filter(|_| options.has_members());
+        let has_replaced_members = member_list.is_some();
+        if let Some(member_list) = member_list {
+            (options.members, options.hosts) = (Some(member_list.value.clone()), None);
         }
         options.override_with(flags.clone());
-        let keys = KEYS.iter().filter(|key| (key.is_in)(&options)).map(|key| {
-            let is_flag = (key.is_in)(&flags);
+        let keys = KEYS.iter().filter(|key| (key.is_set_in)(&options)).map(|key| {
+            let is_flag = (key.is_set_in)(&flags);
             (key, if is_flag { Origin::Flag(flag_of(key.name)) } else { line_of(key.name) })
         });
         let keys = keys.collect();
@@ -86,7 +87,7 @@ impl MergedOptions {
                 let is_expected = key.properties.len() == 1 && !is_variable(&option);
                 (!is_expected).then(|| format!("{name} is not used, because {origin} overrides it"))
             } else if is_variable(&option)
-                && self.options.is_complete()
+                && self.options.has_directory_id_and_members()
                 && is_variable_ignored(name)
             {
                 Some(format!("{name} is not used: set it in a file or with -D"))
@@ -110,7 +111,7 @@ impl MergedOptions {
                     Origin::PropertyFile(_) => is_flag,
                     // A property in the configuration file overrides a flag, unless the property is
                     // just Aeron's name for that flag.
-                    Origin::ConfigurationFile(_) => is_flag && is_name_of_key(&option.name),
+                    Origin::ConfigurationFile(_) => is_flag && is_alias_of_key(&option.name),
                     Origin::Flag(_) => false,
                 }
         })
@@ -122,9 +123,9 @@ impl MergedOptions {
         &mut self,
         mut set_other: impl FnMut(&str, &str) -> Result<(), SettingError>,
     ) -> Result<(), OptionsError> {
-        let (mut checked, properties) = (Config::default(), &mut self.options.properties);
+        let (mut scratch, properties) = (Config::default(), &mut self.options.properties);
         self.given.apply(|name, text| {
-            let result = node_options::set_property(&mut checked, name, text);
+            let result = node_options::set_property(&mut scratch, name, text);
             if result.is_ok() {
                 properties.push((name.to_string(), text.to_string()));
             }
@@ -160,7 +161,8 @@ impl MergedOptions {
 
     /// The options of all parts. Call [`MergedOptions::apply`] first.
     pub(crate) fn config(&mut self) -> Result<Config, OptionsError> {
-        let (mut config, remark) = self.options.config().map_err(|error| self.explain(error))?;
+        let (mut config, remark) =
+            self.options.config().map_err(|error| self.add_context(error))?;
         self.given.check_driver(&mut config.driver)?;
         self.check_parts(&config)?;
         let remark = remark.map(|remark| format!("the driver's files are on disk: {remark}"));
@@ -190,7 +192,7 @@ impl MergedOptions {
 
     /// Adds to an error where the offending option was set. If a key is missing, adds that
     /// `aeron.cluster.members` can be given instead.
-    fn explain(&self, error: NodeOptionsError) -> OptionsError {
+    fn add_context(&self, error: NodeOptionsError) -> OptionsError {
         let option = match &error {
             NodeOptionsError::Settings(SettingsError::Stranger(_)) => {
                 self.given.last(MEMBER_ID).or_else(|| self.given.last(MEMBERS))
@@ -243,8 +245,8 @@ impl MergedOptions {
                 Some((_, origin)) => origin.to_string(),
                 None if defaults.get(name) == Some(&value) => continue,
                 None if without_profile.get(name) != Some(&value) => "profile safe".to_string(),
-                None if OF_MEMBERS.contains(&name) => format!("from {MEMBERS}"),
-                None => "default of a node".to_string(),
+                None if MEMBER_LIST_PROPERTIES.contains(&name) => format!("from {MEMBERS}"),
+                None => "default for nodes".to_string(),
             };
             derived.insert(name, (value, origin));
         }
@@ -257,7 +259,7 @@ fn is_variable(option: &GivenOption) -> bool {
 }
 
 /// Whether this property is Aeron's name for the value of a key.
-fn is_name_of_key(property: &str) -> bool {
-    node_options::IDS.contains(&property)
+fn is_alias_of_key(property: &str) -> bool {
+    node_options::ID_PROPERTIES.contains(&property)
         || ["aeron.cluster.clock", "aeron.cluster.idle.strategy"].contains(&property)
 }

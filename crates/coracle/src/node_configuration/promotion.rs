@@ -31,7 +31,7 @@ const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(3);
 const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// Time to wait after a standby has unlocked its directories, because the standby then still closes
 /// its sockets and removes files.
-const CLOSING_TIME: Nanos = Nanos::from_millis(500);
+const CLOSE_GRACE_PERIOD: Nanos = Nanos::from_millis(500);
 const POLL_INTERVAL: Nanos = Nanos::from_millis(20);
 /// Type of a backup's counter for the end of its copy of the log.
 const COPIED_POSITION: CounterTypeId = CounterTypeId(209);
@@ -79,10 +79,10 @@ pub(crate) fn prepare(
     // The members of the cluster that the standby copies. The consensus module removes this file
     // once the node is a member. So the file still exists after a replacement that was refused or
     // interrupted.
-    let mut old = read_members(&OsFiles, directory)?;
+    let mut old_members = read_members(&OsFiles, directory)?;
     if promotion == Promotion::Off && !member.replace {
-        let is_alone = members::parse(&member.members).is_ok_and(|all| all.len() == 1);
-        if is_alone && old.len() > 1 {
+        let is_only_member = members::parse(&member.members).is_ok_and(|all| all.len() == 1);
+        if is_only_member && old_members.len() > 1 {
             let directory = directory.display();
             return Err(io::Error::other(format!(
                 "{directory} is the copy of another cluster: give --promote to begin a new \
@@ -91,16 +91,16 @@ pub(crate) fn prepare(
         }
         return Ok(());
     }
-    if old.is_empty() && OsFiles.entry(&directory.join(NODE_STATE_FILE))?.is_some() {
+    if old_members.is_empty() && OsFiles.entry(&directory.join(NODE_STATE_FILE))?.is_some() {
         return Ok(()); // The directory was promoted before.
     }
     let settings = config.cluster.check().map_err(io::Error::other)?;
     if promotion == Promotion::Off {
-        if old.is_empty() {
+        if old_members.is_empty() {
             return Ok(());
         }
-        old.retain(|it| it.id == settings.own.id && it.consensus != settings.own.consensus);
-        if let Some(running) = answering(&old, config)? {
+        old_members.retain(|it| it.id == settings.own.id && it.consensus != settings.own.consensus);
+        if let Some(running) = find_reachable_member(&old_members, config)? {
             let text =
                 format!("{running} still answers: check the member id, or stop that machine first");
             return Err(io::Error::other(text));
@@ -110,13 +110,13 @@ pub(crate) fn prepare(
     check_copy(config, settings.members.len())?;
     if promotion == Promotion::Checked {
         let advice = "If both clusters run, their logs diverge. To promote anyway, add --force";
-        if old.is_empty() {
+        if old_members.is_empty() {
             let text =
                 format!("the members of the old cluster are unknown, and may still run. {advice}");
             return Err(io::Error::other(text));
         }
-        old.retain(|it| it.consensus != settings.own.consensus);
-        if let Some(running) = answering(&old, config)? {
+        old_members.retain(|it| it.consensus != settings.own.consensus);
+        if let Some(running) = find_reachable_member(&old_members, config)? {
             let text = format!("the old cluster still answers: {running}. {advice}");
             return Err(io::Error::other(text));
         }
@@ -167,7 +167,7 @@ fn copied_position(config: &Config) -> Option<i64> {
 /// Describes the first of `members` on whose consensus endpoint a process listens. This check needs
 /// neither a leader nor the cluster's secret. It launches a separate driver, because the standby
 /// may still be using its own.
-fn answering(members: &[ClusterMember], config: &Config) -> io::Result<Option<String>> {
+fn find_reachable_member(members: &[ClusterMember], config: &Config) -> io::Result<Option<String>> {
     let path = config.cluster.member.directory.join("probe-driver");
     let driver = Driver::launch(driver::Config::small(&path)).map_err(io::Error::other)?;
     let found = probe(members, StreamId(config.cluster.channels.consensus_stream_id), &path);
@@ -189,10 +189,15 @@ fn probe<'a>(
         client.add_publication(&channel, stream_id).wait()
     };
     // A member whose name does not resolve any more counts as lost.
-    let links: Vec<_> = members.iter().filter_map(|it| Some((it, add(it).ok()?))).collect();
-    let find = || links.iter().find(|(_, link)| link.is_connected()).map(|(member, _)| *member);
+    let publications: Vec<_> = members.iter().filter_map(|it| Some((it, add(it).ok()?))).collect();
+    let find = || {
+        publications
+            .iter()
+            .find(|(_, publication)| publication.is_connected())
+            .map(|(member, _)| *member)
+    };
     let deadline = os::clock::now().mono + ANSWER_TIMEOUT;
-    while !links.is_empty() && find().is_none() && os::clock::now().mono < deadline {
+    while !publications.is_empty() && find().is_none() && os::clock::now().mono < deadline {
         os::thread::sleep(POLL_INTERVAL);
     }
     Ok(find())
@@ -216,10 +221,13 @@ fn stop_standby(config: &Config) -> io::Result<()> {
     }
     OsFiles.remove(&request)?;
     if is_locked(directory)? {
-        let text = format!("the standby in {} does not end: stop it", directory.display());
+        let text = format!(
+            "the standby in {} did not stop when asked: stop its process",
+            directory.display()
+        );
         return Err(io::Error::other(text));
     }
-    os::thread::sleep(CLOSING_TIME);
+    os::thread::sleep(CLOSE_GRACE_PERIOD);
     Ok(())
 }
 

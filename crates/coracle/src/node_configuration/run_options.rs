@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_supplier_decides_on_snapshot_requests_and_backups() {
+    fn the_authorisation_option_allows_or_denies_snapshot_requests_and_backups() {
         for (supplier, expected) in
             [("", (false, true)), ("ALLOW_ALL", (true, true)), ("DENY_ALL", (false, false))]
         {

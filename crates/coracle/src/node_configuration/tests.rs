@@ -10,7 +10,7 @@ const MEMBERS: &str = "aeron.cluster.members=\
     0,127.0.0.1:1,127.0.0.1:2,127.0.0.1:3,127.0.0.1:4,127.0.0.1:5|\
     1,127.0.0.2:1,127.0.0.2:2,127.0.0.2:3,127.0.0.2:4,127.0.0.2:5|\n";
 
-const KEYS: &str = "directory = '/node'\nmember_id = 0\nhosts = ['127.0.0.1', '127.0.0.1']\n\
+const BASIC_TOML: &str = "directory = '/node'\nmember_id = 0\nhosts = ['127.0.0.1', '127.0.0.1']\n\
                     term_length = '64k'\n";
 
 /// The sources of a node. Empty texts stand for missing files.
@@ -96,7 +96,7 @@ fn each_source_overrides_those_before_it() {
 }
 
 #[test]
-fn variables_for_other_programs_do_not_move_or_weaken_a_node_with_keys() {
+fn a_node_with_a_configuration_file_ignores_variables_for_directories_ids_and_safety() {
     let variables = &[
         ("AERON_DIR", "/dev/shm/other"),
         ("AERON_CLUSTER_ID", "9"),
@@ -106,8 +106,9 @@ fn variables_for_other_programs_do_not_move_or_weaken_a_node_with_keys() {
         ("AERON_TERM_BUFFER_LENGTH", "1g"),
         ("CORACLE_CLUSTER_ACCESS", "all"),
     ];
-    let (node, warnings, _) = Input { variables, toml: KEYS, ..Input::default() }.read().unwrap();
-    let without = Input { toml: KEYS, ..Input::default() }.config();
+    let (node, warnings, _) =
+        Input { variables, toml: BASIC_TOML, ..Input::default() }.read().unwrap();
+    let without = Input { toml: BASIC_TOML, ..Input::default() }.config();
     assert_eq!(format!("{:?}", node.config), format!("{without:?}"));
     assert_eq!(warnings.len(), variables.len(), "{warnings:?}");
     let directory = "warning: AERON_DIR: aeron.dir is not used, because node.toml:1 overrides it";
@@ -115,9 +116,10 @@ fn variables_for_other_programs_do_not_move_or_weaken_a_node_with_keys() {
 }
 
 #[test]
-fn variables_tune_a_node_with_keys() {
+fn a_node_with_a_configuration_file_accepts_variables_for_tuning() {
     let variables = &[("AERON_MTU_LENGTH", "8k"), ("AERON_CLUSTER_IDLE_STRATEGY", "spin")];
-    let (node, warnings, _) = Input { variables, toml: KEYS, ..Input::default() }.read().unwrap();
+    let (node, warnings, _) =
+        Input { variables, toml: BASIC_TOML, ..Input::default() }.read().unwrap();
     assert_eq!((node.config.driver.terms.mtu, warnings), (8_192, vec![]));
     assert_eq!(node.run.cluster_idle, Some(IdleStrategy::Spin));
 }
@@ -125,7 +127,7 @@ fn variables_tune_a_node_with_keys() {
 #[test]
 fn a_flag_overrides_directories_in_a_property_file_but_not_in_the_configuration_file() {
     let flags = NodeOptions { directory: Some("/flag".into()), ..NodeOptions::default() };
-    let toml = &format!("{KEYS}[properties]\n'aeron.cluster.dir' = '/toml'");
+    let toml = &format!("{BASIC_TOML}[properties]\n'aeron.cluster.dir' = '/toml'");
     let properties = "aeron.archive.dir=/file";
     let (node, warnings, _) = Input { toml, properties, flags, ..Input::default() }.read().unwrap();
     assert_eq!(node.config.cluster.member.directory, PathBuf::from("/toml"));
@@ -137,15 +139,15 @@ fn a_flag_overrides_directories_in_a_property_file_but_not_in_the_configuration_
 #[test]
 fn the_members_in_a_property_file_replace_the_hosts_of_the_configuration_file() {
     let (node, _, text) =
-        Input { toml: KEYS, properties: MEMBERS, ..Input::default() }.read().unwrap();
+        Input { toml: BASIC_TOML, properties: MEMBERS, ..Input::default() }.read().unwrap();
     assert_eq!(node.config.archive.control.channel, "aeron:udp?endpoint=127.0.0.1:5");
     assert!(text.contains("profile=safe  [default]\n"), "{text}");
     assert!(text.contains("endpoint=127.0.0.1:5  [from aeron.cluster.members]\n"), "{text}");
 }
 
 #[test]
-fn the_threads_of_a_node_with_keys_follow_only_property_files() {
-    let toml = &format!("{KEYS}[properties]\n'aeron.threading.mode' = 'DEDICATED'");
+fn with_a_configuration_file_only_property_files_can_set_the_threading_mode() {
+    let toml = &format!("{BASIC_TOML}[properties]\n'aeron.threading.mode' = 'DEDICATED'");
     let (node, warnings, _) = Input { toml, ..Input::default() }.read().unwrap();
     let warning = "node.toml:6: aeron.threading.mode=DEDICATED has no effect with threads=shared";
     assert_eq!(
@@ -158,10 +160,10 @@ fn the_threads_of_a_node_with_keys_follow_only_property_files() {
 }
 
 #[test]
-fn the_text_has_the_value_and_the_origin_of_every_option() {
+fn the_printed_configuration_has_the_value_and_the_origin_of_every_option() {
     let (_, _, text) = Input {
         variables: &[("AERON_MTU_LENGTH", "8k")],
-        toml: &format!("\u{feff}{KEYS}secret_file = '/etc/secret'").replace('\n', "\r\n"),
+        toml: &format!("\u{feff}{BASIC_TOML}secret_file = '/etc/secret'").replace('\n', "\r\n"),
         properties: "\u{feff}aeron.cluster.max.sessions=7\r\npassword=swordfish\r\n",
         flags: NodeOptions { member_id: Some(1), ..NodeOptions::default() },
     }
@@ -174,7 +176,7 @@ fn the_text_has_the_value_and_the_origin_of_every_option() {
         "aeron.cluster.max.sessions=7  [a.properties:1]",
         "aeron.cluster.member.id=1  [--member-id]",
         "coracle.archive.wal=true  [profile safe]",
-        "aeron.cluster.ingress.channel=aeron:udp  [default of a node]",
+        "aeron.cluster.ingress.channel=aeron:udp  [default for nodes]",
         "aeron.cluster.clock=ms  [default]",
     ] {
         assert!(text.lines().any(|it| it == line), "no line {line} in {text}");

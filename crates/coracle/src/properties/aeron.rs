@@ -10,7 +10,7 @@ use crate::node_configuration::run_options::RunOptions;
 
 /// Options that Coracle does not have: their names, the values for which Coracle behaves as Aeron
 /// does, and a hint for users who set another value.
-type Missing = (&'static [&'static str], &'static [&'static str], &'static str);
+type UnsupportedOptions = (&'static [&'static str], &'static [&'static str], &'static str);
 
 /// The options of Aeron that a program of Coracle does not have, although Aeron's counterpart uses
 /// them.
@@ -18,10 +18,10 @@ type Missing = (&'static [&'static str], &'static [&'static str], &'static str);
 pub struct Program {
     /// If a user sets one of these options, the program prints a warning, because it behaves
     /// differently from Aeron's.
-    without_effect: &'static [Missing],
+    without_effect: &'static [UnsupportedOptions],
     /// If a user sets one of these options, the program does not start, because it would be less
     /// secure than the user expects, or would not work with the other members.
-    refused: &'static [Missing],
+    refused: &'static [UnsupportedOptions],
     /// Programs that this one runs in the same process.
     parts: &'static [&'static Self],
 }
@@ -104,7 +104,7 @@ pub static DRIVER: Program = Program {
                 "aeron.debug.send.data.loss.rate",
             ],
             &["0", "0.0"],
-            "let the system drop packets, as with tc-netem",
+            "drop packets in the operating system instead, for example with tc-netem",
         ),
     ],
     refused: &[],
@@ -294,14 +294,18 @@ impl Program {
     /// applications, such as a node's TOML file. There, every name that neither Aeron nor Coracle
     /// has is unknown, whatever it begins with.
     pub(crate) fn strict_treatment(&self, name: &str, value: &str) -> Treatment {
-        if is_known(name) { self.treatment(name, value) } else { Treatment::Unknown(nearest(name)) }
+        if is_known(name) {
+            self.treatment(name, value)
+        } else {
+            Treatment::Unknown(most_similar(name))
+        }
     }
 
     /// Names of the options that the program refuses or warns about. The caller looks for them in
     /// the environment too.
-    pub(super) fn missing_names(&self) -> Vec<&'static str> {
+    pub(super) fn unsupported_names(&self) -> Vec<&'static str> {
         let own = names(self.refused).chain(names(self.without_effect));
-        own.chain(self.parts.iter().flat_map(|part| part.missing_names())).collect()
+        own.chain(self.parts.iter().flat_map(|part| part.unsupported_names())).collect()
     }
 
     /// What the program does with an option that it does not have.
@@ -311,20 +315,21 @@ impl Program {
         if let Some(treatment) = by_parts.find(is_reported) {
             return treatment;
         }
-        let find = |rows: &'static [Missing]| rows.iter().find(|row| row.0.contains(&name));
-        let makes_no_difference = |row: &Missing| {
+        let find =
+            |rows: &'static [UnsupportedOptions]| rows.iter().find(|row| row.0.contains(&name));
+        let makes_no_difference = |row: &UnsupportedOptions| {
             value.is_empty() || row.1.iter().any(|same| same.eq_ignore_ascii_case(value))
         };
         match (find(self.refused), find(self.without_effect)) {
             (Some(row), _) if !makes_no_difference(row) => Treatment::Refuse(row.2),
             (_, Some(row)) if !makes_no_difference(row) => Treatment::Warn(row.2),
-            (None, None) if is_unknown(name) => Treatment::Unknown(nearest(name)),
+            (None, None) if is_unknown(name) => Treatment::Unknown(most_similar(name)),
             _ => Treatment::Ignore,
         }
     }
 }
 
-fn names(rows: &'static [Missing]) -> impl Iterator<Item = &'static str> {
+fn names(rows: &'static [UnsupportedOptions]) -> impl Iterator<Item = &'static str> {
     rows.iter().flat_map(|row| row.0).copied()
 }
 
@@ -368,27 +373,28 @@ pub(super) fn known_names() -> Vec<&'static str> {
 /// letters. A name that differs more, such as `AERON_HOME`, is assumed to belong to a script.
 pub(super) fn misspelled_variable(variable: &str) -> Option<String> {
     let known = known_names().into_iter().map(variable_name);
-    let (letters, nearest) = known.map(|known| (distance(variable, &known), known)).min()?;
-    (1..=2).contains(&letters).then_some(nearest)
+    let (edit_count, most_similar) =
+        known.map(|known| (edit_distance(variable, &known), known)).min()?;
+    (1..=2).contains(&edit_count).then_some(most_similar)
 }
 
 /// The known name that differs least from `name`, if at most a quarter of the letters differ.
-fn nearest(name: &str) -> Option<&'static str> {
-    let names = known_names().into_iter().map(|known| (distance(name, known), known));
-    names.min().filter(|(distance, _)| *distance <= name.len() / 4).map(|(_, known)| known)
+fn most_similar(name: &str) -> Option<&'static str> {
+    let names = known_names().into_iter().map(|known| (edit_distance(name, known), known));
+    names.min().filter(|(edits, _)| *edits <= name.len() / 4).map(|(_, known)| known)
 }
 
 /// The Levenshtein distance: how many bytes must be inserted, removed or replaced to turn one text
 /// into the other. Ignores case.
-fn distance(left: &str, right: &str) -> usize {
+fn edit_distance(left: &str, right: &str) -> usize {
     let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (above, from) in left.bytes().enumerate() {
+    for (left_index, from) in left.bytes().enumerate() {
         let mut diagonal = row[0];
-        row[0] = above + 1;
-        for (at, to) in right.bytes().enumerate() {
+        row[0] = left_index + 1;
+        for (right_index, to) in right.bytes().enumerate() {
             let replaced = diagonal + usize::from(!from.eq_ignore_ascii_case(&to));
-            diagonal = row[at + 1];
-            row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
+            diagonal = row[right_index + 1];
+            row[right_index + 1] = replaced.min(diagonal + 1).min(row[right_index] + 1);
         }
     }
     row[right.len()]
@@ -422,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn options_of_the_program_are_only_ignored_if_they_make_no_difference() {
+    fn an_unsupported_option_causes_a_warning_unless_its_value_makes_no_difference() {
         let treatment = |value| ARCHIVE.treatment("aeron.archive.threading.mode", value);
         assert_eq!((treatment("shared"), treatment("")), (Treatment::Ignore, Treatment::Ignore));
         assert_eq!(
@@ -436,7 +442,12 @@ mod tests {
         );
         assert_eq!(unicast, Treatment::Ignore);
         let loss = DRIVER.treatment("aeron.debug.send.data.loss.rate", "0.1");
-        assert_eq!(loss, Treatment::Warn("let the system drop packets, as with tc-netem"));
+        assert_eq!(
+            loss,
+            Treatment::Warn(
+                "drop packets in the operating system instead, for example with tc-netem"
+            )
+        );
         // Without a rate of loss, this class behaves as the default does.
         let endpoints = DRIVER.treatment(
             "aeron.SendChannelEndpoint.supplier",
@@ -455,13 +466,13 @@ mod tests {
     }
 
     #[test]
-    fn a_program_treats_missing_options_as_the_programs_that_it_contains_do() {
+    fn a_combined_program_treats_unsupported_options_as_its_parts_do() {
         let treatment = |name| ARCHIVING_DRIVER.treatment(name, "x");
         assert!(matches!(treatment("aeron.driver.dynamic.libraries"), Treatment::Warn(_)));
         assert!(matches!(treatment("aeron.archive.recorder.idle.strategy"), Treatment::Warn(_)));
         let authenticator = "aeron.archive.authenticator.supplier";
         assert!(matches!(treatment(authenticator), Treatment::Refuse(_)));
-        assert!(ARCHIVING_DRIVER.missing_names().contains(&authenticator));
+        assert!(ARCHIVING_DRIVER.unsupported_names().contains(&authenticator));
         assert_eq!(treatment("aeron.cluster.clock"), Treatment::Ignore);
         assert!(matches!(treatment("aeron.no.such"), Treatment::Unknown(_)));
     }
@@ -494,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn coracle_has_none_of_the_options_that_are_listed_as_missing() {
+    fn coracle_has_none_of_the_options_that_are_listed_as_unsupported() {
         let rows = [node::Config::options(), cluster::cluster_backup::Config::options()].concat();
         let programs = PROGRAMS.into_iter();
         let missing = programs.flat_map(|it| names(it.without_effect).chain(names(it.refused)));

@@ -95,7 +95,7 @@ fn a_renamed_option_may_not_have_two_values() {
 fn given_in_file(text: &str) -> GivenOptions {
     let rows = options_of_all([driver::Config::options(), archive::Config::options()]);
     let mut given = GivenOptions::read(&sources(&[]), &aeron::ARCHIVING_DRIVER, rows).unwrap();
-    given.options = in_file(Path::new("app.properties"), text.as_bytes()).unwrap();
+    given.options = parse_file(Path::new("app.properties"), text.as_bytes()).unwrap();
     given
 }
 

@@ -70,7 +70,8 @@ impl Worker {
         let ReplayStart { position, time, leadership_term_id: term, .. } = *start;
         let fields =
             (position.0, time, term, start.term_length, start.app_version, start.service_id);
-        worker.ask::<()>(request::BEGIN, &serde_json::to_vec(&fields).map_err(io::Error::from)?)?;
+        worker
+            .call::<()>(request::BEGIN, &serde_json::to_vec(&fields).map_err(io::Error::from)?)?;
         Ok(worker)
     }
 
@@ -81,7 +82,7 @@ impl Worker {
 
     /// Starts the service.
     pub fn start(&mut self) -> Result<(), WorkerError> {
-        self.ask(request::START, &[])
+        self.call(request::START, &[])
     }
 
     /// Passes a message of the log. `position` is the log position after it.
@@ -102,20 +103,20 @@ impl Worker {
 
     /// The events of the last batch, as text.
     pub fn explain_batch(&mut self) -> Result<Vec<EventText>, WorkerError> {
-        self.ask(request::EXPLAIN, &[])
+        self.call(request::EXPLAIN, &[])
     }
 
     /// A hash of the records of the service's snapshot, whatever their order is.
     pub fn state_hash(&mut self) -> Result<u64, WorkerError> {
-        self.ask(request::STATE_HASH, &[])
+        self.call(request::STATE_HASH, &[])
     }
 
     /// The gauges and the snapshot of the service, as text.
     pub fn state(&mut self) -> Result<StateText, WorkerError> {
-        self.ask(request::STATE, &[])
+        self.call(request::STATE, &[])
     }
 
-    fn ask<T: DeserializeOwned>(&mut self, kind: u8, body: &[u8]) -> Result<T, WorkerError> {
+    fn call<T: DeserializeOwned>(&mut self, kind: u8, body: &[u8]) -> Result<T, WorkerError> {
         self.send(kind, body)?;
         self.receive()
     }

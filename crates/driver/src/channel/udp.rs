@@ -180,9 +180,10 @@ impl UdpChannel {
     /// The same host name counts as the same address, even if it had a different address when the
     /// other channel was resolved.
     pub(crate) fn has_addresses_of(&self, other: &Self) -> bool {
-        let (own, known) = (&self.parameters, &other.parameters);
-        let is_same_endpoint = self.endpoint == other.endpoint || own.endpoint == known.endpoint;
-        let is_same_control = self.control == other.control || own.control == known.control;
+        let (given, existing) = (&self.parameters, &other.parameters);
+        let is_same_endpoint =
+            self.endpoint == other.endpoint || given.endpoint == existing.endpoint;
+        let is_same_control = self.control == other.control || given.control == existing.control;
         let has_address = self.endpoint.is_some() || self.control.is_some();
         self.is_tag_only() || (is_same_endpoint && (is_same_control || !has_address))
     }
@@ -225,9 +226,9 @@ impl UdpChannel {
 impl AddressResolver<'_> {
     /// Resolves `host:port`.
     pub(crate) fn address(&self, text: &str) -> Result<SocketAddr, ResolveError> {
-        let wrong = || Refusal::channel(format!("address must be host:port: {text}"));
-        let (host, port) = split_host_port(text).ok_or_else(wrong)?;
-        let port = port.ok_or_else(wrong)?;
+        let invalid = || Refusal::channel(format!("address must be host:port: {text}"));
+        let (host, port) = split_host_port(text).ok_or_else(invalid)?;
+        let port = port.ok_or_else(invalid)?;
         let (ip, scope_id) = self.host(host)?;
         if scope_id == 0 && is_link_local(ip) {
             let rule = "a link-local address needs its interface";
@@ -262,9 +263,9 @@ impl AddressResolver<'_> {
         if host == "localhost" {
             return Ok(IpAddr::V4(Ipv4Addr::LOCALHOST));
         }
-        let of_driver = || self.drivers.and_then(|drivers| drivers.lookup(host));
-        let known = self.names.get(host).copied().flatten().or_else(of_driver);
-        known.ok_or_else(|| ResolveError::UnknownName(host.to_string()))
+        let driver_address = || self.drivers.and_then(|drivers| drivers.lookup(host));
+        let address = self.names.get(host).copied().flatten().or_else(driver_address);
+        address.ok_or_else(|| ResolveError::UnknownName(host.to_string()))
     }
 
     /// The local address that `interface=` selects. `{name}` or `{name}:port` selects an interface
@@ -459,15 +460,15 @@ mod tests {
         assert_eq!(endpoint("aeron:udp?endpoint=there:7"), "10.9.9.9:7");
         let unknown = resolve("aeron:udp?endpoint=elsewhere:7").unwrap_err();
         assert_eq!(unknown, ResolveError::UnknownName("elsewhere".to_string()));
-        for wrong in ["127.0.0.1", "127.0.0.1:70000", "127.0.0.1:+1", ":1", "[::1]x:1"] {
-            let error = resolve(&format!("aeron:udp?endpoint={wrong}")).unwrap_err();
-            let ResolveError::Refused(refusal) = error else { panic!("{wrong}: {error:?}") };
+        for invalid in ["127.0.0.1", "127.0.0.1:70000", "127.0.0.1:+1", ":1", "[::1]x:1"] {
+            let error = resolve(&format!("aeron:udp?endpoint={invalid}")).unwrap_err();
+            let ResolveError::Refused(refusal) = error else { panic!("{invalid}: {error:?}") };
             assert_eq!(refusal.code, ErrorCode::INVALID_CHANNEL);
         }
     }
 
     #[test]
-    fn link_local_addresses_keep_their_interface_or_are_refused() {
+    fn a_link_local_address_must_name_a_known_interface() {
         let endpoint = |text: &str| resolve(&format!("aeron:udp?endpoint={text}"));
         for text in ["[fe80::1%eth0]:4000", "[fe80::1%2]:4000"] {
             let address = endpoint(text).unwrap().endpoint.unwrap();
@@ -504,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_with_a_tag_needs_the_addresses_of_the_first_one_with_two_exceptions() {
+    fn channels_with_the_same_tag_must_have_the_same_addresses_or_omit_them() {
         let tagged = |tail: &str| UdpChannel {
             tag: Some(5),
             ..resolve(&format!("aeron:udp?tags=5{tail}")).unwrap()
@@ -535,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_with_a_tag_has_the_control_mode_of_the_first_one_or_none() {
+    fn channels_with_the_same_tag_must_have_the_same_control_mode_or_omit_it() {
         let tagged = |tag, tail: &str| UdpChannel {
             tag: Some(tag),
             ..resolve(&format!("aeron:udp?tags={tag}|control=127.0.0.1:4000{tail}")).unwrap()
@@ -563,8 +564,8 @@ mod tests {
         assert_eq!(local("0.0.0.0:5").unwrap(), "0.0.0.0:5");
         let with_sign = ["10.1.2.0/+24", "10.1.2.3:+777", "{eth0}:+777"];
         let others = ["10.1.2.4", "{eth9}", "{eth0}:x", "{eth0}1", "{eth0", "10.1.2.0/x"];
-        for wrong in with_sign.into_iter().chain(others) {
-            assert!(matches!(local(wrong), Err(ResolveError::Refused(_))), "{wrong}");
+        for invalid in with_sign.into_iter().chain(others) {
+            assert!(matches!(local(invalid), Err(ResolveError::Refused(_))), "{invalid}");
         }
         let unknown = Refusal::channel("interface={eth9}:777: unknown interface eth9");
         assert_eq!(local("{eth9}:777"), Err(ResolveError::Refused(unknown)));
@@ -601,7 +602,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_stands_for_its_first_ipv4_address_that_other_hosts_can_reach() {
+    fn a_host_name_resolves_to_its_first_ipv4_address_that_other_hosts_can_reach() {
         let preferred = |texts: &[&str]| {
             let addresses: Vec<IpAddr> = texts.iter().map(|text| text.parse().unwrap()).collect();
             preferred_address(&addresses).map(|address| address.to_string())

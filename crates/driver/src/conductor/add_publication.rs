@@ -135,16 +135,17 @@ impl PublicationPlan {
 
 /// Checks that MTU, window and start offset of a publication suit its term length.
 fn check_lengths(given: &PublicationParameters, term_length: i32, mtu: i32) -> Result<(), Refusal> {
-    let (longest, half) = (wire::log::message_length_max(term_length), term_length / 2);
-    if mtu > longest {
+    let (message_length_max, half_term) =
+        (wire::log::message_length_max(term_length), term_length / 2);
+    if mtu > message_length_max {
         return Err(Refusal::generic(format!(
-            "mtu={mtu}: expected at most {longest}, the longest message with \
+            "mtu={mtu}: expected at most {message_length_max}, the longest message with \
              term-length={term_length}"
         )));
     }
-    if let Some(window) = given.window.filter(|window| !(mtu..=half).contains(window)) {
+    if let Some(window) = given.window.filter(|window| !(mtu..=half_term).contains(window)) {
         return Err(Refusal::channel(format!(
-            "pub-wnd={window}: expected a length from {mtu}, the mtu, to {half}, half a term"
+            "pub-wnd={window}: expected a length from {mtu}, the mtu, to {half_term}, half a term"
         )));
     }
     match given.start.map(|start| start.term_offset).filter(|offset| *offset > term_length) {
@@ -175,7 +176,7 @@ impl Conductor {
             match self.resolve(&channel, common.channel_tag) {
                 Ok(udp) => Some(udp),
                 // If a host name is unknown, looks it up and then runs the command again.
-                Err(error) => return self.await_name(error),
+                Err(error) => return self.wait_for_host_lookup(error),
             }
         };
         let endpoint = match &udp {
@@ -184,10 +185,15 @@ impl Conductor {
         };
         self.check_response_correlation(&parameters, udp.is_none())?;
         if !command.is_exclusive {
-            let existing = self.find_shared(command.stream, udp.as_ref(), endpoint, &parameters);
-            if let Some(original) = existing {
-                self.check_same(original, &common, &parameters)?;
-                self.link_publication(&command, original)?;
+            let existing = self.find_shareable_publication(
+                command.stream,
+                udp.as_ref(),
+                endpoint,
+                &parameters,
+            );
+            if let Some(publication_id) = existing {
+                self.check_matches_existing(publication_id, &common, &parameters)?;
+                self.link_publication(&command, publication_id)?;
                 return Ok(Progress::Done);
             }
         }
@@ -222,7 +228,7 @@ impl Conductor {
     /// Finds an active concurrent publication of this stream on the same channel, which a client
     /// can share. Its response correlation id must equal the one in `parameters`, or both must be
     /// absent.
-    fn find_shared(
+    fn find_shareable_publication(
         &self,
         stream: StreamId,
         udp: Option<&UdpChannel>,
@@ -233,9 +239,9 @@ impl Conductor {
             return None;
         }
         let can_share = |record: &PublicationRecord| {
-            let known = &record.settings.parameters;
+            let existing = &record.settings.parameters;
             record.is_active()
-                && known.response_correlation_id == parameters.response_correlation_id
+                && existing.response_correlation_id == parameters.response_correlation_id
         };
         let mut candidates = self.publication_index.at_endpoint(endpoint, stream);
         candidates.find(|id| self.publications.get(id).is_some_and(can_share))
@@ -244,20 +250,20 @@ impl Conductor {
     /// Checks that MTU, term length, session id and start position equal those of the existing
     /// publication, if the channel gives them. A network publication must also have the same `ssc`.
     /// If the channel does not give `ssc`, the driver's default is compared.
-    fn check_same(
+    fn check_matches_existing(
         &self,
-        original: i64,
+        publication_id: i64,
         common: &CommonParameters,
         parameters: &PublicationParameters,
     ) -> Result<(), Refusal> {
-        let Some(record) = self.publications.get(&original) else { return Ok(()) };
+        let Some(record) = self.publications.get(&publication_id) else { return Ok(()) };
         let shape = &record.shape;
         let session = self.session_choice(common)?;
         let initial_term_id = shape.initial_term_id.0;
         let beginning = StartPosition { initial_term_id, term_id: initial_term_id, term_offset: 0 };
         let start = record.settings.parameters.start.unwrap_or(beginning);
         let is_same_start = parameters.start.is_none_or(|given| given == start);
-        let spies = parameters
+        let simulates_connection = parameters
             .spies_simulate_connection
             .unwrap_or(self.config.subscriptions.spies_simulate_connection);
         // Compares with the `term-length` in the existing publication's channel, if it has one.
@@ -268,7 +274,11 @@ impl Conductor {
             ("term-length", parameters.term_length.is_none_or(|l| l == term_length)),
             ("session-id", session.is_none_or(|session| session == shape.session)),
             ("init-term-id, term-id or term-offset", is_same_start),
-            ("ssc", record.is_ipc() || spies == record.settings.spies_simulate_connection),
+            (
+                "ssc",
+                record.is_ipc()
+                    || simulates_connection == record.settings.spies_simulate_connection,
+            ),
         ];
         match checks.into_iter().find(|(_, is_same)| !is_same) {
             None => Ok(()),
@@ -282,20 +292,20 @@ impl Conductor {
     fn link_publication(
         &mut self,
         command: &AddPublication<'_>,
-        original: i64,
+        publication_id: i64,
     ) -> Result<(), Refusal> {
         self.register_client(command.client_id)?;
-        if let Some(record) = self.publications.get_mut(&original) {
+        if let Some(record) = self.publications.get_mut(&publication_id) {
             record.references += 1;
         }
-        let link = PublicationLink { client_id: command.client_id, publication: original };
+        let link = PublicationLink { client_id: command.client_id, publication: publication_id };
         self.publication_links.insert(command.correlation_id, link);
-        self.send_ready(original, command.correlation_id);
+        self.send_ready(publication_id, command.correlation_id);
         Ok(())
     }
 
-    fn send_ready(&mut self, original: i64, correlation_id: i64) {
-        let Some(record) = self.publications.get(&original) else { return };
+    fn send_ready(&mut self, publication_id: i64, correlation_id: i64) {
+        let Some(record) = self.publications.get(&publication_id) else { return };
         let channel_status_id = match &record.media {
             Media::Ipc => CounterId::NONE,
             Media::Network(network) => self.send_status_id(network.endpoint),
@@ -303,7 +313,7 @@ impl Conductor {
         let log_file = record.file.name();
         let ready = PublicationReady {
             correlation_id: CorrelationId(correlation_id),
-            registration_id: CorrelationId(original),
+            registration_id: CorrelationId(publication_id),
             session_id: record.shape.session,
             stream_id: record.shape.stream,
             publisher_limit_id: record.limit.id(),
@@ -393,7 +403,7 @@ impl Conductor {
             }
         };
         let linger = parameters.linger.unwrap_or(self.config.timeouts.publication_linger);
-        let spies = parameters
+        let simulates_connection = parameters
             .spies_simulate_connection
             .unwrap_or(self.config.subscriptions.spies_simulate_connection);
         Ok(PublicationPlan {
@@ -416,7 +426,7 @@ impl Conductor {
                 window,
                 linger,
                 untethered: self.untethered_timeouts(&common.untethered),
-                spies_simulate_connection: spies,
+                spies_simulate_connection: simulates_connection,
                 parameters,
             },
             is_sparse,
@@ -492,10 +502,10 @@ impl Conductor {
         self.publications.insert(id, record);
         self.publication_links.insert(id, PublicationLink { client_id, publication: id });
         self.send_ready(id, id);
-        self.on_local_response(id);
+        self.link_ipc_response(id);
         self.join_subscribers(id, now);
         if let Some(image) = request_image {
-            self.announce_response(image, Some(session));
+            self.announce_response_session(image, Some(session));
         }
         Ok(())
     }

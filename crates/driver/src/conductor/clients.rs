@@ -81,13 +81,13 @@ impl Conductor {
     /// This driver removes the client at once, so a heartbeat of 0 has no special meaning here.
     pub(super) fn check_clients(&mut self, now: Now) {
         let timeout = self.config.timeouts.client_liveness;
-        let mut ended = Vec::new();
+        let mut timed_out = Vec::new();
         for (&client_id, client) in &mut self.clients {
             if client.liveness.age(client.heartbeat.get(), now.mono) > timeout {
-                ended.push(client_id);
+                timed_out.push(client_id);
             }
         }
-        for client_id in ended {
+        for client_id in timed_out {
             self.remove_client(client_id, now);
         }
     }

@@ -10,7 +10,7 @@
 use memory::ring::ReadAction;
 use runtime::Now;
 use runtime::background::{Outcome, Ticket};
-use runtime::point::{Point, strikes};
+use runtime::point::{Point, should_inject};
 use wire::control::{Command, ControlError, ErrorCode, Event, Request};
 use wire::counters::SystemCounter;
 
@@ -79,7 +79,7 @@ impl Conductor {
             return 0;
         }
         // Simulation tests skip some polls here to inject a fault.
-        if strikes(Point::CommandsLeft) {
+        if should_inject(Point::CommandsLeft) {
             return 0;
         }
         let command = &mut self.current_command;
@@ -147,7 +147,7 @@ impl Conductor {
         };
         if wait_reason.is_none() {
             // The addresses were resolved only for this command.
-            self.names.clear();
+            self.resolved_hosts.clear();
         }
         self.current_command.wait_reason = wait_reason;
         self.current_command.body = body;
@@ -269,7 +269,10 @@ impl Conductor {
 
     /// Starts to resolve an unknown host name, and makes the command wait for the address. Returns
     /// an error if the channel is invalid, or if the lookup has failed already.
-    pub(super) fn await_name(&mut self, error: ResolveError) -> Result<Progress, Refusal> {
+    pub(super) fn wait_for_host_lookup(
+        &mut self,
+        error: ResolveError,
+    ) -> Result<Progress, Refusal> {
         match error {
             ResolveError::Refused(refusal) => Err(refusal),
             ResolveError::UnknownName(name) => {
@@ -296,7 +299,7 @@ impl Conductor {
                 if let Err(refusal) = self.on_publication_log(*plan, outcome, now) {
                     self.proxy.refuse(correlation_id, &refusal);
                 }
-                self.names.clear();
+                self.resolved_hosts.clear();
                 None
             }
             other => {
@@ -323,14 +326,14 @@ impl Conductor {
         };
         // The command also runs again after a failed lookup. Most commands are then refused, but a
         // destination can be added without an address.
-        self.names.insert(name, address);
+        self.resolved_hosts.insert(name, address);
         self.run_command(now);
     }
 
     /// Skips a command that a client began to write to the ring, but did not complete within the
     /// client liveness timeout. The client has probably died, and its command holds up all later
     /// ones.
-    pub(super) fn check_ring(&mut self, now: Now) {
+    pub(super) fn unblock_stuck_command(&mut self, now: Now) {
         let position = self.commands.consumer_position();
         let has_more = self.commands.producer_position() > position;
         let unread = self.next_command.filter(|&(at, _)| at == position);
@@ -339,8 +342,8 @@ impl Conductor {
             // the ring is empty, or if the current command waits.
             None => self.next_command = Some((position, now.mono)),
             Some((_, since)) => {
-                let is_over = now.mono - since > self.config.timeouts.client_liveness;
-                if is_over && self.commands.unblock() {
+                let has_timed_out = now.mono - since > self.config.timeouts.client_liveness;
+                if has_timed_out && self.commands.unblock() {
                     self.proxy.system.increment(SystemCounter::UnblockedCommands);
                 }
             }

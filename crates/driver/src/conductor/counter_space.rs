@@ -16,9 +16,10 @@ use wire::counters::{METADATA_LENGTH, VALUE_LENGTH};
 
 /// Number of counters for which space is reserved at a time: 320 KiB of metadata and values. With
 /// fewer, the conductor would wait for the file system more often.
-const STEP: usize = 512;
+const COUNTERS_PER_RESERVATION: usize = 512;
 
-/// Reserves disk space for the counters in `cnc.dat`, `STEP` counters at a time.
+/// Reserves disk space for the counters in `cnc.dat`, `COUNTERS_PER_RESERVATION` counters at a
+/// time.
 pub(crate) struct CounterSpace {
     files: Arc<dyn Files>,
     path: PathBuf,
@@ -45,12 +46,12 @@ impl CounterSpace {
     /// `StorageFull` or any other error of the file system.
     pub(crate) fn reserve(&mut self, used: usize) -> io::Result<()> {
         while self.reserved < self.capacity && self.reserved < used + 2 {
-            let next = (self.reserved + STEP).min(self.capacity);
+            let next = (self.reserved + COUNTERS_PER_RESERVATION).min(self.capacity);
             for (offset, length) in
                 [(self.offsets.0, METADATA_LENGTH), (self.offsets.1, VALUE_LENGTH)]
             {
-                let at = |counter: usize| (offset + counter * length) as u64;
-                self.files.reserve_range(&self.path, at(self.reserved)..at(next))?;
+                let offset_of = |counter: usize| (offset + counter * length) as u64;
+                self.files.reserve_range(&self.path, offset_of(self.reserved)..offset_of(next))?;
             }
             self.reserved = next;
         }

@@ -6,7 +6,7 @@ use runtime::Now;
 
 use super::Conductor;
 use super::commands::{Progress, unknown_host};
-use super::send_endpoints::name_of;
+use super::send_endpoints::name_to_reresolve;
 use super::sockets::BoundAddress;
 use super::subscriptions::{LocalDestination, Origin};
 use crate::channel::udp::ResolveError;
@@ -16,11 +16,11 @@ use crate::refusal::Refusal;
 use crate::sender::destinations::{Destination, Target};
 
 /// Parameters that are allowed for a channel but not for a single destination.
-const FORBIDDEN: [&str; 5] =
+const CHANNEL_ONLY_PARAMETERS: [&str; 5] =
     ["mtu", "rcv-wnd", "so-sndbuf", "so-rcvbuf", "response-correlation-id"];
 
 fn check_destination(channel: &Channel<'_>) -> Result<(), Refusal> {
-    match FORBIDDEN.into_iter().find(|key| channel.has(key)) {
+    match CHANNEL_ONLY_PARAMETERS.into_iter().find(|key| channel.has(key)) {
         Some(key) => Err(Refusal::channel(format!("a destination cannot have {key}"))),
         None => Ok(()),
     }
@@ -46,10 +46,10 @@ impl Conductor {
         let unknown = || Refusal::unknown_publication(registration_id);
         let link = self.publication_links.get(&registration_id).ok_or_else(unknown)?;
         let record = self.publications.get(&link.publication).ok_or_else(unknown)?;
-        let not_manual = || Refusal::channel("the publication has no control-mode=manual");
+        let not_manual = || Refusal::channel("the publication needs control-mode=manual");
         let endpoint = record.network().ok_or_else(not_manual)?.endpoint;
-        let known = self.send_endpoints.get(&endpoint).ok_or_else(unknown)?;
-        if known.udp.control_mode() != ControlMode::Manual {
+        let endpoint_record = self.send_endpoints.get(&endpoint).ok_or_else(unknown)?;
+        if endpoint_record.udp.control_mode() != ControlMode::Manual {
             return Err(not_manual());
         }
         Ok(endpoint)
@@ -71,9 +71,10 @@ impl Conductor {
             return Err(without_port());
         }
         let target = match self.with_resolver(|resolver| resolver.address(&endpoint)) {
-            Ok(address) => {
-                Target { address: Some(address), name: name_of(Some(&endpoint), Some(address)) }
-            }
+            Ok(address) => Target {
+                address: Some(address),
+                name: name_to_reresolve(Some(&endpoint), Some(address)),
+            },
             Err(ResolveError::Refused(refusal)) => return Err(refusal),
             Err(ResolveError::UnknownName(host)) => match self.look_up_for_command(&host) {
                 Some(progress) => return Ok(ControlFlow::Break(progress)),
@@ -137,10 +138,10 @@ impl Conductor {
     fn manual_receive_endpoint(&self, registration_id: i64) -> Result<EndpointId, Refusal> {
         let unknown = || Refusal::unknown_subscription(registration_id);
         let record = self.subscriptions.get(&registration_id).ok_or_else(unknown)?;
-        let not_manual = || Refusal::channel("the subscription has no control-mode=manual");
+        let not_manual = || Refusal::channel("the subscription needs control-mode=manual");
         let Origin::Network(endpoint) = record.origin else { return Err(not_manual()) };
-        let known = self.receive_endpoints.get(&endpoint).ok_or_else(unknown)?;
-        if known.udp.control_mode() != ControlMode::Manual {
+        let endpoint_record = self.receive_endpoints.get(&endpoint).ok_or_else(unknown)?;
+        if endpoint_record.udp.control_mode() != ControlMode::Manual {
             return Err(not_manual());
         }
         Ok(endpoint)
@@ -161,15 +162,16 @@ impl Conductor {
         check_destination(&channel)?;
         let mut udp = match self.resolve(&channel, None) {
             Ok(udp) => udp,
-            Err(error) => return self.await_name(error),
+            Err(error) => return self.wait_for_host_lookup(error),
         };
         // The socket must be able to hold a receiver window, so it gets the buffer lengths of the
         // subscription. The channel of a destination cannot set buffer lengths. The subscription
         // also decides whether the socket records when datagrams arrive.
-        if let Some(known) = self.receive_endpoints.get(&endpoint) {
-            udp.parameters.media_time_stamp = known.udp.parameters.media_time_stamp;
-            udp.parameters.send_buffer_length = known.udp.parameters.send_buffer_length;
-            udp.parameters.receive_buffer_length = known.udp.parameters.receive_buffer_length;
+        if let Some(endpoint_record) = self.receive_endpoints.get(&endpoint) {
+            udp.parameters.media_time_stamp = endpoint_record.udp.parameters.media_time_stamp;
+            udp.parameters.send_buffer_length = endpoint_record.udp.parameters.send_buffer_length;
+            udp.parameters.receive_buffer_length =
+                endpoint_record.udp.parameters.receive_buffer_length;
         }
         // The correlation id of the command becomes the registration id of the destination, which
         // is also the key of its socket.
@@ -198,7 +200,7 @@ impl Conductor {
         } else {
             match self.resolve(channel, common.channel_tag) {
                 Ok(udp) => Origin::Spy(Box::new(udp)),
-                Err(error) => return self.await_name(error),
+                Err(error) => return self.wait_for_host_lookup(error),
             }
         };
         let destination = LocalDestination {
@@ -224,14 +226,16 @@ impl Conductor {
         text: &str,
     ) -> Result<Option<usize>, ResolveError> {
         let Some(record) = self.subscriptions.get(&registration_id) else { return Ok(None) };
-        let known = &record.udp_destinations;
-        let by_text = known.iter().position(|(_, udp)| udp.text == text);
+        let destinations = &record.udp_destinations;
+        let by_text = destinations.iter().position(|(_, udp)| udp.text == text);
         let channel = Channel::parse(text)?;
         if by_text.is_some() || channel.is_ipc() || channel.is_spy() {
             return Ok(by_text);
         }
         let canonical = self.resolve(&channel, None)?.canonical;
-        Ok(known.iter().position(|(_, udp)| canonical.is_some() && udp.canonical == canonical))
+        Ok(destinations
+            .iter()
+            .position(|(_, udp)| canonical.is_some() && udp.canonical == canonical))
     }
 
     pub(super) fn remove_receive_destination(
@@ -243,7 +247,7 @@ impl Conductor {
         let endpoint = self.manual_receive_endpoint(registration_id)?;
         let index = match self.find_udp_destination(registration_id, text) {
             Ok(index) => index,
-            Err(error) => return self.await_name(error),
+            Err(error) => return self.wait_for_host_lookup(error),
         };
         let unknown = || Refusal::unknown_subscription(registration_id);
         let record = self.subscriptions.get_mut(&registration_id).ok_or_else(unknown)?;
@@ -256,7 +260,7 @@ impl Conductor {
             return Ok(Progress::Done);
         }
         let channel = Channel::parse(text)?;
-        match record.local_destinations.iter().position(|known| known.channel == text) {
+        match record.local_destinations.iter().position(|destination| destination.channel == text) {
             Some(index) => drop(record.local_destinations.remove(index)),
             None if channel.is_ipc() || channel.is_spy() => {
                 return Err(Refusal::channel(format!("unknown destination: {text}")));

@@ -58,7 +58,7 @@ impl Conductor {
             && let Some(record) = self.tagged_publication(tag)
             && record.is_ipc() == is_ipc
         {
-            let same = |key: &str, given: Option<i32>, expected: i32| match given {
+            let check_equal = |key: &str, given: Option<i32>, expected: i32| match given {
                 Some(length) if length != expected => Err(Refusal::channel(format!(
                     "{key}={length} does not match session-id tag {tag}: expected {expected}, as \
                      in {}",
@@ -66,8 +66,9 @@ impl Conductor {
                 ))),
                 _ => Ok(expected),
             };
-            let term_length = same("term-length", given.term_length, record.shape.term_length)?;
-            return Ok((term_length, same("mtu", given.mtu, record.shape.mtu)?));
+            let term_length =
+                check_equal("term-length", given.term_length, record.shape.term_length)?;
+            return Ok((term_length, check_equal("mtu", given.mtu, record.shape.mtu)?));
         }
         let config = &self.config.terms;
         let (term_length, mtu) = if is_ipc {

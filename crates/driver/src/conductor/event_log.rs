@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_has_its_client_its_id_and_its_values() {
+    fn a_logged_command_shows_client_id_correlation_id_and_arguments() {
         let add = Request::AddSubscription { stream_id: StreamId(10), channel: "aeron:ipc" };
         let expected = "client 7, command 9, stream 10 of aeron:ipc".to_string();
         assert_eq!(describe(add), (codes::CMD_IN_ADD_SUBSCRIPTION, expected));

@@ -111,7 +111,7 @@ impl Conductor {
         let is_resolving = self
             .reresolutions
             .values()
-            .any(|known| known.endpoint == endpoint && known.name == name);
+            .any(|lookup| lookup.endpoint == endpoint && lookup.name == name);
         let Some((host, port)) = name.rsplit_once(':') else { return };
         let Ok(port) = port.parse() else { return };
         if is_resolving || self.config.timeouts.reresolution_check == Nanos(0) {

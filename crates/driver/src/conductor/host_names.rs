@@ -18,7 +18,7 @@ use super::proxy::{ClientProxy, CounterOwnership};
 use crate::config::ResolverConfig;
 use crate::messages::EndpointId;
 use crate::refusal::log_text;
-use crate::system::{SystemCounters, record_stall};
+use crate::system::{SystemCounters, record_cycle_time};
 
 /// A host name that stands for one of two other hosts.
 struct RedirectedName {
@@ -45,8 +45,8 @@ impl RedirectedName {
 pub(crate) struct HostNames {
     redirected: Vec<RedirectedName>,
     /// When each running lookup began.
-    running: BTreeMap<Ticket, Now>,
-    times: StallTracker,
+    running_lookups: BTreeMap<Ticket, Now>,
+    lookup_times: StallTracker,
     /// Time of the conductor's current pass.
     pub(super) now: Now,
 }
@@ -56,8 +56,8 @@ impl HostNames {
     pub(super) fn new(threshold: Nanos) -> Self {
         Self {
             redirected: Vec::new(),
-            running: BTreeMap::new(),
-            times: StallTracker::new(threshold),
+            running_lookups: BTreeMap::new(),
+            lookup_times: StallTracker::new(threshold),
             now: Now::default(),
         }
     }
@@ -86,24 +86,24 @@ impl HostNames {
 
     /// Updates the system counters if `ticket` is that of a lookup, which has now ended.
     pub(super) fn on_outcome(&mut self, ticket: Ticket, system: &SystemCounters, now: Now) {
-        let Some(start) = self.running.remove(&ticket) else { return };
+        let Some(start) = self.running_lookups.remove(&ticket) else { return };
         let counters =
             (SystemCounter::NameResolverMaxTime, SystemCounter::NameResolverTimeThresholdExceeded);
         // Measures the lookup as if it were a duty cycle. The first call passes `true` for
         // `was_idle`, so it only begins a cycle at `start`. The second call ends that cycle, and
         // records its duration.
-        record_stall(&mut self.times, system, counters, true, start);
-        record_stall(&mut self.times, system, counters, false, now);
+        record_cycle_time(&mut self.lookup_times, system, counters, true, start);
+        record_cycle_time(&mut self.lookup_times, system, counters, false, now);
     }
 }
 
 impl Conductor {
     /// Starts to look up a host name of a channel. `None` if a client has made the name unknown.
     pub(super) fn look_up(&mut self, name: &str) -> Option<Ticket> {
-        let redirected = self.host_names.redirected.iter().find(|known| known.name == name);
+        let redirected = self.host_names.redirected.iter().find(|entry| entry.name == name);
         let host = redirected.map_or(Some(name), RedirectedName::host)?;
         let ticket = self.logs.background.submit(Job::Resolve(host.to_string()));
-        self.host_names.running.insert(ticket, self.host_names.now);
+        self.host_names.running_lookups.insert(ticket, self.host_names.now);
         Some(ticket)
     }
 
@@ -112,7 +112,7 @@ impl Conductor {
     pub(super) fn look_up_for_command(&mut self, name: &str) -> Option<Progress> {
         // The map also has the results of successful lookups. But the command found no address for
         // this name, so if the name is in the map, its lookup has failed.
-        if self.names.contains_key(name) {
+        if self.resolved_hosts.contains_key(name) {
             return None;
         }
         let ticket = self.look_up(name)?;
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_error_of_a_failed_lookup_has_the_words_of_aeron() {
+    fn a_failed_lookup_is_logged_with_the_same_text_as_in_aeron() {
         let text = failed_lookup_text("endpoint", "orders:4000", "no such name");
         let expected = "unknown host: Unable to resolve host of endpoint=orders:4000: no such name";
         assert!(text.ends_with(expected), "{text}");

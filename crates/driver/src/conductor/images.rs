@@ -87,7 +87,7 @@ pub(crate) struct ImageRecord {
     pub(crate) subscribers: Subscribers,
     pub(crate) source_identity: String,
     /// Whether its publisher has requested the session id of a response publication.
-    pub(crate) wants_response: bool,
+    pub(crate) requests_response: bool,
     pub(crate) file: LogFile,
     pub(crate) space: ReservedSpace,
     counters: Vec<CounterId>,
@@ -128,10 +128,11 @@ impl ImageRecord {
 
     /// Updates the position up to which the receiver may store data, and returns the next range of
     /// the log file for which disk space is to be reserved.
-    pub(crate) fn update_space(&mut self, is_scarce: bool) -> Option<Range<u64>> {
+    pub(crate) fn update_space(&mut self, is_space_scarce: bool) -> Option<Range<u64>> {
         let rebuilt = self.shared.rebuild_position.get();
-        self.shared.set_space_limit(if is_scarce { self.space.limit(rebuilt) } else { i64::MAX });
-        self.space.begin_reservation(rebuilt, is_scarce)
+        let limit = if is_space_scarce { self.space.limit(rebuilt) } else { i64::MAX };
+        self.shared.set_space_limit(limit);
+        self.space.begin_reservation(rebuilt, is_space_scarce)
     }
 
     /// An untethered subscriber at or below this position is too far behind: three quarters of the
@@ -170,8 +171,8 @@ impl Conductor {
             let path = self.logs.path(LogDirectory::Images, correlation_id);
             // If space is scarce, the receiver drops data beyond the reserved part, and the sender
             // has to send this data again. So more is reserved then.
-            let reserved =
-                if self.logs.is_scarce { space::RESERVED_AHEAD } else { space::RESERVED_AT_START };
+            let is_scarce = self.logs.is_space_scarce;
+            let reserved = if is_scarce { space::RESERVED_AHEAD } else { space::RESERVED_AT_START };
             let plan = ImagePlan {
                 endpoint,
                 transport,
@@ -182,9 +183,9 @@ impl Conductor {
                 path,
                 reserved,
             };
-            let part = (plan.join_position(), reserved);
+            let reserved_part = (plan.join_position(), reserved);
             let (ticket, warning) =
-                self.logs.create(&plan.path, setup.term_length, is_sparse, part)?;
+                self.logs.create(&plan.path, setup.term_length, is_sparse, reserved_part)?;
             if let Some(warning) = warning {
                 self.proxy.error(&warning);
             }
@@ -311,7 +312,7 @@ impl Conductor {
             endpoint: plan.endpoint,
             subscribers,
             source_identity: plan.source.to_string(),
-            wants_response: plan.setup.flags & flags::SEND_RESPONSE_SETUP != 0,
+            requests_response: plan.setup.flags & flags::SEND_RESPONSE_SETUP != 0,
             file,
             counters: counter_ids,
             rejoins,
@@ -330,8 +331,7 @@ impl Conductor {
 
     fn send_available_image(&mut self, image: i64, subscription: i64) {
         let Some(record) = self.images.get(&image) else { return };
-        let known = record.subscribers.iter().find(|known| known.subscription == subscription);
-        let Some(subscriber) = known else { return };
+        let Some(subscriber) = record.subscribers.get(subscription) else { return };
         let log_file = record.file.name();
         self.proxy.send(&Event::AvailableImage(AvailableImage {
             image: CorrelationId(image),
@@ -414,15 +414,15 @@ impl Conductor {
             match image.phase {
                 Phase::Active => {
                     let (state, since) = image.shared.state();
-                    let is_over =
+                    let is_drained =
                         state != ImageState::Active && image.is_drained(since, status_timeout, now);
-                    if is_over {
+                    if is_drained {
                         drained.push((*id, image.endpoint));
                     }
                 }
                 Phase::Linger { since } => {
-                    let is_over = image.subscribers.is_empty() || since + liveness <= now;
-                    if is_over && image.is_released {
+                    let has_linger_ended = image.subscribers.is_empty() || since + liveness <= now;
+                    if has_linger_ended && image.is_released {
                         to_free.push(*id);
                     }
                 }
@@ -523,8 +523,8 @@ impl Conductor {
     fn change_subscriber(&mut self, id: i64, subscription: i64, change: UntetheredAction) {
         let Some(image) = self.images.get_mut(&id) else { return };
         let (endpoint, correlation_id) = (image.endpoint, id);
-        let known = image.subscribers.iter().find(|known| known.subscription == subscription);
-        let Some(position) = known.map(|known| known.position.clone()) else { return };
+        let Some(subscriber) = image.subscribers.get(subscription) else { return };
+        let position = subscriber.position.clone();
         let change = match change {
             UntetheredAction::None => return,
             UntetheredAction::Unavailable => return self.send_unavailable(id, subscription),

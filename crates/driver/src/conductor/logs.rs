@@ -46,7 +46,7 @@ pub(crate) struct Logs {
     system: SystemCounters,
     /// Whether the file system has little free space, so that publishers and the receiver must stay
     /// within reserved space.
-    pub(crate) is_scarce: bool,
+    pub(crate) is_space_scarce: bool,
     /// Jobs that reserve space, each with the id of its publication or image.
     reservations: BTreeMap<Ticket, i64>,
     /// Jobs that remove log files. Their failures are counted.
@@ -65,7 +65,7 @@ impl Logs {
             background,
             config: config.clone(),
             system,
-            is_scarce: false,
+            is_space_scarce: false,
             reservations: BTreeMap::new(),
             removals: Vec::new(),
         }
@@ -130,13 +130,13 @@ impl Logs {
     /// does not report it.
     pub(crate) fn measure_free_space(&mut self) -> Option<u64> {
         let usable = self.files.usable_space(&self.config.path).ok()?;
-        self.is_scarce = usable < space::SCARCE_BELOW;
+        self.is_space_scarce = usable < space::SCARCE_SPACE_THRESHOLD;
         Some(usable)
     }
 
     /// Starts to reserve a part of the log of a publication or an image.
     pub(crate) fn reserve(&mut self, id: i64, file: &LogFile, range: Range<u64>) {
-        let job = space::job(&file.path, &file.mapping, range, self.is_scarce);
+        let job = space::job(&file.path, &file.mapping, range, self.is_space_scarce);
         self.reservations.insert(self.background.submit(job), id);
     }
 
@@ -177,7 +177,7 @@ impl Logs {
 
     /// Handles the outcome of a removal. Returns whether the ticket belonged to one.
     pub(crate) fn on_removed(&mut self, ticket: Ticket, outcome: &Outcome) -> bool {
-        let Some(index) = self.removals.iter().position(|known| *known == ticket) else {
+        let Some(index) = self.removals.iter().position(|removal| *removal == ticket) else {
             return false;
         };
         self.removals.swap_remove(index);

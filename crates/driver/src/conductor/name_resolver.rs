@@ -49,8 +49,8 @@ impl HostPort {
         self.lookup = None;
         let port = self.text.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         if let (Outcome::Resolved(addresses), Some(port)) = (outcome, port) {
-            let found = preferred_address(addresses).map(|ip| SocketAddr::new(ip, port));
-            self.address = found.or(self.address);
+            let resolved = preferred_address(addresses).map(|ip| SocketAddr::new(ip, port));
+            self.address = resolved.or(self.address);
         }
     }
 }
@@ -62,7 +62,7 @@ struct Exchange {
     neighbor_count: Counter,
     name_count: Counter,
     /// For each bootstrap neighbour, whether its address is among the neighbours in `names`.
-    are_known: Vec<Counter>,
+    bootstrap_counters: Vec<Counter>,
 }
 
 impl Exchange {
@@ -90,7 +90,7 @@ impl Exchange {
         Ok(Self {
             neighbor_count: allocate(CounterTypeId::RESOLVER_NEIGHBORS, &[], neighbors)?,
             name_count: allocate(CounterTypeId::RESOLVER_CACHE_ENTRIES, &[], names)?,
-            are_known: bootstrap
+            bootstrap_counters: bootstrap
                 .map(|(key, label)| allocate(CounterTypeId::BOOTSTRAP_NEIGHBOR, &key, label))
                 .collect::<Result<_, _>>()?,
             names: DriverNames::new(&config.name, local, config.neighbor_timeout),
@@ -140,7 +140,7 @@ impl Exchange {
         let count = |length: usize| i64::try_from(length).unwrap_or(i64::MAX);
         self.neighbor_count.set_release(count(self.names.neighbors().len()));
         self.name_count.set_release(count(self.names.count()));
-        for (counter, neighbor) in self.are_known.iter_mut().zip(bootstrap_neighbors) {
+        for (counter, neighbor) in self.bootstrap_counters.iter_mut().zip(bootstrap_neighbors) {
             let is_known = neighbor.address.is_some_and(|address| self.names.is_neighbor(address));
             counter.set_release(i64::from(is_known));
             proxy
@@ -222,7 +222,7 @@ impl NameResolver {
         if self.names_due <= now {
             self.names_due = now + config.neighbor_interval;
             // Only neighbours that have announced their own name get the names of other drivers.
-            let targets: Vec<_> = exchange.names.listeners().collect();
+            let targets: Vec<_> = exchange.names.confirmed_neighbors().collect();
             for frame in exchange.names.frames(length_max, now) {
                 exchange.send(&frame, targets.iter().copied(), proxy);
             }
@@ -232,8 +232,8 @@ impl NameResolver {
     /// When the next pass is due even if nothing arrives.
     pub(super) fn next_deadline(&self) -> Nanos {
         let next_names = self.own_name_due.min(self.names_due);
-        let sends = self.exchange.is_some();
-        if sends { self.lookup_due.min(next_names) } else { self.lookup_due }
+        let is_open = self.exchange.is_some();
+        if is_open { self.lookup_due.min(next_names) } else { self.lookup_due }
     }
 }
 
@@ -260,7 +260,8 @@ impl Conductor {
         {
             resolver.exchange = Some(Exchange::open(config, address, &*self.network, proxy)?);
         }
-        let received = resolver.exchange.as_mut().map_or(0, |it| it.receive(proxy, now));
+        let received =
+            resolver.exchange.as_mut().map_or(0, |exchange| exchange.receive(proxy, now));
         let length_max = usize::try_from(self.config.terms.mtu).unwrap_or(0);
         resolver.send_names(config, length_max, proxy, now);
         Ok(received)
@@ -268,7 +269,7 @@ impl Conductor {
 
     /// Handles the outcome of a lookup. Returns false if the name resolver has not requested this
     /// lookup.
-    pub(super) fn on_resolver_host(&mut self, ticket: Ticket, outcome: &Outcome) -> bool {
+    pub(super) fn on_name_resolver_lookup(&mut self, ticket: Ticket, outcome: &Outcome) -> bool {
         let Some(resolver) = &mut self.name_resolver else { return false };
         let mut hosts =
             std::iter::once(&mut resolver.interface).chain(&mut resolver.bootstrap_neighbors);

@@ -230,13 +230,13 @@ impl PublicationRecord {
     }
 
     /// Whether a network publication was closed and no subscriber or receiver still needs its data.
-    fn is_unneeded(&self) -> bool {
+    fn is_closed_and_consumed(&self) -> bool {
         let Media::Network(network) = &self.media else { return false };
-        let is_read = self.bounds().is_none_or(|(slowest, _)| slowest >= self.end_position);
+        let is_consumed = self.bounds().is_none_or(|(slowest, _)| slowest >= self.end_position);
         match self.phase {
             Phase::Active => false,
             Phase::Draining | Phase::Linger { .. } => {
-                is_read
+                is_consumed
                     && (network.shared.has_received_unicast_eos()
                         || !network.shared.has_receivers())
             }
@@ -283,7 +283,7 @@ impl PublicationRecord {
             Phase::Active => {
                 // An unfinished frame of an exclusive publication blocks no other publisher.
                 if !self.settings.is_exclusive {
-                    self.check_stuck(unblock_timeout, system, now);
+                    self.unblock_if_stuck(unblock_timeout, system, now);
                 }
                 TimerAction::None
             }
@@ -295,7 +295,7 @@ impl PublicationRecord {
                 TimerAction::RemoveSubscribers
             }
             Phase::Linger { since } => {
-                let is_over = match &self.media {
+                let has_linger_ended = match &self.media {
                     Media::Ipc => true,
                     // The log is kept for retransmissions. The receiver of a unicast publication
                     // needs none once it has signalled the end of the stream.
@@ -304,7 +304,7 @@ impl PublicationRecord {
                             || network.shared.has_received_unicast_eos()
                     }
                 };
-                if !is_over {
+                if !has_linger_ended {
                     return TimerAction::None;
                 }
                 self.phase = Phase::Done;
@@ -317,14 +317,14 @@ impl PublicationRecord {
     /// Returns whether no receiver or subscriber waits for data any more. Unblocks the log if a
     /// client has closed the publication without completing its last frame.
     fn drain(&mut self, system: &SystemCounters) -> bool {
-        let is_read = self.bounds().is_none_or(|(slowest, _)| slowest >= self.end_position);
+        let is_consumed = self.bounds().is_none_or(|(slowest, _)| slowest >= self.end_position);
         match &self.media {
             Media::Ipc => {
-                if !is_read {
+                if !is_consumed {
                     let slowest = self.bounds().map_or(0, |(slowest, _)| slowest);
                     self.unblock(slowest, system);
                 }
-                is_read
+                is_consumed
             }
             Media::Network(network) => {
                 let sent = network.shared.sender_position.get();
@@ -332,13 +332,13 @@ impl PublicationRecord {
                     self.unblock(sent, system);
                     return false;
                 }
-                is_read
+                is_consumed
             }
         }
     }
 
     /// Unblocks the log if a client has claimed a frame but not completed it within the timeout.
-    fn check_stuck(&mut self, timeout: Nanos, system: &SystemCounters, now: Nanos) {
+    fn unblock_if_stuck(&mut self, timeout: Nanos, system: &SystemCounters, now: Nanos) {
         let consumer = self.consumer_position();
         let (position, since) = self.stuck_at;
         // If a publisher died while it rotated the log, the consumer may have reached a term that
@@ -409,11 +409,15 @@ impl Conductor {
 
     /// Lets subscribers join rejected publications again once their cool-down is over.
     pub(super) fn end_cool_downs(&mut self, now: runtime::Now) {
-        let is_over = |record: &PublicationRecord| {
+        let has_cool_down_ended = |record: &PublicationRecord| {
             record.cool_down_until.is_some_and(|until| until <= now.mono)
         };
-        let publication_ids: Vec<i64> =
-            self.publications.iter().filter(|(_, r)| is_over(r)).map(|(id, _)| *id).collect();
+        let publication_ids: Vec<i64> = self
+            .publications
+            .iter()
+            .filter(|(_, r)| has_cool_down_ended(r))
+            .map(|(id, _)| *id)
+            .collect();
         for id in publication_ids {
             if let Some(record) = self.publications.get_mut(&id) {
                 record.cool_down_until = None;
@@ -452,9 +456,9 @@ impl Conductor {
             .filter(|(_, r)| is_at_endpoint(r))
             .map(|(id, _)| *id)
             .collect();
-        let is_unneeded =
-            |id| self.publications.get(id).is_some_and(PublicationRecord::is_unneeded);
-        if publication_ids.is_empty() || !publication_ids.iter().all(is_unneeded) {
+        let is_closed_and_consumed =
+            |id| self.publications.get(id).is_some_and(PublicationRecord::is_closed_and_consumed);
+        if publication_ids.is_empty() || !publication_ids.iter().all(is_closed_and_consumed) {
             return false;
         }
         for id in publication_ids {

@@ -13,7 +13,7 @@ use wire::position::{SessionId, StreamId};
 
 use super::Conductor;
 use super::proxy::CounterOwnership;
-use super::send_endpoints::name_of;
+use super::send_endpoints::name_to_reresolve;
 use super::sockets::{BoundAddress, check_buffer_lengths};
 use super::subscriptions::{Origin, SubscriptionRecord};
 use crate::channel::ControlMode;
@@ -72,15 +72,15 @@ impl Conductor {
         // An endpoint without subscriptions may already have a replacement, so the newest endpoints
         // are checked first.
         for (id, record) in self.receive_endpoints.iter().rev().filter(|(_, r)| !r.is_closing) {
-            let by_tag = udp.tag.is_some() && udp.tag == record.udp.tag;
-            if !by_tag && !udp.can_share_socket_with(&record.udp) {
+            let has_same_tag = udp.tag.is_some() && udp.tag == record.udp.tag;
+            if !has_same_tag && !udp.can_share_socket_with(&record.udp) {
                 continue;
             }
-            let has_other_addresses = by_tag && !udp.has_addresses_of(&record.udp);
-            let is_alike = udp.has_options_of(&record.udp)
+            let has_other_addresses = has_same_tag && !udp.has_addresses_of(&record.udp);
+            let has_same_options = udp.has_options_of(&record.udp)
                 && group_tag == record.group_tag
                 && !has_other_addresses;
-            if !is_alike && !self.has_subscription(*id) {
+            if !has_same_options && !self.has_subscription(*id) {
                 continue;
             }
             if has_other_addresses {
@@ -171,10 +171,10 @@ impl Conductor {
         if let Some(record) = self.receive_endpoints.get(&id) {
             self.check_window(&record.udp, subscription)?;
             check_buffer_lengths(udp, &record.udp, &self.config.sockets)?;
-            let (own, known) = (&udp.parameters, &record.udp.parameters);
-            let differing = if own.media_time_stamp != known.media_time_stamp {
+            let (requested, existing) = (&udp.parameters, &record.udp.parameters);
+            let differing = if requested.media_time_stamp != existing.media_time_stamp {
                 Some("media-rcv-ts-offset")
-            } else if own.receive_time_stamp != known.receive_time_stamp {
+            } else if requested.receive_time_stamp != existing.receive_time_stamp {
                 Some("channel-rcv-ts-offset")
             } else {
                 None
@@ -189,7 +189,7 @@ impl Conductor {
         let default = self.config.subscriptions.reliable;
         let reliable = |record: &SubscriptionRecord| record.parameters.reliable.unwrap_or(default);
         let others = self.subscriptions.values().filter(|other| {
-            matches!(other.origin, Origin::Network(own) if own == id)
+            matches!(other.origin, Origin::Network(endpoint) if endpoint == id)
                 && other.stream == subscription.stream
                 && (other.session.is_none()
                     || subscription.session.is_none()
@@ -314,8 +314,8 @@ impl Conductor {
             socket,
             control,
             // Whether the receiver requests setups from the control address.
-            elicits: !udp.is_multicast() && udp.control.is_some(),
-            control_name: name_of(udp.parameters.control.as_ref(), udp.control),
+            requests_setups: !udp.is_multicast() && udp.control.is_some(),
+            control_name: name_to_reresolve(udp.parameters.control.as_ref(), udp.control),
             last_activity: now.mono,
             ttl: i32::from(udp.parameters.ttl.unwrap_or(self.config.sockets.multicast_ttl)),
         })
@@ -364,7 +364,7 @@ impl Conductor {
             return;
         };
         self.proxy.free(socket.counter);
-        self.receiver_ports.give_back(socket.bound.address.port());
+        self.receiver_ports.release(socket.bound.address.port());
     }
 
     pub(super) fn receive_status_id(&self, id: EndpointId) -> CounterId {
@@ -455,7 +455,7 @@ impl Conductor {
         self.proxy.free(record.status);
         for socket in record.sockets.into_values() {
             self.proxy.free(socket.counter);
-            self.receiver_ports.give_back(socket.bound.address.port());
+            self.receiver_ports.release(socket.bound.address.port());
         }
     }
 }

@@ -56,7 +56,7 @@ impl Conductor {
         }
         match self.images.get(&id) {
             None => Err(Refusal::generic(format!("image.correlationId={id} not found"))),
-            Some(image) if !image.wants_response => Err(Refusal::generic(format!(
+            Some(image) if !image.requests_response => Err(Refusal::generic(format!(
                 "image.correlationId={id} did not request a response channel"
             ))),
             Some(_) => Ok(()),
@@ -65,7 +65,7 @@ impl Conductor {
 
     /// Called for a new IPC publication. If the publication carries responses, the requester's
     /// response subscription gets its images from this publication.
-    pub(super) fn on_local_response(&mut self, publication: i64) {
+    pub(super) fn link_ipc_response(&mut self, publication: i64) {
         let ipc_publication = |id: i64| self.publications.get(&id).filter(|record| record.is_ipc());
         let correlation_id =
             |record: &PublicationRecord| record.settings.parameters.response_correlation_id;
@@ -83,7 +83,7 @@ impl Conductor {
 
     /// Makes the receiver send the session id of the response publication to the publisher of an
     /// image. `None` stops this.
-    pub(super) fn announce_response(&mut self, image: i64, session: Option<SessionId>) {
+    pub(super) fn announce_response_session(&mut self, image: i64, session: Option<SessionId>) {
         let Some(record) = self.images.get(&image) else { return };
         let change = ImageChange::SetResponseSession { session };
         let endpoint = record.endpoint;
@@ -114,7 +114,7 @@ impl Conductor {
     pub(super) fn on_response_connected(&mut self, registration_id: i64) {
         let Some(record) = self.publications.get(&registration_id) else { return };
         if let Some(image) = record.settings.parameters.response_correlation_id {
-            self.announce_response(image, None);
+            self.announce_response_session(image, None);
         }
     }
 }

@@ -53,7 +53,10 @@ type SenderSockets = (Box<dyn Socket>, Option<Box<dyn Socket>>);
 
 /// Returns the text `host:port` if the host is a name, whose address may change. Returns `None` for
 /// an address, for `localhost`, and for a name that stands for all addresses of this host.
-pub(super) fn name_of(text: Option<&String>, address: Option<SocketAddr>) -> Option<String> {
+pub(super) fn name_to_reresolve(
+    text: Option<&String>,
+    address: Option<SocketAddr>,
+) -> Option<String> {
     let (text, address) = (text?, address?);
     // Only IPv6 addresses are in brackets. `parse` rejects those with an interface name.
     let has_fixed_address = text.parse::<SocketAddr>().is_ok()
@@ -84,7 +87,7 @@ impl Conductor {
         resolve(&AddressResolver {
             interfaces: &interfaces,
             scope_id: &|interface| self.network.scope_id(interface),
-            names: &self.names,
+            names: &self.resolved_hosts,
             drivers: self.driver_names(),
         })
     }
@@ -98,20 +101,22 @@ impl Conductor {
         // An endpoint whose publications are all closed may already have a replacement, so the
         // newest endpoints are checked first.
         for (id, record) in self.send_endpoints.iter().rev().filter(|(_, r)| !r.is_closing) {
-            let by_tag = udp.tag.is_some() && udp.tag == record.udp.tag;
+            let has_same_tag = udp.tag.is_some() && udp.tag == record.udp.tag;
             // As in Aeron, channels with different tags get separate endpoints, so that a later
             // channel can refer to each endpoint by its tag alone. The channels still share an
             // endpoint if both sockets would need the same local port.
-            let has_other_tag = udp.tag.is_some() && record.udp.tag.is_some() && !by_tag;
-            let needs_own = has_other_tag && udp.control.is_none() && udp.local.port() == 0;
-            let by_form =
-                udp.canonical.is_some() && udp.canonical == record.udp.canonical && !needs_own;
-            let has_other_addresses = by_tag && !udp.has_addresses_of(&record.udp);
-            if !by_tag && !by_form {
+            let has_other_tag = udp.tag.is_some() && record.udp.tag.is_some() && !has_same_tag;
+            let needs_own_endpoint =
+                has_other_tag && udp.control.is_none() && udp.local.port() == 0;
+            let has_same_canonical_form = udp.canonical.is_some()
+                && udp.canonical == record.udp.canonical
+                && !needs_own_endpoint;
+            let has_other_addresses = has_same_tag && !udp.has_addresses_of(&record.udp);
+            if !has_same_tag && !has_same_canonical_form {
                 continue;
             }
-            let is_alike = udp.has_options_of(&record.udp) && !has_other_addresses;
-            if !is_alike && !self.has_active_publication(*id) {
+            let has_same_options = udp.has_options_of(&record.udp) && !has_other_addresses;
+            if !has_same_options && !self.has_active_publication(*id) {
                 // Clients have closed all publications of this endpoint. The new publication gets
                 // an endpoint with its own options.
                 continue;
@@ -251,9 +256,9 @@ impl Conductor {
             let port = port.ok_or_else(|| self.sender_ports.exhausted(option))?;
             local.set_port(port);
         }
-        let is_single = matches!(udp.control_mode(), ControlMode::None);
+        let has_one_destination = matches!(udp.control_mode(), ControlMode::None);
         let mut options = self.socket_options(udp, local);
-        options.connect = udp.endpoint.filter(|_| is_single);
+        options.connect = udp.endpoint.filter(|_| has_one_destination);
         Ok((self.bind(&options, now)?, None))
     }
 
@@ -265,12 +270,12 @@ impl Conductor {
         now: Now,
     ) -> Result<EndpointId, Refusal> {
         let (socket, control) = self.bind_sender(udp, now)?;
-        let own = BoundAddress { address: socket.local_address(), is_multicast: false };
+        let data_address = BoundAddress { address: socket.local_address(), is_multicast: false };
         let group = control.as_ref().map(|control| control.local_address());
         let group = group.map(|address| BoundAddress { address, is_multicast: true });
         // Where the status messages of receivers arrive. For multicast, that is the second socket.
-        let reply_address = group.unwrap_or(own).address;
-        let control_port = udp.control.is_some().then_some(own.address.port());
+        let reply_address = group.unwrap_or(data_address).address;
+        let control_port = udp.control.is_some().then_some(data_address.address.port());
         let mut counters = Vec::new();
         let allocated =
             self.send_endpoint_counters(udp, registration_id, reply_address, &mut counters);
@@ -292,7 +297,7 @@ impl Conductor {
         let id = self.next_endpoint_id();
         // The publications of a response channel send to the client that requested the responses.
         // They learn the client's address from status messages, so no name is resolved again.
-        let name = name_of(udp.parameters.endpoint.as_ref(), udp.endpoint)
+        let name = name_to_reresolve(udp.parameters.endpoint.as_ref(), udp.endpoint)
             .filter(|_| udp.control_mode() != ControlMode::Response);
         let system = self.proxy.system.clone();
         let endpoint = SendEndpoint::new(
@@ -314,7 +319,7 @@ impl Conductor {
             status,
             counters,
             control_port,
-            bound: std::iter::once(own).chain(group).collect(),
+            bound: std::iter::once(data_address).chain(group).collect(),
             is_closing: false,
         };
         self.send_endpoints.insert(id, record);
@@ -376,7 +381,7 @@ impl Conductor {
         key: &StreamKey<'_>,
         counter_ids: &mut Vec<CounterId>,
     ) -> Result<Media, Refusal> {
-        let before = counter_ids.len();
+        let first_sender_counter = counter_ids.len();
         let flow = self.flow_control(udp, plan);
         let counters = self.sender_counters(plan, key, &flow, counter_ids)?;
         let shared = Arc::new(PublicationShared::new(
@@ -407,10 +412,10 @@ impl Conductor {
         // message arrives.
         publication.requester = udp.endpoint;
         // A channel that has only a tag takes the canonical form of its endpoint.
-        let known = self.send_endpoints.get(&endpoint);
-        let canonical = known.map_or(&udp.canonical, |record| &record.udp.canonical).clone();
+        let record = self.send_endpoints.get(&endpoint);
+        let canonical = record.map_or(&udp.canonical, |record| &record.udp.canonical).clone();
         self.to_sender.push(SenderCommand::AddPublication(endpoint, Box::new(publication)));
-        let sender_counters = counter_ids[before..].to_vec();
+        let sender_counters = counter_ids[first_sender_counter..].to_vec();
         Ok(Media::Network(NetworkPart { endpoint, shared, sender_counters, canonical }))
     }
 
@@ -514,7 +519,7 @@ impl Conductor {
             self.proxy.free(counter);
         }
         if let Some(port) = record.control_port {
-            self.sender_ports.give_back(port);
+            self.sender_ports.release(port);
         }
     }
 }

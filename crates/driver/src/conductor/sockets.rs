@@ -88,9 +88,9 @@ pub(super) fn check_buffer_lengths(
     existing: &UdpChannel,
     defaults: &SocketConfig,
 ) -> Result<(), Refusal> {
-    let (given, known) = (&udp.parameters, &existing.parameters);
-    let send = known.send_buffer_length.unwrap_or(defaults.send_buffer_length);
-    let receive = known.receive_buffer_length.unwrap_or(defaults.receive_buffer_length);
+    let (given, in_use) = (&udp.parameters, &existing.parameters);
+    let send = in_use.send_buffer_length.unwrap_or(defaults.send_buffer_length);
+    let receive = in_use.receive_buffer_length.unwrap_or(defaults.receive_buffer_length);
     let lengths = [
         ("so-sndbuf", given.send_buffer_length, send),
         ("so-rcvbuf", given.receive_buffer_length, receive),

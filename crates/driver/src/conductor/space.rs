@@ -23,14 +23,14 @@ pub(crate) const RESERVED_AHEAD: i64 = 1 << 20;
 /// Number of bytes that are reserved when a log is created. Subscribers and the sender read the
 /// length of the first frame before it is written, and a load needs disk space too. If space is
 /// scarce, the log of a new image gets [`RESERVED_AHEAD`] bytes instead.
-pub(crate) const RESERVED_AT_START: i64 = 2 * PAGE;
+pub(crate) const RESERVED_AT_START: i64 = 2 * PAGE_LENGTH;
 /// Smallest range for which a job is started, in bytes. With smaller ranges, each stream
 /// would cause more jobs.
-const STEP: i64 = 256 << 10;
+const RESERVATION_LENGTH_MIN: i64 = 256 << 10;
 /// Space is scarce if fewer bytes than this are free. Free space is checked only once a second and
 /// for each new log. This threshold is high enough that other processes are unlikely to fill the
 /// file system between two checks.
-pub(crate) const SCARCE_BELOW: u64 = 2 << 30;
+pub(crate) const SCARCE_SPACE_THRESHOLD: u64 = 2 << 30;
 
 /// The part of a log that has disk space, as positions of its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +105,7 @@ impl ReservedSpace {
         }
         let margin = if waits_for_space { self.margin } else { 0 };
         let target = position.saturating_add(RESERVED_AHEAD + margin).min(self.end);
-        if target < self.reserved.saturating_add(STEP).min(self.end) {
+        if target < self.reserved.saturating_add(RESERVATION_LENGTH_MIN).min(self.end) {
             return None;
         }
         let file_length = 3 * self.term_length;
@@ -155,22 +155,22 @@ pub(crate) fn publisher_margin(term_length: i32, mtu: i32) -> i64 {
     let header = DATA_HEADER_LENGTH as i64;
     let message = i64::from(wire::log::message_length_max(term_length));
     let fragments = message / (i64::from(mtu) - header).max(1) + 1;
-    message + fragments * 2 * header + PAGE
+    message + fragments * 2 * header + PAGE_LENGTH
 }
 
 /// Size of a page in bytes: stores and loads need whole pages.
-const PAGE: i64 = 4_096;
+const PAGE_LENGTH: i64 = 4_096;
 
 /// The job that reserves a range of the file. With plenty of space, the job only touches the pages:
 /// the file system then reserves their disk blocks itself. If the job reserved the blocks first,
 /// the 99.9th percentile of round-trip times would double where threads share cores.
-pub(crate) fn job(path: &Path, mapping: &Mapping, range: Range<u64>, is_scarce: bool) -> Job {
+pub(crate) fn job(path: &Path, mapping: &Mapping, range: Range<u64>, is_space_scarce: bool) -> Job {
     let mapping = mapping.clone();
-    if is_scarce {
+    if is_space_scarce {
         return Job::Reserve { path: path.to_path_buf(), mapping, range };
     }
-    let at = |offset: u64| usize::try_from(offset).unwrap_or(usize::MAX);
-    Job::Touch { mapping, offset: at(range.start), length: at(range.end - range.start) }
+    let to_usize = |offset: u64| usize::try_from(offset).unwrap_or(usize::MAX);
+    Job::Touch { mapping, offset: to_usize(range.start), length: to_usize(range.end - range.start) }
 }
 
 #[cfg(test)]
@@ -180,7 +180,7 @@ mod tests {
     const TERM: i32 = 4 << 20;
 
     #[test]
-    fn every_byte_is_reserved_once_ahead_of_the_stream_and_none_before_it_moves() {
+    fn reservation_begins_when_the_stream_advances_and_covers_each_byte_once() {
         let start = i64::from(TERM) + 96;
         let mut space = ReservedSpace::new((start, 0), TERM, true, 0);
         assert_eq!(space.begin_reservation(start, false), None);
@@ -193,7 +193,10 @@ mod tests {
                 counts[range].iter_mut().for_each(|count| *count += 1);
                 assert!(!space.on_outcome(true));
             }
-            assert!(space.reserved >= (position + RESERVED_AHEAD - STEP).min(space.end));
+            assert!(
+                space.reserved
+                    >= (position + RESERVED_AHEAD - RESERVATION_LENGTH_MIN).min(space.end)
+            );
         }
         assert!(counts.iter().all(|count| *count == 1));
         assert_eq!(space.limit(position), i64::MAX);
@@ -205,16 +208,20 @@ mod tests {
         assert_eq!(space.limit(0), 0);
         let range = space.begin_reservation(0, true).unwrap();
         assert_eq!(range, 0..(1 << 20) + (1 << 19));
-        assert_eq!(space.begin_reservation(0, true), None, "a second job at the same time");
+        assert_eq!(space.begin_reservation(0, true), None, "only one job may run at a time");
         assert!(!space.on_outcome(true));
         assert_eq!(space.limit(0), 1 << 20);
         assert!(space.begin_reservation(1 << 20, true).is_some());
         assert!(space.on_outcome(false));
         assert_eq!(space.limit(1 << 20), 1 << 20);
-        assert_eq!(space.begin_reservation(1 << 20, true), None, "a job before the retry");
+        assert_eq!(
+            space.begin_reservation(1 << 20, true),
+            None,
+            "no job may start before the retry"
+        );
         space.retry();
         assert!(space.begin_reservation(1 << 20, true).is_some());
-        assert!(!space.on_outcome(false), "a second report of the failure");
+        assert!(!space.on_outcome(false), "only the first failure is reported");
     }
 
     #[test]

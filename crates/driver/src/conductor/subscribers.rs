@@ -52,7 +52,8 @@ impl Subscribers {
 
     /// Removes a subscriber; the caller frees its counter.
     pub(crate) fn remove(&mut self, subscription: i64) -> Option<Subscriber> {
-        let index = self.list.iter().position(|known| known.subscription == subscription)?;
+        let index =
+            self.list.iter().position(|subscriber| subscriber.subscription == subscription)?;
         Some(self.list.remove(index))
     }
 
@@ -65,7 +66,11 @@ impl Subscribers {
     }
 
     pub(crate) fn has(&self, subscription: i64) -> bool {
-        self.list.iter().any(|known| known.subscription == subscription)
+        self.list.iter().any(|subscriber| subscriber.subscription == subscription)
+    }
+
+    pub(crate) fn get(&self, subscription: i64) -> Option<&Subscriber> {
+        self.list.iter().find(|subscriber| subscriber.subscription == subscription)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Subscriber> {
@@ -74,8 +79,9 @@ impl Subscribers {
 
     /// Positions of the attached subscribers, limited to `ceiling`.
     fn positions(&self, ceiling: i64) -> impl Iterator<Item = i64> {
-        let position = move |known: &Subscriber| valid_position(known.position.get(), ceiling);
-        self.list.iter().filter(|known| known.is_attached()).map(position)
+        let position =
+            move |subscriber: &Subscriber| valid_position(subscriber.position.get(), ceiling);
+        self.list.iter().filter(|subscriber| subscriber.is_attached()).map(position)
     }
 
     /// Whether any subscriber is attached.
@@ -93,25 +99,25 @@ impl Subscribers {
     }
 
     /// Advances the phases of the untethered subscribers. Those at or below the position `limit`
-    /// are too far behind. Calls `on` with each subscription for which the conductor has to do
-    /// something.
+    /// are too far behind. Calls `on_action` with each subscription for which the conductor has to
+    /// do something.
     pub(crate) fn on_timer(
         &mut self,
         limit: i64,
         now: Nanos,
-        mut on: impl FnMut(i64, UntetheredAction),
+        mut on_action: impl FnMut(i64, UntetheredAction),
     ) {
         for subscriber in &mut self.list {
             let Some(untethered) = &mut subscriber.untethered else { continue };
             let is_within_window = subscriber.position.get() > limit;
-            let change = untethered.phase.on_timer(
+            let action = untethered.phase.on_timer(
                 is_within_window,
                 untethered.rejoins,
                 &untethered.timeouts,
                 now,
             );
-            if change != UntetheredAction::None {
-                on(subscriber.subscription, change);
+            if action != UntetheredAction::None {
+                on_action(subscriber.subscription, action);
             }
         }
     }

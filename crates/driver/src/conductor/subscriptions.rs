@@ -74,31 +74,31 @@ impl SubscriptionRecord {
     /// Whether the subscription receives this session. A response subscription receives nothing
     /// before it knows the session of its responses.
     fn matches_session(&self, session: SessionId) -> bool {
-        self.session.map_or(!self.is_response, |own| own == session)
+        self.session.map_or(!self.is_response, |id| id == session)
     }
 
     /// Whether the subscription receives this publication of the same driver, by IPC or as a spy.
     pub(super) fn matches(&self, publication: &PublicationRecord) -> bool {
-        let is_own = || {
+        let matches_channel = || {
             self.matches_session(publication.shape.session)
                 && matches_origin(&self.origin, publication)
         };
         self.stream == publication.shape.stream
-            && (is_own() || self.destination_of(publication).is_some())
+            && (matches_channel() || self.destination_of(publication).is_some())
     }
 
     /// The first local destination that matches this publication. Does not compare stream ids.
     fn destination_of(&self, publication: &PublicationRecord) -> Option<&LocalDestination> {
         let session = publication.shape.session;
         self.local_destinations.iter().find(|destination| {
-            destination.session.map_or_else(|| self.matches_session(session), |own| own == session)
+            destination.session.map_or_else(|| self.matches_session(session), |id| id == session)
                 && matches_origin(&destination.origin, publication)
         })
     }
 
     /// Whether the subscription receives this stream and session at this endpoint.
     pub(crate) fn wants(&self, endpoint: EndpointId, key: (StreamId, SessionId)) -> bool {
-        matches!(self.origin, Origin::Network(own) if own == endpoint)
+        matches!(self.origin, Origin::Network(id) if id == endpoint)
             && self.stream == key.0
             && self.matches_session(key.1)
     }
@@ -163,7 +163,7 @@ impl Conductor {
         }
         let udp = match self.resolve(&channel, common.channel_tag) {
             Ok(udp) => udp,
-            Err(error) => return self.await_name(error),
+            Err(error) => return self.wait_for_host_lookup(error),
         };
         if channel.is_spy() {
             self.register_client(command.client_id)?;
@@ -285,10 +285,13 @@ impl Conductor {
             |publication| publication.settings.untethered,
         );
         let destination = publication.and_then(|publication| record.destination_of(publication));
-        let is_tethered = destination.and_then(|it| it.tether).unwrap_or(record.is_tethered);
+        let is_tethered =
+            destination.and_then(|destination| destination.tether).unwrap_or(record.is_tethered);
         let untethered = (!is_tethered).then_some(Untethered {
             phase: UntetheredPhase::Active { last_within_window: now },
-            rejoins: destination.and_then(|it| it.rejoin).unwrap_or(record.rejoins),
+            rejoins: destination
+                .and_then(|destination| destination.rejoin)
+                .unwrap_or(record.rejoins),
             timeouts,
         });
         let counter = self.proxy.allocate(
@@ -389,8 +392,8 @@ impl Conductor {
                 }
                 UntetheredAction::Rejoin => {
                     let Some(record) = self.publications.get(&publication) else { continue };
-                    let known = record.subscribers.iter().find(|s| s.subscription == subscription);
-                    let Some(id) = known.map(|subscriber| subscriber.position.id()) else {
+                    let subscriber = record.subscribers.get(subscription);
+                    let Some(id) = subscriber.map(|subscriber| subscriber.position.id()) else {
                         continue;
                     };
                     if let Ok(mut counter) = self.proxy.counters.writer(id) {

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_of_aeron_mean_the_same() {
+    fn aeron_class_and_function_names_are_accepted() {
         let parse = |text| CongestionName::parse(text);
         let cubic = "io.aeron.driver.ext.CubicCongestionControlSupplier";
         assert_eq!(parse(cubic), Ok(CongestionName::Cubic));

@@ -10,11 +10,11 @@ use runtime::config::Setting;
 use super::Rule;
 
 /// The parameters that each interceptor needs, as texts for error messages.
-const RANDOM_FORM: &str = "expected rate=0.1|seed=7|recv-msg-mask=0x2, with a rate from 0 to 1 \
-                           and a hexadecimal mask of frame types, such as 0x2 for data";
-const FIXED_FORM: &str = "expected term-id=0|term-offset=4096|length=1000";
-const MULTI_GAP_FORM: &str = "expected term-id=0|gap-radix=4096|gap-length=128|total-gaps=10, with \
-                              a power of two as gap-radix";
+const RANDOM_LOSS_USAGE: &str = "expected rate=0.1|seed=7|recv-msg-mask=0x2, with a rate from 0 \
+                                 to 1 and a hexadecimal mask of frame types, such as 0x2 for data";
+const FIXED_LOSS_USAGE: &str = "expected term-id=0|term-offset=4096|length=1000";
+const MULTI_GAP_LOSS_USAGE: &str = "expected term-id=0|gap-radix=4096|gap-length=128|\
+                                    total-gaps=10, with a power of two as gap-radix";
 
 config! {
     /// Artificial loss (docs/options.md).
@@ -44,19 +44,19 @@ impl InterceptorConfig {
                 self.random.is_some() || !has(Interceptor::Loss),
                 "aeron.udp.channel.transport.bindings.loss.args",
                 interceptors,
-                RANDOM_FORM,
+                RANDOM_LOSS_USAGE,
             ),
             (
                 self.fixed.is_some() || !has(Interceptor::FixedLoss),
                 "aeron.udp.channel.transport.bindings.fixed.loss.args",
                 interceptors,
-                FIXED_FORM,
+                FIXED_LOSS_USAGE,
             ),
             (
                 self.multi_gap.is_some() || !has(Interceptor::MultiGapLoss),
                 "aeron.udp.channel.transport.bindings.multi.gap.loss.args",
                 interceptors,
-                MULTI_GAP_FORM,
+                MULTI_GAP_LOSS_USAGE,
             ),
         ]
     }
@@ -127,7 +127,7 @@ impl Setting for RandomLoss {
             let seed = if has_seed { parameter(text, "seed")? } else { 0 };
             (0.0..=1.0).contains(&rate).then_some(Self { rate, seed, message_mask })
         };
-        read().ok_or_else(|| RANDOM_FORM.to_string())
+        read().ok_or_else(|| RANDOM_LOSS_USAGE.to_string())
     }
 
     fn show(&self) -> String {
@@ -155,7 +155,7 @@ impl Setting for FixedLoss {
                 length: parameter(text, "length")?,
             })
         };
-        read().ok_or_else(|| FIXED_FORM.to_string())
+        read().ok_or_else(|| FIXED_LOSS_USAGE.to_string())
     }
 
     fn show(&self) -> String {
@@ -190,7 +190,7 @@ impl Setting for MultiGapLoss {
                 total_gaps: parameter(text, "total-gaps")?,
             })
         };
-        read().ok_or_else(|| MULTI_GAP_FORM.to_string())
+        read().ok_or_else(|| MULTI_GAP_LOSS_USAGE.to_string())
     }
 
     fn show(&self) -> String {
@@ -214,7 +214,7 @@ mod tests {
     use crate::Config;
 
     #[test]
-    fn interceptors_have_the_names_and_parameters_of_aeron() {
+    fn aeron_interceptor_names_and_parameters_are_accepted() {
         let names = "loss,aeron_udp_channel_interceptor_fixed_loss_load, multi-gap-loss";
         let list = InterceptorList::parse(names).unwrap();
         assert_eq!(list.show(), "loss,fixed-loss,multi-gap-loss");
@@ -242,7 +242,7 @@ mod tests {
             "rate=0.1|seed=7|recv-msg-mask=data",
         ];
         for text in invalid {
-            assert_eq!(RandomLoss::parse(text), Err(RANDOM_FORM.to_string()));
+            assert_eq!(RandomLoss::parse(text), Err(RANDOM_LOSS_USAGE.to_string()));
         }
         assert!(FixedLoss::parse("term-id=0|term-offset=-1|length=9").is_err());
         assert!(MultiGapLoss::parse("term-id=0|gap-radix=0|gap-length=1|total-gaps=1").is_err());

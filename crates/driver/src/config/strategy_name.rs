@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_names_of_both_drivers_of_aeron_select_a_strategy() {
+    fn names_from_the_java_and_c_drivers_select_a_strategy() {
         let class = |name: &str| format!("io.aeron.driver.{name}");
         assert_eq!(strategy(&[]), GroupStrategy::Max);
         assert_eq!(strategy(&[(CLASS, &class("MinMulticastFlowControl"))]), GroupStrategy::Min);
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn the_class_counts_only_with_the_default_supplier() {
+    fn the_strategy_option_applies_only_if_the_supplier_option_is_the_default() {
         let min = (CLASS, "io.aeron.driver.MinMulticastFlowControl");
         let default = (SUPPLIER, "io.aeron.driver.DefaultMulticastFlowControlSupplier");
         assert_eq!(strategy(&[min, default]), GroupStrategy::Min);

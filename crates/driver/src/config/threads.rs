@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parameters_replace_those_of_strategies_that_sleep() {
+    fn idle_parameters_apply_only_to_strategies_that_sleep() {
         let apply = |text, strategy| IdleParameters::parse(text).unwrap().apply_to(strategy);
         assert_eq!(apply("10-20-1us-1ms", IdleStrategy::WAIT), IdleStrategy::BACKOFF);
         let sleep = |span| IdleStrategy::sleep(Nanos::from_micros(span));

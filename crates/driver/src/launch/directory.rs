@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use memory::buffer::AtomicBuffer;
-use runtime::files::{FileLock, Files, lock_patiently, read_exact_at, write_all_at};
+use runtime::files::{FileLock, Files, lock_with_retries, read_exact_at, write_all_at};
 use runtime::{Now, Ports};
 use wire::cnc::{self, Header};
 use wire::ring::to_driver::{CONSUMER_HEARTBEAT_OFFSET, HEARTBEAT_CLOSED, TRAILER_LENGTH};
@@ -34,7 +34,7 @@ pub(super) fn prepare(config: &Config, ports: &Ports, now: Now) -> Result<Lock, 
     let files = ports.files.as_ref();
     files.create_directory(directory).map_err(io_error(directory))?;
     let lock_path = directory.join(LOCK_FILE_NAME);
-    let lock = lock_patiently(files, &lock_path).map_err(io_error(&lock_path))?;
+    let lock = lock_with_retries(files, &lock_path).map_err(io_error(&lock_path))?;
     let active = || LaunchError::Active(directory.clone());
     let Some(lock) = lock else { return Err(active()) };
     if !config.directory.delete_on_start && is_active(config, files, &lock_path, now) {

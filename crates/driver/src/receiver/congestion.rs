@@ -9,7 +9,7 @@ pub(crate) use cubic::Cubic;
 
 /// What the receiver found when it last searched an image for gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Progress {
+pub(crate) struct RebuildOutcome {
     /// Whether a gap was found that is new or has changed.
     pub(crate) has_loss: bool,
     /// Whether the slowest subscriber has passed the position of the last status message.
@@ -58,10 +58,10 @@ impl Congestion {
 
     /// Updates the window after the receiver has searched the image for gaps. Returns whether a
     /// status message has to be sent now.
-    pub(crate) fn on_rebuild(&mut self, progress: Progress, now: Nanos) -> bool {
+    pub(crate) fn on_rebuild(&mut self, outcome: RebuildOutcome, now: Nanos) -> bool {
         match self {
             Self::Static { .. } => false,
-            Self::Cubic(cubic) => cubic.on_rebuild(progress, now),
+            Self::Cubic(cubic) => cubic.on_rebuild(outcome, now),
         }
     }
 }

@@ -63,7 +63,7 @@ impl Connections {
         control: Option<SocketAddr>,
         now: Nanos,
     ) {
-        if self.list.iter().any(|known| known.transport == transport) {
+        if self.list.iter().any(|connection| connection.transport == transport) {
             return;
         }
         self.list.push(Connection {
@@ -80,14 +80,14 @@ impl Connections {
     }
 
     pub(crate) fn remove(&mut self, transport: i64) {
-        self.list.retain(|known| known.transport != transport);
+        self.list.retain(|connection| connection.transport != transport);
     }
 
     /// A datagram arrived. If the source was silent before, its address may have changed. Status
     /// messages and NAKs then go to the new address. A configured control address stays as it is.
     #[inline]
     pub(crate) fn on_activity(&mut self, origin: Origin<'_>, now: Nanos) {
-        match self.list.iter_mut().find(|known| known.transport == origin.transport) {
+        match self.list.iter_mut().find(|connection| connection.transport == origin.transport) {
             Some(connection) => {
                 let was_silent = now - connection.last_activity > ACTIVITY_TIMEOUT;
                 if was_silent && !connection.is_explicit {
@@ -101,8 +101,10 @@ impl Connections {
 
     /// A source signalled the end of the stream at this position.
     pub(crate) fn on_end(&mut self, transport: i64, position: i64) {
-        if let Some(known) = self.list.iter_mut().find(|known| known.transport == transport) {
-            known.end = Some(position);
+        if let Some(connection) =
+            self.list.iter_mut().find(|connection| connection.transport == transport)
+        {
+            connection.end = Some(position);
         }
     }
 
@@ -112,25 +114,26 @@ impl Connections {
         if self.list.len() < self.transport_count {
             return None;
         }
-        let ends = self.list.iter().map(|known| known.end);
+        let ends = self.list.iter().map(|connection| connection.end);
         ends.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
-    /// Calls `on` with the transport and the control address of each source that gets status
+    /// Calls `send` with the transport and the control address of each source that gets status
     /// messages and NAKs. A single source always gets them. If there are several sources, the
     /// silent ones do not get them.
-    pub(crate) fn for_each_live(&self, now: Nanos, mut on: impl FnMut(i64, SocketAddr)) {
-        let is_only = self.list.len() == 1;
+    pub(crate) fn for_each_live(&self, now: Nanos, mut send: impl FnMut(i64, SocketAddr)) {
+        let is_only_source = self.list.len() == 1;
         for connection in &self.list {
-            if is_only || now - connection.last_activity < ACTIVITY_TIMEOUT {
-                on(connection.transport, connection.control);
+            if is_only_source || now - connection.last_activity < ACTIVITY_TIMEOUT {
+                send(connection.transport, connection.control);
             }
         }
     }
 
     /// Number of sources from which data arrived within `timeout`.
     pub(crate) fn live_count(&self, now: Nanos, timeout: Nanos) -> i32 {
-        let live = self.list.iter().filter(|known| now - known.last_activity < timeout).count();
+        let live =
+            self.list.iter().filter(|connection| now - connection.last_activity < timeout).count();
         i32::try_from(live).unwrap_or(i32::MAX)
     }
 }

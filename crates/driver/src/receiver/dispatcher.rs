@@ -155,9 +155,9 @@ impl Dispatcher {
             return Ok(DispatchAction::Ignore);
         }
         let range = (stream, i32::MIN)..=(stream, i32::MAX);
-        let counts =
+        let has_image =
             |state: &SessionState| matches!(state, SessionState::Active | SessionState::Creating);
-        let count = self.sessions.range(range).filter(|(_, state)| counts(state)).count();
+        let count = self.sessions.range(range).filter(|(_, state)| has_image(state)).count();
         if count >= self.session_limit {
             return Err(count);
         }
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setup_makes_one_image() {
+    fn repeated_setup_frames_create_only_one_image() {
         let mut dispatcher = dispatcher();
         assert_eq!(dispatcher.on_setup(10, 1), Ok(DispatchAction::CreateImage));
         assert_eq!(dispatcher.on_setup(10, 1), Ok(DispatchAction::Ignore));

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use memory::loss_report::LossReport;
 use runtime::network::{Datagram, Outgoing, Socket};
-use runtime::point::{Point, strikes};
+use runtime::point::{Point, should_inject};
 use runtime::{Nanos, Now};
 use wire::counters::SystemCounter;
 use wire::frame::{self, DataDatagram, Frame, RoundTrip, Setup, StatusMessage, flags};
@@ -26,7 +26,7 @@ use crate::system::SystemCounters;
 use crate::time_stamps::TimeStamps;
 
 /// Interval at which setups are requested from a `control=` address.
-const ELICIT_INTERVAL: Nanos = Nanos::from_secs(1);
+const SETUP_REQUEST_INTERVAL: Nanos = Nanos::from_secs(1);
 /// After this time without a datagram, the host name in `control=` is resolved again.
 const CONTROL_TIMEOUT: Nanos = Nanos::from_secs(5);
 
@@ -40,7 +40,7 @@ pub(crate) struct Transport {
     pub(crate) control: Option<SocketAddr>,
     /// Whether setups are requested from `control` periodically: for unicast channels with
     /// `control=`.
-    pub(crate) elicits: bool,
+    pub(crate) requests_setups: bool,
     /// `host:port` of the control address if its host is a name.
     pub(crate) control_name: Option<String>,
     /// When the last datagram arrived, or the last lookup of `control_name` was requested.
@@ -64,7 +64,7 @@ pub(crate) struct EndpointSettings {
 }
 
 /// A request for a setup, to be sent once the sockets have been read.
-struct Elicitation {
+struct SetupRequest {
     transport: i64,
     to: SocketAddr,
     stream: i32,
@@ -77,9 +77,9 @@ pub(crate) struct ReceiveEndpoint {
     transports: Vec<Transport>,
     dispatcher: Dispatcher,
     images: Images,
-    elicitations: Vec<Elicitation>,
+    setup_requests: Vec<SetupRequest>,
     /// When setups were last requested periodically; `None` if a request is due now.
-    last_elicited: Option<Nanos>,
+    last_setup_request: Option<Nanos>,
     /// `None` if the channel has neither `channel-rcv-ts-offset` nor `media-rcv-ts-offset`.
     time_stamps: Option<Box<TimeStamps>>,
     system: SystemCounters,
@@ -92,9 +92,10 @@ struct TransportFeedback<'a> {
 }
 
 impl Feedback for TransportFeedback<'_> {
-    fn send(&mut self, transport: i64, to: SocketAddr, frame: &[u8]) {
-        let known = self.transports.iter_mut().find(|known| known.registration_id == transport);
-        let Some(transport) = known else { return };
+    fn send(&mut self, transport_id: i64, to: SocketAddr, frame: &[u8]) {
+        let transport =
+            self.transports.iter_mut().find(|transport| transport.registration_id == transport_id);
+        let Some(transport) = transport else { return };
         match transport.socket.send(&[Outgoing { to: Some(to), datagrams: &[frame] }]) {
             Ok(1..) => {
                 let bytes = i64::try_from(frame.len()).unwrap_or(0);
@@ -117,8 +118,8 @@ impl ReceiveEndpoint {
             transports,
             dispatcher: Dispatcher::new(settings.session_limit),
             images: Images::default(),
-            elicitations: Vec::new(),
-            last_elicited: None,
+            setup_requests: Vec::new(),
+            last_setup_request: None,
             time_stamps: None,
             system,
         }
@@ -142,7 +143,7 @@ impl ReceiveEndpoint {
 
     pub(crate) fn add_interest(&mut self, stream: i32, session: Option<i32>) {
         self.dispatcher.add_interest(stream, session);
-        self.last_elicited = None;
+        self.last_setup_request = None;
     }
 
     pub(crate) fn remove_interest(&mut self, stream: i32, session: Option<i32>) {
@@ -151,14 +152,14 @@ impl ReceiveEndpoint {
 
     pub(crate) fn add_transport(&mut self, transport: Transport) {
         self.transports.push(transport);
-        self.last_elicited = None;
+        self.last_setup_request = None;
         for (_, image) in self.images.iter_mut() {
             image.connections().set_transport_count(self.transports.len());
         }
     }
 
     pub(crate) fn remove_transport(&mut self, registration_id: i64) {
-        self.transports.retain(|known| known.registration_id != registration_id);
+        self.transports.retain(|transport| transport.registration_id != registration_id);
         for (_, image) in self.images.iter_mut() {
             image.connections().remove(registration_id);
             image.connections().set_transport_count(self.transports.len());
@@ -212,14 +213,14 @@ impl ReceiveEndpoint {
     }
 
     /// Requests a setup of one session from each control address.
-    pub(crate) fn elicit(&mut self, stream: i32, session: i32) {
+    pub(crate) fn elicit_setup(&mut self, stream: i32, session: i32) {
         for transport in &self.transports {
             if let Some(to) = transport.control {
                 let transport = transport.registration_id;
-                self.elicitations.push(Elicitation { transport, to, stream, session });
+                self.setup_requests.push(SetupRequest { transport, to, stream, session });
             }
         }
-        self.send_elicitations();
+        self.send_setup_requests();
     }
 
     /// Stores the address of a host name that was looked up again. If the address is new, requests
@@ -233,7 +234,7 @@ impl ReceiveEndpoint {
         }
         if has_changed {
             self.system.increment(SystemCounter::ResolutionChanges);
-            self.last_elicited = None;
+            self.last_setup_request = None;
         }
     }
 
@@ -256,7 +257,7 @@ impl ReceiveEndpoint {
                 settings: &self.settings,
                 dispatcher: &mut self.dispatcher,
                 images: &mut self.images,
-                elicitations: &mut self.elicitations,
+                setup_requests: &mut self.setup_requests,
                 transport: transport.registration_id,
                 control: transport.control,
                 ttl: transport.ttl,
@@ -266,7 +267,7 @@ impl ReceiveEndpoint {
                 now,
             };
             // Simulation tests skip some polls here to inject a fault.
-            if strikes(Point::ReceiveLeft) {
+            if should_inject(Point::ReceiveLeft) {
                 continue;
             }
             let mut on_datagram = |datagram: Datagram<'_>| {
@@ -279,7 +280,7 @@ impl ReceiveEndpoint {
             let received = match &mut loss {
                 None => socket.receive(limit, &mut on_datagram),
                 Some(loss) => socket.receive(limit, &mut |datagram| {
-                    if !loss.drops(datagram.bytes) {
+                    if !loss.should_drop(datagram.bytes) {
                         on_datagram(datagram);
                     }
                 }),
@@ -294,7 +295,7 @@ impl ReceiveEndpoint {
                 let bytes = i64::try_from(bytes).unwrap_or(0);
                 self.system.add(SystemCounter::BytesReceived, bytes);
                 transport.last_activity = now;
-            } else if transport.elicits && now - transport.last_activity > CONTROL_TIMEOUT {
+            } else if transport.requests_setups && now - transport.last_activity > CONTROL_TIMEOUT {
                 transport.last_activity = now;
                 if let Some(name) = transport.control_name.clone() {
                     let endpoint = self.settings.id;
@@ -302,7 +303,7 @@ impl ReceiveEndpoint {
                 }
             }
         }
-        self.send_elicitations();
+        self.send_setup_requests();
         count
     }
 
@@ -311,17 +312,17 @@ impl ReceiveEndpoint {
     pub(crate) fn work(&mut self, report: &mut LossReport, time: Now) -> usize {
         let now = time.mono;
         let mut done = 0;
-        let mut gone = None;
+        let mut timed_out = None;
         let mut feedback =
             TransportFeedback { transports: &mut self.transports, system: &self.system };
         for (key, image) in self.images.iter_mut() {
             done += image.work(&mut feedback, report, time);
             if image.state() == ImageState::Gone {
-                gone = Some(key);
+                timed_out = Some(key);
             }
         }
         // Removes one image per pass. If there are more, the next passes remove them.
-        if let Some((stream, session)) = gone {
+        if let Some((stream, session)) = timed_out {
             let has_ended =
                 self.images.remove((stream, session)).is_none_or(|image| image.is_end_of_stream());
             if has_ended {
@@ -331,7 +332,7 @@ impl ReceiveEndpoint {
             }
         }
         self.dispatcher.on_timer(now);
-        self.elicit_periodically(now);
+        self.request_setups_periodically(now);
         done
     }
 
@@ -353,42 +354,44 @@ impl ReceiveEndpoint {
         }
     }
 
-    fn elicit_periodically(&mut self, now: Nanos) {
-        let is_due = self.last_elicited.is_none_or(|last| last + ELICIT_INTERVAL <= now);
-        if !is_due || !self.elicits() {
+    fn request_setups_periodically(&mut self, now: Nanos) {
+        let is_due =
+            self.last_setup_request.is_none_or(|last| last + SETUP_REQUEST_INTERVAL <= now);
+        if !is_due || !self.requests_setups() {
             return;
         }
-        self.last_elicited = Some(now);
+        self.last_setup_request = Some(now);
         for transport in &self.transports {
-            if let (Some(to), true) = (transport.control, transport.elicits) {
+            if let (Some(to), true) = (transport.control, transport.requests_setups) {
                 let transport = transport.registration_id;
                 // Stream and session are not known yet. The sender adds this receiver to its
                 // dynamic destinations, so that the receiver gets setups or data.
-                self.elicitations.push(Elicitation { transport, to, stream: 0, session: 0 });
+                self.setup_requests.push(SetupRequest { transport, to, stream: 0, session: 0 });
             }
         }
-        self.send_elicitations();
+        self.send_setup_requests();
     }
 
     /// Whether setups are requested periodically.
-    fn elicits(&self) -> bool {
-        self.dispatcher.has_interest() && self.transports.iter().any(|known| known.elicits)
+    fn requests_setups(&self) -> bool {
+        self.dispatcher.has_interest()
+            && self.transports.iter().any(|transport| transport.requests_setups)
     }
 
-    fn send_elicitations(&mut self) {
+    fn send_setup_requests(&mut self) {
         let mut feedback =
             TransportFeedback { transports: &mut self.transports, system: &self.system };
-        for elicitation in self.elicitations.drain(..) {
+        for request in self.setup_requests.drain(..) {
             let message = StatusMessage {
                 flags: flags::SEND_SETUP,
-                session_id: wire::position::SessionId(elicitation.session),
-                stream_id: wire::position::StreamId(elicitation.stream),
+                session_id: wire::position::SessionId(request.session),
+                stream_id: wire::position::StreamId(request.stream),
                 receiver_id: self.settings.receiver_id,
                 group_tag: self.settings.group_tag,
                 ..StatusMessage::default()
             };
             let (frame, length) = message.to_bytes();
-            feedback.send(elicitation.transport, elicitation.to, &frame[..length]);
+            feedback.send(request.transport, request.to, &frame[..length]);
             self.system.increment(SystemCounter::StatusMessagesSent);
         }
     }
@@ -396,10 +399,10 @@ impl ReceiveEndpoint {
     pub(crate) fn next_deadline(&self) -> Nanos {
         let images = self.images.iter().map(|(_, image)| image.next_deadline());
         let deadline = images.fold(self.dispatcher.next_deadline(), Nanos::min);
-        if !self.elicits() {
+        if !self.requests_setups() {
             return deadline;
         }
-        deadline.min(self.last_elicited.map_or(Nanos(0), |last| last + ELICIT_INTERVAL))
+        deadline.min(self.last_setup_request.map_or(Nanos(0), |last| last + SETUP_REQUEST_INTERVAL))
     }
 }
 
@@ -408,7 +411,7 @@ struct DatagramHandler<'a> {
     settings: &'a EndpointSettings,
     dispatcher: &'a mut Dispatcher,
     images: &'a mut Images,
-    elicitations: &'a mut Vec<Elicitation>,
+    setup_requests: &'a mut Vec<SetupRequest>,
     transport: i64,
     control: Option<SocketAddr>,
     ttl: i32,
@@ -469,7 +472,7 @@ impl DatagramHandler<'_> {
         }
         let is_end = datagram.is_heartbeat() && datagram.header.has(flags::EOS);
         match self.dispatcher.on_data(stream, session, is_end, self.now) {
-            DispatchAction::ElicitSetup => self.elicitations.push(Elicitation {
+            DispatchAction::ElicitSetup => self.setup_requests.push(SetupRequest {
                 transport: self.transport,
                 to: self.control.unwrap_or(*source),
                 stream,
@@ -500,14 +503,14 @@ impl DatagramHandler<'_> {
         if self.ttl != 0 && setup.ttl > self.ttl {
             self.system.increment(SystemCounter::PossibleTtlAsymmetry);
         }
-        let is_offered = self.events.offer(ConductorEvent::Setup {
+        let is_queued = self.events.offer(ConductorEvent::Setup {
             endpoint: self.settings.id,
             transport: self.transport,
             control: self.control,
             source,
             setup: *setup,
         });
-        if !is_offered {
+        if !is_queued {
             // The conductor's queue is full. The dispatcher forgets this request, so that the next
             // setup requests the image again.
             self.dispatcher.refuse(setup.stream_id.0, setup.session_id.0);

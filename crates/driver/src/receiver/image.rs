@@ -16,7 +16,7 @@ use wire::counters::SystemCounter;
 use wire::frame::{DataDatagram, Nak, RoundTrip, flags};
 use wire::position::{Position, SessionId};
 
-use super::congestion::{Congestion, Progress};
+use super::congestion::{Congestion, RebuildOutcome};
 use super::connections::{Connections, Origin};
 use super::loss::LossDetector;
 use super::report::LossReporter;
@@ -81,11 +81,11 @@ pub(crate) struct ReceiverImage {
     /// Whether an untethered subscriber was ever attached. New data may overwrite frames that such
     /// a subscriber is reading. So the receiver overwrites old frames with zeros well before new
     /// data arrives there. The changed frame header shows the subscriber that its data is gone.
-    may_overtake: bool,
+    has_had_untethered: bool,
     /// No data is missing below this position, so the scan for gaps skips the frames below it.
     /// The position advances when a datagram arrives in order, and each scan moves it to where the
     /// scan stopped.
-    contiguous: i64,
+    contiguous_position: i64,
     /// Arrival time of the last datagram that shows that the stream is alive.
     last_packet: Nanos,
     is_end_of_stream: bool,
@@ -132,8 +132,8 @@ impl ReceiverImage {
             state: ImageState::Active,
             window_max,
             clean_position: join_position,
-            may_overtake: false,
-            contiguous: join_position,
+            has_had_untethered: false,
+            contiguous_position: join_position,
             last_packet: now,
             is_end_of_stream: false,
             rejection: None,
@@ -160,10 +160,10 @@ impl ReceiverImage {
         match change {
             ImageChange::AddSubscriber { subscription, position, is_tethered } => {
                 self.subscribers.push(Subscriber { subscription, position });
-                self.may_overtake |= !is_tethered;
+                self.has_had_untethered |= !is_tethered;
             }
             ImageChange::RemoveSubscriber { subscription } => {
-                self.subscribers.retain(|known| known.subscription != subscription);
+                self.subscribers.retain(|subscriber| subscriber.subscription != subscription);
             }
             ImageChange::Drain => self.drain(now),
             ImageChange::Reject { reason } => {
@@ -238,8 +238,8 @@ impl ReceiverImage {
         self.connections.on_activity(origin, now);
         self.prepare_log(position, end);
         let is_new = self.shared.log.insert(Position(position), datagram.bytes);
-        if is_new && position == self.contiguous {
-            self.contiguous = end;
+        if is_new && position == self.contiguous_position {
+            self.contiguous_position = end;
         }
         self.raise_hwm(end);
     }
@@ -372,15 +372,16 @@ impl ReceiverImage {
     ) -> usize {
         let hwm = self.counters.hwm.get();
         // `hwm` caps the positions, because no data was received above it.
-        let positions =
-            || self.subscribers.iter().map(|known| valid_position(known.position.get(), hwm));
+        let positions = || {
+            self.subscribers.iter().map(|subscriber| valid_position(subscriber.position.get(), hwm))
+        };
         let furthest = positions().max().unwrap_or(0);
         let slowest = positions().min();
         let before = self.counters.rebuild.get();
-        let start = before.max(furthest).max(self.contiguous);
+        let start = before.max(furthest).max(self.contiguous_position);
         let (rebuilt, gap) = self.shared.log.scan_gap(Position(start), Position(hwm));
         let rebuilt = rebuilt.0;
-        self.contiguous = rebuilt;
+        self.contiguous_position = rebuilt;
         let mut done = 0;
         if rebuilt > before {
             self.counters.rebuild.set_release(rebuilt);
@@ -392,11 +393,11 @@ impl ReceiverImage {
             self.on_loss(gap, feedback, now.mono);
             done += 1;
         }
-        let progress = Progress {
+        let outcome = RebuildOutcome {
             has_loss: gap_status.is_new,
             has_consumed: slowest.is_some_and(|position| position > self.status.position),
         };
-        let is_forced = self.congestion.on_rebuild(progress, now.mono);
+        let is_forced = self.congestion.on_rebuild(outcome, now.mono);
         if let Some(slowest) = slowest {
             self.plan_status(slowest, is_forced);
         }

@@ -36,8 +36,8 @@ impl LossGenerators {
     }
 
     /// Whether to drop this datagram.
-    pub(crate) fn drops(&mut self, datagram: &[u8]) -> bool {
-        self.0.iter_mut().any(|generator| generator.drops(datagram))
+    pub(crate) fn should_drop(&mut self, datagram: &[u8]) -> bool {
+        self.0.iter_mut().any(|generator| generator.should_drop(datagram))
     }
 }
 
@@ -64,7 +64,7 @@ impl LossGenerator {
         Self::Ranges { ranges, dropped_to: BTreeMap::new() }
     }
 
-    fn drops(&mut self, datagram: &[u8]) -> bool {
+    fn should_drop(&mut self, datagram: &[u8]) -> bool {
         match self {
             Self::Random { loss, rng } => {
                 has_type_in(loss.message_mask, datagram) && rng.chance(loss.rate)
@@ -157,8 +157,9 @@ mod tests {
     /// The offsets at which data of a term is dropped, if it arrives in frames of 1024 bytes.
     fn dropped(generators: &mut LossGenerators, term_id: i32) -> Vec<i32> {
         let offsets = (0..16).map(|frame| frame * 1024);
-        let is_dropped =
-            |offset: &i32| generators.drops(&datagram(FrameType::DATA, term_id, *offset, 1024));
+        let is_dropped = |offset: &i32| {
+            generators.should_drop(&datagram(FrameType::DATA, term_id, *offset, 1024))
+        };
         offsets.filter(is_dropped).collect()
     }
 
@@ -170,10 +171,13 @@ mod tests {
     #[test]
     fn fixed_loss_drops_one_range_of_a_term_once() {
         let mut generators = generator("fixed-loss", "term-id=5|term-offset=1500|length=1000");
-        assert!(dropped(&mut generators, 4).is_empty(), "another term");
-        assert!(!generators.drops(&datagram(FrameType::DATA, 5, 1536, 0)), "a heartbeat");
+        assert!(dropped(&mut generators, 4).is_empty(), "other terms are not affected");
+        assert!(
+            !generators.should_drop(&datagram(FrameType::DATA, 5, 1536, 0)),
+            "heartbeats are not dropped"
+        );
         assert_eq!(dropped(&mut generators, 5), [1024, 2048]);
-        assert!(dropped(&mut generators, 5).is_empty(), "the data is sent again");
+        assert!(dropped(&mut generators, 5).is_empty(), "retransmitted data is not dropped");
     }
 
     #[test]
@@ -181,28 +185,28 @@ mod tests {
         let parameters = "term-id=0|gap-radix=4096|gap-length=1025|total-gaps=2";
         let mut generators = generator("multi-gap-loss", parameters);
         assert_eq!(dropped(&mut generators, 0), [4096, 5120, 8192, 9216]);
-        assert!(dropped(&mut generators, 0).is_empty(), "the data is sent again");
+        assert!(dropped(&mut generators, 0).is_empty(), "retransmitted data is not dropped");
     }
 
     #[test]
     fn the_mask_of_random_loss_selects_frame_types() {
         let mut generators = generator("loss", "rate=1|recv-msg-mask=0xF");
-        let mut drops = |frame_type| generators.drops(&datagram(frame_type, 0, 0, 64));
+        let mut should_drop = |frame_type| generators.should_drop(&datagram(frame_type, 0, 0, 64));
         let selected =
             [FrameType::PADDING, FrameType::DATA, FrameType::NAK, FrameType::STATUS_MESSAGE];
-        assert!(selected.into_iter().all(&mut drops));
+        assert!(selected.into_iter().all(&mut should_drop));
         let others = [FrameType::ERROR, FrameType::SETUP, FrameType::EXTENSION];
-        assert!(!others.into_iter().any(&mut drops));
-        assert!(!generators.drops(&[0; 7]), "too short for a type");
+        assert!(!others.into_iter().any(&mut should_drop));
+        assert!(!generators.should_drop(&[0; 7]), "a datagram without a frame type is not dropped");
     }
 
     #[test]
-    fn random_loss_depends_on_the_seed_and_spares_types_outside_its_mask() {
+    fn random_loss_depends_on_the_seed_and_drops_only_frame_types_in_its_mask() {
         let draw = |seed: u32| {
             let parameters = format!("rate=0.5|seed={seed}|recv-msg-mask=0x2");
             let mut generators = generator("loss", &parameters);
             let padding = datagram(FrameType::PADDING, 0, 0, 32);
-            assert!((0..100).all(|_| !generators.drops(&padding)));
+            assert!((0..100).all(|_| !generators.should_drop(&padding)));
             dropped(&mut generators, 0)
         };
         assert!((1..16).contains(&draw(7).len()));

@@ -126,8 +126,10 @@ impl Destinations {
                 false
             }
             Self::Dynamic(list) => {
-                let known = list.iter_mut().find(|it| it.has_id_and_port(receiver_id, source));
-                if let Some(destination) = known {
+                let existing = list
+                    .iter_mut()
+                    .find(|destination| destination.has_id_and_port(receiver_id, source));
+                if let Some(destination) = existing {
                     destination.last_activity = now;
                     destination.address = Some(source);
                     return false;
@@ -171,7 +173,9 @@ impl Destinations {
     pub(crate) fn on_resolved(&mut self, name: &str, address: SocketAddr, now: Nanos) -> bool {
         let Self::Manual(list) = self else { return false };
         let mut has_changed = false;
-        for destination in list.iter_mut().filter(|it| it.name.as_deref() == Some(name)) {
+        for destination in
+            list.iter_mut().filter(|destination| destination.name.as_deref() == Some(name))
+        {
             has_changed |= destination.address.replace(address) != Some(address);
             destination.last_activity = now;
         }
@@ -186,7 +190,9 @@ impl Destinations {
 /// receiver may send from a different IP address than the one at which it receives.
 fn index_of(list: &[Destination], receiver_id: i64, source: SocketAddr) -> Option<usize> {
     let by_address = list.iter().position(|destination| destination.address == Some(source));
-    by_address.or_else(|| list.iter().position(|it| it.has_id_and_port(receiver_id, source)))
+    by_address.or_else(|| {
+        list.iter().position(|destination| destination.has_id_and_port(receiver_id, source))
+    })
 }
 
 #[cfg(test)]
@@ -246,8 +252,12 @@ mod tests {
         let mut destinations = manual(&[address(1), address(1)]);
         let key = DestinationKey::Target(Target { address: Some(address(1)), name: None });
         destinations.remove(|destination| destination.has_key(&key));
-        let ids: Vec<i64> =
-            destinations.list().unwrap().iter().map(|it| it.registration_id).collect();
+        let ids: Vec<i64> = destinations
+            .list()
+            .unwrap()
+            .iter()
+            .map(|destination| destination.registration_id)
+            .collect();
         assert_eq!(ids, [6]);
         destinations.remove(|destination| destination.has_key(&DestinationKey::Registration(6)));
         assert_eq!(destinations.list().unwrap().len(), 0);
@@ -264,8 +274,12 @@ mod tests {
         assert_eq!(destinations.list().unwrap()[1].address, Some(address(2)));
         let key = DestinationKey::Target(unknown);
         destinations.remove(|destination| destination.has_key(&key));
-        let ids: Vec<i64> =
-            destinations.list().unwrap().iter().map(|it| it.registration_id).collect();
+        let ids: Vec<i64> = destinations
+            .list()
+            .unwrap()
+            .iter()
+            .map(|destination| destination.registration_id)
+            .collect();
         assert_eq!(ids, [5]);
     }
 }

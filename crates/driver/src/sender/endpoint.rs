@@ -75,8 +75,8 @@ impl SendTransport {
     /// each destination that did not get all datagrams. Returns the number of datagrams that every
     /// destination got; destinations with an error do not count.
     fn send_to_all(&mut self, addresses: &[Option<SocketAddr>], datagrams: &[&[u8]]) -> usize {
-        let nothing = Outgoing { to: None, datagrams: &[] };
-        let mut batch = [nothing; DESTINATIONS_PER_CALL];
+        let empty = Outgoing { to: None, datagrams: &[] };
+        let mut batch = [empty; DESTINATIONS_PER_CALL];
         for (outgoing, &to) in batch.iter_mut().zip(addresses) {
             *outgoing = Outgoing { to, datagrams };
         }
@@ -148,10 +148,10 @@ impl SendTransport {
                     let batch = &remaining[..remaining.len().min(DESTINATIONS_PER_CALL)];
                     first += batch.len();
                     // Leaves out destinations whose host names are unknown.
-                    let known = batch.iter().filter_map(|destination| destination.address);
-                    let count = known.clone().count();
-                    for (address, known) in addresses.iter_mut().zip(known) {
-                        *address = Some(known);
+                    let resolved = batch.iter().filter_map(|destination| destination.address);
+                    let count = resolved.clone().count();
+                    for (slot, address) in addresses.iter_mut().zip(resolved) {
+                        *slot = Some(address);
                     }
                     if count > 0 {
                         accepted = accepted.min(self.send_to_all(&addresses[..count], datagrams));
@@ -260,12 +260,12 @@ impl SendEndpoint {
         }
         let now = time.mono;
         let count = self.publications.len();
-        let (mut sent, mut left_out) = (0, None);
+        let (mut sent, mut first_skipped) = (0, None);
         for step in 0..count {
             let index = (self.next_publication + step) % count;
             if self.publications[index].has_only_setup_to_send(now) {
                 let Some(left) = setups_left.checked_sub(1) else {
-                    left_out.get_or_insert(index);
+                    first_skipped.get_or_insert(index);
                     continue;
                 };
                 *setups_left = left;
@@ -273,7 +273,8 @@ impl SendEndpoint {
             let (publication, transport) = self.output(index);
             sent += publication.send(transport, now);
         }
-        self.next_publication = left_out.unwrap_or_else(|| self.next_publication.wrapping_add(1));
+        self.next_publication =
+            first_skipped.unwrap_or_else(|| self.next_publication.wrapping_add(1));
         sent
     }
 
@@ -293,7 +294,7 @@ impl SendEndpoint {
         let system = &self.system;
         let limit = datagrams_per_poll(RECEIVE_BATCH, self.publications.len());
         let received = socket.receive(limit, &mut |datagram| {
-            if loss.as_mut().is_some_and(|loss| loss.drops(datagram.bytes)) {
+            if loss.as_mut().is_some_and(|loss| loss.should_drop(datagram.bytes)) {
                 return;
             }
             match CopiedDatagram::new(datagram.source, datagram.bytes) {
@@ -324,7 +325,9 @@ impl SendEndpoint {
         if events.is_full() || !self.refusals.on_count(count) {
             return false;
         }
-        for publication in self.publications.iter().filter(|it| it.shared.has_receivers()) {
+        for publication in
+            self.publications.iter().filter(|publication| publication.shared.has_receivers())
+        {
             let error = publication_error(&publication.shared, address);
             events.push(ConductorEvent::PublicationError(Box::new(error)));
         }
@@ -341,7 +344,7 @@ impl SendEndpoint {
         now: Nanos,
     ) {
         if self.transport.destinations.on_timer(now) {
-            self.publish_destinations();
+            self.update_destination_counter();
         }
         if let Some(error) = self.transport.error.take() {
             self.system.increment(SystemCounter::ShortSends);
@@ -389,12 +392,12 @@ impl SendEndpoint {
     pub(crate) fn add_destination(&mut self, destination: Destination, now: Nanos) {
         self.transport.destinations.add(destination, now);
         self.publications.iter_mut().for_each(SenderPublication::on_destination_added);
-        self.publish_destinations();
+        self.update_destination_counter();
     }
 
     pub(crate) fn remove_destination(&mut self, key: &DestinationKey) {
         self.transport.destinations.remove(|destination| destination.has_key(key));
-        self.publish_destinations();
+        self.update_destination_counter();
     }
 
     /// The host name `name`, with its port, now resolves to `address`.
@@ -422,7 +425,7 @@ impl SendEndpoint {
     }
 
     /// Stores the number of destinations in their counter.
-    fn publish_destinations(&mut self) {
+    fn update_destination_counter(&mut self) {
         if let (Some(counter), Some(list)) =
             (&mut self.destination_counter, self.transport.destinations.list())
         {
@@ -513,7 +516,7 @@ impl DatagramHandler<'_> {
         }
         let destinations = &mut self.endpoint.transport.destinations;
         if destinations.on_status_message(message.receiver_id, source, self.now) {
-            self.endpoint.publish_destinations();
+            self.endpoint.update_destination_counter();
         }
         self.endpoint.last_status = Some(self.now);
         self.endpoint.refusals.on_status_message();
@@ -687,7 +690,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_frame_that_the_conductor_cannot_take_is_reported_when_it_is_repeated() {
+    fn an_error_frame_dropped_at_a_full_queue_is_reported_when_it_arrives_again() {
         let system = SystemCounters::new(AtomicBuffer::new(Region::heap(1 << 16)));
         let mut endpoint = endpoint(&system);
         let (mut events, mut inbox) = queue(SystemCounter::ConductorProxyFails, &system);

@@ -246,15 +246,15 @@ mod tests {
     }
 
     #[test]
-    fn the_flow_control_parameter_is_parsed_or_refused() {
+    fn valid_fc_values_are_parsed_and_invalid_ones_are_refused() {
         let spec = FlowSpec::parse("tagged,g:-7/3,t:2s,rrwm:9").unwrap();
         assert_eq!(spec.strategy, Some(GroupStrategy::Tagged));
         assert_eq!((spec.group_tag, spec.group_min_size), (Some(-7), Some(3)));
         assert_eq!(spec.receiver_timeout, Some(Nanos::from_secs(2)));
         assert_eq!(FlowSpec::parse("min,g:/5").unwrap().group_min_size, Some(5));
         assert!(FlowSpec::parse("min,g:/+5").is_err());
-        for wrong in ["fastest", "min,x:1", "min,g:a", "min,t:soon", "min,rrwm:0", "min,g:1/-1"] {
-            assert!(FlowSpec::parse(wrong).is_err(), "{wrong}");
+        for invalid in ["fastest", "min,x:1", "min,g:a", "min,t:soon", "min,rrwm:0", "min,g:1/-1"] {
+            assert!(FlowSpec::parse(invalid).is_err(), "{invalid}");
         }
     }
 }

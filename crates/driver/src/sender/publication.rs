@@ -385,7 +385,7 @@ impl SenderPublication {
             let limit = self.flow.on_idle(self.counters.limit.get(), now);
             self.set_limit(limit);
         }
-        self.publish_receivers();
+        self.update_receiver_state();
         // The next check comes earlier if something is due earlier, such as the timeout of a
         // receiver.
         self.next_idle_check = (now + IDLE_CHECK_INTERVAL).min(self.next_deadline());
@@ -399,7 +399,7 @@ impl SenderPublication {
 
     /// Stores for the conductor whether there are receivers, and whether flow control has enough of
     /// them. Sets the counter `receivers` to the number of receivers that flow control tracks.
-    fn publish_receivers(&mut self) {
+    fn update_receiver_state(&mut self) {
         let has_required = self.flow.has_required_receivers();
         self.shared.set_receivers(!self.receivers.is_empty(), has_required);
         if let Some(counter) = &mut self.counters.receivers {
@@ -452,8 +452,8 @@ impl SenderPublication {
         if is_end_of_stream {
             self.receivers.retain(|receiver| receiver.id != message.receiver_id);
         } else {
-            match self.receivers.iter_mut().find(|known| known.id == message.receiver_id) {
-                Some(known) => known.last_status = now,
+            match self.receivers.iter_mut().find(|receiver| receiver.id == message.receiver_id) {
+                Some(receiver) => receiver.last_status = now,
                 None => {
                     self.receivers.push(KnownReceiver { id: message.receiver_id, last_status: now })
                 }
@@ -469,7 +469,7 @@ impl SenderPublication {
         let limit = self.flow.on_status_message(&status, self.counters.limit.get(), now);
         self.set_limit(limit);
         self.has_initial_connection = true;
-        self.publish_receivers();
+        self.update_receiver_state();
         // The end position is `i64::MAX` until the publication is closed or revoked.
         if self.shared.end_position() == i64::MAX && self.shared.is_connected() {
             self.shared.log.set_connected(true);

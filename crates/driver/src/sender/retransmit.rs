@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_cut_at_the_end_of_the_term_and_at_the_flow_control_limit() {
+    fn a_range_is_truncated_at_the_end_of_the_term_and_at_the_maximum_length() {
         let mut resends = Retransmits::new(1, false, Nanos(0), Nanos(0));
         let at_end = resends.on_nak(range(TERM - 64, 4096), TERM, TERM, Nanos(0));
         assert_eq!(at_end, NakAction::Resend(range(TERM - 64, 64)));

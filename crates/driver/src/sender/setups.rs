@@ -8,13 +8,13 @@ use runtime::Nanos;
 const FIRST_INTERVAL: Nanos = Nanos::from_millis(2);
 /// Number of setups that are sent `FIRST_INTERVAL` apart.
 const FIRST_SETUPS: u32 = 10;
-/// Interval between the setups after the first ones. After [`EAGER_SETUPS`] setups, this interval
-/// applies only while a receiver asks for a setup.
+/// Interval between the setups after the first ones. After [`SETUPS_BEFORE_SLOWDOWN`] setups, this
+/// interval applies only while a receiver asks for a setup.
 const INTERVAL: Nanos = Nanos::from_millis(20);
 /// Number of setups after which the interval becomes [`SLOW_INTERVAL`]. A publication without a
 /// receiver reaches this number after about five seconds. A driver may have thousands of such
 /// publications, and would need much CPU time to send all their setups every 20 ms.
-const EAGER_SETUPS: u32 = 250;
+const SETUPS_BEFORE_SLOWDOWN: u32 = 250;
 /// Interval between all later setups. It equals the interval between heartbeats.
 const SLOW_INTERVAL: Nanos = Nanos::from_millis(100);
 
@@ -30,7 +30,7 @@ impl Setups {
     pub(super) fn due(&self, is_elicited: bool) -> Nanos {
         let interval = match self.count {
             0..FIRST_SETUPS => FIRST_INTERVAL,
-            FIRST_SETUPS..EAGER_SETUPS => INTERVAL,
+            FIRST_SETUPS..SETUPS_BEFORE_SLOWDOWN => INTERVAL,
             _ if is_elicited => INTERVAL,
             _ => SLOW_INTERVAL,
         };

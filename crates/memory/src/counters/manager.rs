@@ -96,7 +96,8 @@ impl CountersManager {
     /// Replaces the label of a counter. Does nothing if the counter is not in use, or if the label
     /// is too long. As in Aeron, a reader may see a mix of both labels at that moment.
     pub fn set_label(&mut self, id: CounterId, label: &str) {
-        let (Ok(index), ..=LABEL_LENGTH_MAX) = (self.reader.allocated(id), label.len()) else {
+        let (Ok(index), ..=LABEL_LENGTH_MAX) = (self.reader.allocated_index(id), label.len())
+        else {
             return;
         };
         let (metadata, at) = (&self.reader.metadata, index * METADATA_LENGTH);
@@ -122,7 +123,7 @@ impl CountersManager {
     ///
     /// Drop the writer of the counter first, because it must not write after this call.
     pub fn free(&mut self, id: CounterId, now_ms: i64) -> bool {
-        let Ok(index) = self.reader.allocated(id) else { return false };
+        let Ok(index) = self.reader.allocated_index(id) else { return false };
         let (metadata, at) = (&self.reader.metadata, index * METADATA_LENGTH);
         let deadline = now_ms.saturating_add(self.reuse_delay_ms);
         // Release: pairs with the acquire load in `CountersReader::state_at`.

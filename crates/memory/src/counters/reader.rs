@@ -80,18 +80,18 @@ impl CountersReader {
     /// Whether a record is in use for this registration.
     #[must_use]
     pub fn is_registered(&self, id: CounterId, registration_id: i64) -> bool {
-        self.check(id, registration_id).is_ok()
+        self.registered_index(id, registration_id).is_ok()
     }
 
     /// The type of a counter, if it is in use.
     #[must_use]
     pub fn type_id(&self, id: CounterId) -> Option<CounterTypeId> {
-        let index = self.allocated(id).ok()?;
+        let index = self.allocated_index(id).ok()?;
         Some(CounterTypeId(self.metadata.load_i32(index * METADATA_LENGTH + TYPE_ID_OFFSET)))
     }
 
     /// Index of the record with this id, if it is in use.
-    pub(super) fn allocated(&self, id: CounterId) -> Result<usize, CounterError> {
+    pub(super) fn allocated_index(&self, id: CounterId) -> Result<usize, CounterError> {
         let index = self.index(id).ok_or(CounterError::NotAllocated(id))?;
         if self.state_at(index) != state::ALLOCATED {
             return Err(CounterError::NotAllocated(id));
@@ -100,8 +100,8 @@ impl CountersReader {
     }
 
     /// Index of the record with this id, if it is in use for the registration `expected`.
-    fn check(&self, id: CounterId, expected: i64) -> Result<usize, CounterError> {
-        let index = self.allocated(id)?;
+    fn registered_index(&self, id: CounterId, expected: i64) -> Result<usize, CounterError> {
+        let index = self.allocated_index(id)?;
         let at = index * VALUE_LENGTH + REGISTRATION_ID_OFFSET;
         let found = self.values.load_i64_acquire(at);
         if found != expected {
@@ -115,7 +115,7 @@ impl CountersReader {
     /// # Errors
     /// [`CounterError::NotAllocated`].
     pub fn reader(&self, id: CounterId) -> Result<CounterReader, CounterError> {
-        let index = self.allocated(id)?;
+        let index = self.allocated_index(id)?;
         Ok(CounterReader { record: self.value_record(index), id })
     }
 
@@ -128,7 +128,7 @@ impl CountersReader {
     /// # Errors
     /// Not in use, or in use for another registration.
     pub fn writer(&self, id: CounterId, registration_id: i64) -> Result<Counter, CounterError> {
-        let index = self.check(id, registration_id)?;
+        let index = self.registered_index(id, registration_id)?;
         Ok(Counter { record: self.value_record(index), id })
     }
 
@@ -142,7 +142,7 @@ impl CountersReader {
     /// # Errors
     /// [`CounterError::NotAllocated`].
     pub fn writer_unchecked(&self, id: CounterId) -> Result<Counter, CounterError> {
-        let index = self.allocated(id)?;
+        let index = self.allocated_index(id)?;
         Ok(Counter { record: self.value_record(index), id })
     }
 
@@ -221,7 +221,7 @@ impl CountersReader {
         registration_id: i64,
         text: &str,
     ) -> Result<(), CounterError> {
-        let at = self.check(id, registration_id)? * METADATA_LENGTH;
+        let at = self.registered_index(id, registration_id)? * METADATA_LENGTH;
         let length = self.metadata.load_i32(at + LABEL_LENGTH_OFFSET);
         let length = usize::try_from(length).unwrap_or(0).min(LABEL_LENGTH_MAX);
         let text = &text.as_bytes()[..text.len().min(LABEL_LENGTH_MAX - length)];
@@ -238,7 +238,7 @@ impl CountersReader {
     /// # Errors
     /// Not in use, or too long.
     pub fn set_label(&self, id: CounterId, text: &str) -> Result<(), CounterError> {
-        let at = self.allocated(id)? * METADATA_LENGTH;
+        let at = self.allocated_index(id)? * METADATA_LENGTH;
         if text.len() > LABEL_LENGTH_MAX {
             return Err(CounterError::LabelTooLong { length: text.len() });
         }

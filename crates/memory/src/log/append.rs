@@ -6,7 +6,7 @@ use wire::log as layout;
 use wire::position::{Position, TermId, align_frame};
 
 use super::frame::{self, HEADER_LENGTH, Stream};
-use super::{LogBuffer, index_of};
+use super::{LogBuffer, term_index_of};
 use crate::buffer::AtomicBuffer;
 
 /// Why nothing was appended. After [`AppendError::MaxPositionExceeded`] and
@@ -55,17 +55,17 @@ impl LogBuffer {
         parts: &[&[u8]],
         mut reserved: impl Reserved,
     ) -> Result<Position, AppendError> {
-        let Some(length) = self.single_length(parts) else {
-            return self.append_in_frames(limit, parts, reserved);
+        let Some(length) = self.single_frame_length(parts) else {
+            return self.append_fragmented(limit, parts, reserved);
         };
         let frame_length = length + HEADER_LENGTH;
-        let framed = align_frame(frame_length);
-        let (term, term_id, offset) = self.claim_range(limit, length, framed)?;
+        let framed_length = align_frame(frame_length);
+        let (term, term_id, offset) = self.claim_range(limit, length, framed_length)?;
         let mut header =
             self.stream().header(FrameType::DATA, flags::UNFRAGMENTED, term_id, offset);
         header.reserved_value = reserved(offset, frame_length);
         frame::write_parts(term, header, parts, frame_length);
-        Ok(self.position_of(term_id, offset + framed))
+        Ok(self.position_of(term_id, offset + framed_length))
     }
 
     /// Appends a message that is in one piece, like [`LogBuffer::append`] with one part.
@@ -85,22 +85,22 @@ impl LogBuffer {
     /// Appends a message that may need several frames.
     #[cold]
     #[inline(never)]
-    pub(super) fn append_in_frames(
+    pub(super) fn append_fragmented(
         &self,
         limit: Position,
         parts: &[&[u8]],
         reserved: impl Reserved,
     ) -> Result<Position, AppendError> {
         let length = self.checked_length(parts)?;
-        let framed = self.framed_length(length);
-        let (term, term_id, offset) = self.claim_range(limit, length, framed)?;
+        let framed_length = self.framed_length(length);
+        let (term, term_id, offset) = self.claim_range(limit, length, framed_length)?;
         self.write_message(term, term_id, offset, length, parts, reserved);
-        Ok(self.position_of(term_id, offset + framed))
+        Ok(self.position_of(term_id, offset + framed_length))
     }
 
     /// The length of a message, if it fits into a single frame.
     #[inline(always)]
-    pub(super) fn single_length(&self, parts: &[&[u8]]) -> Option<i32> {
+    pub(super) fn single_frame_length(&self, parts: &[&[u8]]) -> Option<i32> {
         let length = parts.iter().fold(0_usize, |sum, part| sum.saturating_add(part.len()));
         i32::try_from(length).ok().filter(|length| *length <= self.payload_length_max())
     }
@@ -116,8 +116,8 @@ impl LogBuffer {
             .ok()
             .filter(|&length| length <= longest)
             .ok_or(AppendError::TooLong { length, longest })?;
-        let framed = align_frame(length + HEADER_LENGTH);
-        let (term, term_id, offset) = self.claim_range(limit, length, framed)?;
+        let framed_length = align_frame(length + HEADER_LENGTH);
+        let (term, term_id, offset) = self.claim_range(limit, length, framed_length)?;
         Ok(self.begin_claim(term, term_id, offset, length))
     }
 
@@ -136,15 +136,15 @@ impl LogBuffer {
         Claim { term, offset, length, position, is_open: true }
     }
 
-    /// Claims space by adding `framed` to the tail counter. `framed` is the length of the message
-    /// with headers and alignment. Returns the buffer and the id of the term, and the offset of the
-    /// claimed space in this term. `length` is the length of the message alone.
+    /// Claims space by adding `framed_length` to the tail counter. `framed_length` is the length of
+    /// the message with headers and alignment. Returns the buffer and the id of the term, and the
+    /// offset of the claimed space in this term. `length` is the length of the message alone.
     #[inline(always)]
     pub(super) fn claim_range(
         &self,
         limit: Position,
         length: i32,
-        framed: i32,
+        framed_length: i32,
     ) -> Result<(&AtomicBuffer, TermId, i32), AppendError> {
         let count = self.active_term_count();
         let tail = self.tail(count);
@@ -155,18 +155,19 @@ impl LogBuffer {
         }
         let position = self.position_of(tail.term_id(), tail.offset(self.term_length()));
         if position >= limit {
-            return Err(self.at_limit(position, length));
+            return Err(self.error_at_limit(position, length));
         }
-        let index = index_of(count);
-        let old_tail =
-            self.metadata.fetch_add_i64(layout::tail_counter_offset(index), i64::from(framed));
+        let index = term_index_of(count);
+        let old_tail = self
+            .metadata
+            .fetch_add_i64(layout::tail_counter_offset(index), i64::from(framed_length));
         let old_tail = layout::RawTail(old_tail);
         // The log may have rotated since this thread read the count, so the term id comes from the
         // tail to which the length was added. Each tail counter always belongs to the same buffer.
         let term_id = old_tail.term_id();
         let offset = old_tail.claimed();
-        if offset + i64::from(framed) > i64::from(self.term_length()) {
-            return Err(self.on_end_of_term(term_id, offset, framed));
+        if offset + i64::from(framed_length) > i64::from(self.term_length()) {
+            return Err(self.on_end_of_term(term_id, offset, framed_length));
         }
         #[allow(clippy::cast_possible_truncation)] // Below the term length, as just checked.
         Ok((&self.terms[index], term_id, offset as i32))
@@ -175,7 +176,7 @@ impl LogBuffer {
     /// The reason for refusing a message of `length` bytes once the log has reached the publisher
     /// limit. `position` is the end of the log.
     #[cold]
-    pub(super) fn at_limit(&self, position: Position, length: i32) -> AppendError {
+    pub(super) fn error_at_limit(&self, position: Position, length: i32) -> AppendError {
         let end = position.0 + i64::from(align_frame(length + HEADER_LENGTH));
         if end >= Position::limit(self.term_length()).0 {
             AppendError::MaxPositionExceeded
@@ -186,18 +187,18 @@ impl LogBuffer {
         }
     }
 
-    /// Handles a claim of `framed` bytes at `offset` that does not fit into the term. If the claim
-    /// begins inside the term, this publisher owns the rest of the term and pads it. Any publisher
-    /// may rotate the log. Returns the error for the caller.
+    /// Handles a claim of `framed_length` bytes at `offset` that does not fit into the term. If the
+    /// claim begins inside the term, this publisher owns the rest of the term and pads it. Any
+    /// publisher may rotate the log. Returns the error for the caller.
     #[cold]
-    fn on_end_of_term(&self, term_id: TermId, offset: i64, framed: i32) -> AppendError {
+    fn on_end_of_term(&self, term_id: TermId, offset: i64, framed_length: i32) -> AppendError {
         let count = term_id.terms_since(self.initial_term_id());
         if offset < i64::from(self.term_length()) {
             #[allow(clippy::cast_possible_truncation)] // Below the term length.
-            self.pad_to_end(&self.terms[index_of(count)], term_id, offset as i32);
+            self.pad_to_end(&self.terms[term_index_of(count)], term_id, offset as i32);
         }
         let begin = self.position_of(term_id, 0).0;
-        if begin + offset + i64::from(framed) >= Position::limit(self.term_length()).0 {
+        if begin + offset + i64::from(framed_length) >= Position::limit(self.term_length()).0 {
             return AppendError::MaxPositionExceeded;
         }
         self.rotate(count, term_id);
@@ -258,7 +259,7 @@ impl LogBuffer {
     ) {
         let longest = self.payload_length_max();
         let stream = self.stream();
-        let mut gather = Gather { parts, done: 0 };
+        let mut gather = Gather { parts, copied: 0 };
         let (mut at, mut rest, mut flags) = (offset, length, flags::BEGIN);
         loop {
             let payload = rest.min(longest);
@@ -286,7 +287,7 @@ struct Gather<'a> {
     /// The parts that have not been copied completely.
     parts: &'a [&'a [u8]],
     /// Number of bytes of the first part that have been copied.
-    done: usize,
+    copied: usize,
 }
 
 impl Gather<'_> {
@@ -295,16 +296,16 @@ impl Gather<'_> {
     fn copy(&mut self, term: &AtomicBuffer, offset: i32, length: i32) {
         let (mut at, mut room) = (offset as usize, length as usize);
         while let Some((first, others)) = self.parts.split_first() {
-            let piece = &first[self.done..];
+            let piece = &first[self.copied..];
             if piece.len() > room {
                 term.copy_in(at, &piece[..room]);
-                self.done += room;
+                self.copied += room;
                 return;
             }
             term.copy_in(at, piece);
             at += piece.len();
             room -= piece.len();
-            (self.parts, self.done) = (others, 0);
+            (self.parts, self.copied) = (others, 0);
         }
     }
 }
@@ -347,17 +348,17 @@ impl Claim<'_> {
             "{} bytes at {offset} do not fit a claim of {length}",
             bytes.len()
         );
-        self.term.copy_in(self.at(wire::frame::DATA_HEADER_LENGTH) + offset, bytes);
+        self.term.copy_in(self.field_offset(wire::frame::DATA_HEADER_LENGTH) + offset, bytes);
     }
 
     /// Sets the flags of the frame.
     pub fn set_flags(&mut self, flags: u8) {
-        self.term.store_u8(self.at(wire::frame::FLAGS_OFFSET), flags);
+        self.term.store_u8(self.field_offset(wire::frame::FLAGS_OFFSET), flags);
     }
 
     /// Sets the reserved value of the frame.
     pub fn set_reserved_value(&mut self, value: i64) {
-        self.term.store_i64(self.at(wire::frame::RESERVED_VALUE_OFFSET), value);
+        self.term.store_i64(self.field_offset(wire::frame::RESERVED_VALUE_OFFSET), value);
     }
 
     /// Makes the message visible; returns the position after it.
@@ -373,7 +374,7 @@ impl Claim<'_> {
     }
 
     #[allow(clippy::cast_sign_loss)] // Offsets in a term are not negative.
-    fn at(&self, field: usize) -> usize {
+    fn field_offset(&self, field: usize) -> usize {
         self.offset as usize + field
     }
 }
@@ -382,8 +383,8 @@ impl Drop for Claim<'_> {
     fn drop(&mut self) {
         if self.is_open {
             let [low, high] = FrameType::PADDING.0.to_le_bytes();
-            self.term.store_u8(self.at(wire::frame::TYPE_OFFSET), low);
-            self.term.store_u8(self.at(wire::frame::TYPE_OFFSET) + 1, high);
+            self.term.store_u8(self.field_offset(wire::frame::TYPE_OFFSET), low);
+            self.term.store_u8(self.field_offset(wire::frame::TYPE_OFFSET) + 1, high);
             frame::publish(self.term, self.offset, self.length);
         }
     }

@@ -50,8 +50,9 @@ impl LogBuffer {
     ) -> Result<usize, AppendError> {
         let Some((first, others)) = messages.split_first() else { return Ok(0) };
         let first = first.as_ref();
-        let Some(batch) = self.batch_at(self.producer_position(), limit, &[], first, others) else {
-            return self.append_in_frames(limit, &[first], reserved).map(|_| 1);
+        let Some(batch) = self.select_batch(self.producer_position(), limit, &[], first, others)
+        else {
+            return self.append_fragmented(limit, &[first], reserved).map(|_| 1);
         };
         let (term, term_id, offset) =
             self.claim_range(limit, batch.first_length, batch.framed_length)?;
@@ -61,7 +62,7 @@ impl LogBuffer {
     /// Selects the messages that can be appended together at `position`; `None` if the first one
     /// needs several frames. The other rules are described at [`LogBuffer::append_batch`].
     #[inline]
-    pub(super) fn batch_at<'a, const N: usize, M: AsRef<[u8]>>(
+    pub(super) fn select_batch<'a, const N: usize, M: AsRef<[u8]>>(
         &self,
         position: Position,
         limit: Position,
@@ -69,7 +70,7 @@ impl LogBuffer {
         first: &'a [u8],
         others: &'a [M],
     ) -> Option<Batch<'a, N, M>> {
-        let first_length = self.single_length(&[prefix, first])?;
+        let first_length = self.single_frame_length(&[prefix, first])?;
         let in_term = self.term_length() - position.term_offset(self.term_length());
         // If another publisher claims space first, the batch begins after `position`, and may end
         // beyond `limit`. The driver leaves room beyond `limit` for only one message of maximum
@@ -79,7 +80,7 @@ impl LogBuffer {
         let mut framed_length = align_frame(first_length + HEADER_LENGTH);
         let mut count = 0;
         for message in others {
-            let Some(length) = self.single_length(&[prefix, message.as_ref()]) else { break };
+            let Some(length) = self.single_frame_length(&[prefix, message.as_ref()]) else { break };
             let end = framed_length + align_frame(length + HEADER_LENGTH);
             if end > room {
                 break;
@@ -96,7 +97,7 @@ impl LogBuffer {
     /// into padding. Readers have seen none of the messages, so the caller can append them again.
     #[inline]
     #[allow(clippy::cast_sign_loss)] // Offsets in a term are not negative.
-    #[allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap)] // Checked by `batch_at`.
+    #[allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap)] // See `select_batch`.
     pub(super) fn write_batch<const N: usize, M: AsRef<[u8]>>(
         &self,
         term: &AtomicBuffer,
@@ -122,7 +123,7 @@ impl LogBuffer {
             let next = at + align_frame(frame_length);
             // The space after the batch may belong to another publisher.
             assert!(next <= end, "a message became longer while it was appended");
-            let words = frame::words(&header(at, frame_length));
+            let words = frame::header_words(&header(at, frame_length));
             if N == 0 {
                 term.store_unreachable_frame(at as usize, words, payload);
             } else {

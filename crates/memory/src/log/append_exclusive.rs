@@ -7,7 +7,7 @@ use wire::position::{FRAME_ALIGNMENT, Position, TermId, align_frame};
 
 use super::append::{AppendError, Claim, Reserved};
 use super::frame::{self, HEADER_LENGTH};
-use super::{LogBuffer, index_of};
+use super::{LogBuffer, term_index_of};
 use crate::buffer::AtomicBuffer;
 
 /// The single writer of a log. The driver ensures that there is at most one.
@@ -43,8 +43,8 @@ pub enum BlockError {
         /// Free bytes in the term.
         room: i32,
     },
-    /// The block's first frame is not a valid data frame, belongs to another stream, or is not for
-    /// the current tail of the log.
+    /// The block belongs elsewhere: its first frame is for another stream, or for another position
+    /// than the tail of the log. Also returned if that frame is not a valid data frame.
     #[error("a block for term {term_id:?} offset {term_offset} does not continue the log")]
     Elsewhere {
         /// The term of its first frame.
@@ -61,7 +61,7 @@ impl ExclusiveAppender {
         let tail = log.tail(log.active_term_count());
         let (term_id, offset) = (tail.term_id(), tail.offset(log.term_length()));
         let term_begin = log.position_of(term_id, 0).0;
-        let index = index_of(term_id.terms_since(log.initial_term_id()));
+        let index = term_index_of(term_id.terms_since(log.initial_term_id()));
         let term = log.terms[index].clone();
         Self { log, term_id, index, term, offset, term_begin }
     }
@@ -102,8 +102,8 @@ impl ExclusiveAppender {
         parts: &[&[u8]],
         mut reserved: impl Reserved,
     ) -> Result<Position, AppendError> {
-        let Some(length) = self.log.single_length(parts) else {
-            return self.append_in_frames(limit, parts, reserved);
+        let Some(length) = self.log.single_frame_length(parts) else {
+            return self.append_fragmented(limit, parts, reserved);
         };
         let header = self.begin_frame(limit, length, &mut reserved)?;
         frame::write_parts(&self.term, header, parts, length + HEADER_LENGTH);
@@ -121,8 +121,8 @@ impl ExclusiveAppender {
         message: &[u8],
         mut reserved: impl Reserved,
     ) -> Result<Position, AppendError> {
-        let Some(length) = self.log.single_length(&[message]) else {
-            return self.append_one_in_frames(limit, message, reserved);
+        let Some(length) = self.log.single_frame_length(&[message]) else {
+            return self.append_one_fragmented(limit, message, reserved);
         };
         let header = self.begin_frame(limit, length, &mut reserved)?;
         frame::write(&self.term, header, message, length + HEADER_LENGTH);
@@ -138,7 +138,7 @@ impl ExclusiveAppender {
         reserved: &mut impl Reserved,
     ) -> Result<DataHeader, AppendError> {
         let frame_length = length + HEADER_LENGTH;
-        let offset = self.advance(limit, length, align_frame(frame_length))?;
+        let offset = self.claim_range(limit, length, align_frame(frame_length))?;
         let (kind, flags) = (FrameType::DATA, flags::UNFRAGMENTED);
         let header = self.log.stream().header(kind, flags, self.term_id, offset);
         Ok(DataHeader { reserved_value: reserved(offset, frame_length), ..header })
@@ -148,27 +148,27 @@ impl ExclusiveAppender {
     /// build the slice of parts.
     #[cold]
     #[inline(never)]
-    fn append_one_in_frames(
+    fn append_one_fragmented(
         &mut self,
         limit: Position,
         message: &[u8],
         reserved: impl Reserved,
     ) -> Result<Position, AppendError> {
-        self.append_in_frames(limit, &[message], reserved)
+        self.append_fragmented(limit, &[message], reserved)
     }
 
     /// Appends a message that may need several frames.
     #[cold]
     #[inline(never)]
-    fn append_in_frames(
+    fn append_fragmented(
         &mut self,
         limit: Position,
         parts: &[&[u8]],
         reserved: impl Reserved,
     ) -> Result<Position, AppendError> {
         let length = self.log.checked_length(parts)?;
-        let framed = self.log.framed_length(length);
-        let offset = self.advance(limit, length, framed)?;
+        let framed_length = self.log.framed_length(length);
+        let offset = self.claim_range(limit, length, framed_length)?;
         self.log.write_message(&self.term, self.term_id, offset, length, parts, reserved);
         Ok(self.position())
     }
@@ -202,11 +202,12 @@ impl ExclusiveAppender {
     ) -> Result<usize, AppendError> {
         let Some((first, others)) = messages.split_first() else { return Ok(0) };
         let first = first.as_ref();
-        let Some(batch) = self.log.batch_at(self.position(), limit, prefix, first, others) else {
+        let Some(batch) = self.log.select_batch(self.position(), limit, prefix, first, others)
+        else {
             // The first message needs several frames, so it is appended alone.
-            return self.append_in_frames(limit, &[prefix, first], reserved).map(|_| 1);
+            return self.append_fragmented(limit, &[prefix, first], reserved).map(|_| 1);
         };
-        let offset = self.advance(limit, batch.first_length, batch.framed_length)?;
+        let offset = self.claim_range(limit, batch.first_length, batch.framed_length)?;
         self.log.write_batch(&self.term, self.term_id, offset, &batch, reserved)
     }
 
@@ -220,7 +221,7 @@ impl ExclusiveAppender {
             .ok()
             .filter(|&length| length <= longest)
             .ok_or(AppendError::TooLong { length, longest })?;
-        let offset = self.advance(limit, length, align_frame(length + HEADER_LENGTH))?;
+        let offset = self.claim_range(limit, length, align_frame(length + HEADER_LENGTH))?;
         Ok(self.log.begin_claim(&self.term, self.term_id, offset, length))
     }
 
@@ -239,7 +240,7 @@ impl ExclusiveAppender {
             .ok()
             .filter(|&length| length <= longest)
             .ok_or(AppendError::TooLong { length, longest })?;
-        let offset = self.advance(limit, length, align_frame(length + HEADER_LENGTH))?;
+        let offset = self.claim_range(limit, length, align_frame(length + HEADER_LENGTH))?;
         let (kind, flags) = (FrameType::PADDING, flags::UNFRAGMENTED);
         let header = self.log.stream().header(kind, flags, self.term_id, offset);
         let term = &self.term;
@@ -285,32 +286,33 @@ impl ExclusiveAppender {
         }
         if self.position() >= limit {
             let length = i32::try_from(block.len()).unwrap_or(0);
-            return Err(self.log.at_limit(self.position(), length).into());
+            return Err(self.log.error_at_limit(self.position(), length).into());
         }
         let room = self.log.term_length() - self.offset;
-        let aligned = i32::try_from(block.len())
+        let block_length = i32::try_from(block.len())
             .ok()
             .filter(|length| (1..=room).contains(length) && length % FRAME_ALIGNMENT == 0)
             .ok_or(BlockError::Length { length: block.len(), room })?;
         let header =
             DataHeader::read(block).ok_or(BlockError::Length { length: block.len(), room })?;
         let stream = self.log.stream();
-        let follows = header.frame_type == FrameType::DATA
+        let continues_log = header.frame_type == FrameType::DATA
             && header.frame_length >= HEADER_LENGTH
             && header.term_offset == self.offset
             && header.term_id == self.term_id
             && header.session_id == stream.session_id
             && header.stream_id == stream.stream_id;
-        if !follows {
+        if !continues_log {
             let (term_id, term_offset) = (header.term_id, header.term_offset);
             return Err(BlockError::Elsewhere { term_id, term_offset });
         }
         let at = usize::try_from(self.offset).unwrap_or(0);
-        let end = self.offset + aligned + self.extend_at(at + block.len(), space_length, extend);
+        let end =
+            self.offset + block_length + self.extend_at(at + block.len(), space_length, extend);
         self.store_tail(end);
         let (_, rest) = block.split_at(wire::frame::DATA_HEADER_LENGTH);
         self.term.copy_in(at + wire::frame::DATA_HEADER_LENGTH, rest);
-        self.term.store_header_last(at, frame::words(&header));
+        self.term.store_header_last(at, frame::header_words(&header));
         self.offset = end;
         Ok(self.position())
     }
@@ -330,36 +332,41 @@ impl ExclusiveAppender {
         };
         let space_length = space_length.min(self.term.length() - at);
         // SAFETY: this is the only publisher, and the block before the space is not published.
-        let length = unsafe { self.term.with_unreachable(at, space_length, extend_and_erase) };
+        let length = unsafe { self.term.with_unpublished_mut(at, space_length, extend_and_erase) };
         let length = i32::try_from(length).expect("the length is at most that of a term");
         assert!(length % FRAME_ALIGNMENT == 0, "{length} bytes are not whole frames");
         length
     }
 
-    /// Claims `framed` bytes in the term, for a message of `length` bytes. Returns the offset of
-    /// the claimed space. If the term has no room, returns an error, and rotates to the next term
-    /// unless this is the last one.
+    /// Claims `framed_length` bytes in the term, for a message of `length` bytes. Returns the
+    /// offset of the claimed space. If the term has no room, returns an error, and rotates to the
+    /// next term unless this is the last one.
     #[inline(always)]
-    fn advance(&mut self, limit: Position, length: i32, framed: i32) -> Result<i32, AppendError> {
+    fn claim_range(
+        &mut self,
+        limit: Position,
+        length: i32,
+        framed_length: i32,
+    ) -> Result<i32, AppendError> {
         if self.position() >= limit {
-            return Err(self.log.at_limit(self.position(), length));
+            return Err(self.log.error_at_limit(self.position(), length));
         }
         let offset = self.offset;
-        if framed > self.log.term_length() - offset {
-            return Err(self.on_end_of_term(framed));
+        if framed_length > self.log.term_length() - offset {
+            return Err(self.on_end_of_term(framed_length));
         }
         // The tail is stored before the frame is written: if this publisher dies in between, the
         // driver knows which space to fill with padding.
-        self.store_tail(offset + framed);
-        self.offset = offset + framed;
+        self.store_tail(offset + framed_length);
+        self.offset = offset + framed_length;
         Ok(offset)
     }
 
     #[cold]
-    fn on_end_of_term(&mut self, framed: i32) -> AppendError {
+    fn on_end_of_term(&mut self, framed_length: i32) -> AppendError {
         // The stored offset may exceed the term length, as in a log with several publishers.
         // Readers of the tail cap it at the term length.
-        self.store_tail(self.offset.saturating_add(framed));
+        self.store_tail(self.offset.saturating_add(framed_length));
         if self.offset < self.log.term_length() {
             self.log.pad_to_end(&self.term, self.term_id, self.offset);
             self.offset = self.log.term_length();
@@ -373,9 +380,9 @@ impl ExclusiveAppender {
     }
 
     fn rotate(&mut self) {
-        let count = self.count().wrapping_add(1);
+        let count = self.active_term_count().wrapping_add(1);
         self.term_id = self.term_id.wrapping_add(1);
-        self.index = index_of(count);
+        self.index = term_index_of(count);
         self.term = self.log.terms[self.index].clone();
         self.term_begin += i64::from(self.log.term_length());
         self.offset = 0;
@@ -391,8 +398,7 @@ impl ExclusiveAppender {
         self.log.metadata.store_i64_release(at, tail.0);
     }
 
-    /// The active term count.
-    fn count(&self) -> i32 {
+    fn active_term_count(&self) -> i32 {
         self.term_id.terms_since(self.log.initial_term_id())
     }
 }

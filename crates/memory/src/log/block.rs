@@ -23,7 +23,9 @@ impl LogBuffer {
         let (term, begin) = self.term_at(position);
         let mut length = 0;
         while begin + length < term.length() {
-            let Some(frame) = frame::at_with_far_prefetch(term, begin + length) else { break };
+            let Some(frame) = frame::published_with_far_prefetch(term, begin + length) else {
+                break;
+            };
             if frame.is_padding {
                 if length == 0 {
                     length = frame.aligned_length;
@@ -36,10 +38,11 @@ impl LogBuffer {
             length += frame.aligned_length;
         }
         if length > 0 {
-            #[allow(clippy::needless_borrow)] // In builds for loom, `published` returns a `Cow`.
+            #[allow(clippy::needless_borrow)]
+            // In builds for loom, `borrow_published` returns a `Cow`.
             // SAFETY: every frame of the block was found published. The driver does not reuse the
             // bytes before the caller's position has passed them (condition 4 of `AtomicBuffer`).
-            handler(&unsafe { term.published(begin, length) });
+            handler(&unsafe { term.borrow_published(begin, length) });
         }
         length
     }

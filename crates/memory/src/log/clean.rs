@@ -55,7 +55,7 @@ impl LogBuffer {
         // Release: a reader that sees a length of zero also sees the other zeros.
         term.store_i64_release(offset, 0);
         // Release: the driver's later writes become visible after the zeros. So if a reader that
-        // fell behind copies bytes of a new frame here, its second look at the old header shows
+        // fell behind copies bytes of a new frame here, its second load of the old header shows
         // that the header has changed.
         release_fence();
         Position(cleaned.0 + length as i64)
@@ -74,7 +74,7 @@ fn zero_headers_first(term: &AtomicBuffer, offset: usize, end: usize) {
         let alignment = FRAME_ALIGNMENT as usize;
         zero_words(term, start.next_multiple_of(alignment), block_end, alignment);
         // Release: pairs with the acquire fence of a reader between its copy of the payload and
-        // its second look at the header.
+        // its second load of the header.
         release_fence();
         term.zero(start, block_end - start);
     }

@@ -18,7 +18,7 @@ pub(crate) struct Stream {
 
 /// The header of a frame as four little-endian words.
 #[inline]
-pub(crate) fn words(header: &DataHeader) -> [i64; 4] {
+pub(crate) fn header_words(header: &DataHeader) -> [i64; 4] {
     let (low, high) =
         (|word: i32| i64::from(word.cast_unsigned()), |word: i32| i64::from(word) << 32);
     let version_word = i64::from(header.version)
@@ -35,12 +35,18 @@ pub(crate) fn words(header: &DataHeader) -> [i64; 4] {
 impl Stream {
     /// A header for a frame at the offset `at`. Its length and its reserved value are 0.
     #[inline]
-    pub(crate) fn header(self, kind: FrameType, flags: u8, term_id: TermId, at: i32) -> DataHeader {
+    pub(crate) fn header(
+        self,
+        frame_type: FrameType,
+        flags: u8,
+        term_id: TermId,
+        at: i32,
+    ) -> DataHeader {
         DataHeader {
             frame_length: 0,
             version: 0,
             flags,
-            frame_type: kind,
+            frame_type,
             term_offset: at,
             session_id: self.session_id,
             stream_id: self.stream_id,
@@ -56,7 +62,7 @@ impl Stream {
 #[allow(clippy::cast_sign_loss)] // Offsets in a term are not negative.
 pub(crate) fn begin(term: &AtomicBuffer, mut header: DataHeader, length: i32) {
     header.frame_length = -length;
-    term.store_header_first(header.term_offset as usize, words(&header));
+    term.store_header_first(header.term_offset as usize, header_words(&header));
 }
 
 /// Publishes a frame. The publisher does not write to it afterwards.
@@ -72,7 +78,7 @@ pub(crate) fn publish(term: &AtomicBuffer, offset: i32, length: i32) {
 #[allow(clippy::cast_sign_loss)] // As above.
 pub(crate) fn write(term: &AtomicBuffer, mut header: DataHeader, payload: &[u8], length: i32) {
     header.frame_length = -length;
-    term.store_frame(header.term_offset as usize, words(&header), payload, length);
+    term.store_frame(header.term_offset as usize, header_words(&header), payload, length);
 }
 
 /// Writes and publishes a frame whose payload is in several parts.
@@ -111,7 +117,7 @@ pub(crate) struct PublishedFrame {
 /// corrupted the log.
 #[inline]
 #[allow(clippy::cast_sign_loss)] // A negative aligned length is refused: see below.
-pub(crate) fn at(term: &AtomicBuffer, offset: usize) -> Option<PublishedFrame> {
+pub(crate) fn published_at(term: &AtomicBuffer, offset: usize) -> Option<PublishedFrame> {
     // Acquire: as in `length_at`. `version_word` is used only if the frame is published.
     let (length, version_word) = term.load_halves_acquire(offset + FRAME_LENGTH_OFFSET);
     if length < HEADER_LENGTH {
@@ -123,11 +129,11 @@ pub(crate) fn at(term: &AtomicBuffer, offset: usize) -> Option<PublishedFrame> {
     if aligned > room {
         return None;
     }
-    let kind = version_word >> KIND_SHIFT;
+    let frame_type = version_word >> TYPE_SHIFT;
     Some(PublishedFrame {
         length,
         aligned_length: aligned,
-        is_padding: kind == i32::from(FrameType::PADDING.0),
+        is_padding: frame_type == i32::from(FrameType::PADDING.0),
     })
 }
 
@@ -140,22 +146,32 @@ const FRAMES_AHEAD: usize = 4;
 /// frame sooner.
 const HEADERS_AHEAD: usize = 16;
 
-/// Like [`at`], for callers that process the frames in order. If the frame is long, prefetches a
-/// later header, assuming that the next frames have the same length.
+/// Like [`published_at`], for callers that process the frames in order. If the frame is long,
+/// prefetches a later header, assuming that the next frames have the same length.
 #[inline]
-pub(crate) fn at_with_prefetch(term: &AtomicBuffer, offset: usize) -> Option<PublishedFrame> {
-    at_and_prefetch(term, offset, FRAMES_AHEAD)
+pub(crate) fn published_with_prefetch(
+    term: &AtomicBuffer,
+    offset: usize,
+) -> Option<PublishedFrame> {
+    published_with_prefetch_ahead(term, offset, FRAMES_AHEAD)
 }
 
-/// Like [`at`], for callers that read only headers: prefetches farther ahead.
+/// Like [`published_at`], for callers that read only headers: prefetches farther ahead.
 #[inline]
-pub(crate) fn at_with_far_prefetch(term: &AtomicBuffer, offset: usize) -> Option<PublishedFrame> {
-    at_and_prefetch(term, offset, HEADERS_AHEAD)
+pub(crate) fn published_with_far_prefetch(
+    term: &AtomicBuffer,
+    offset: usize,
+) -> Option<PublishedFrame> {
+    published_with_prefetch_ahead(term, offset, HEADERS_AHEAD)
 }
 
 #[inline]
-fn at_and_prefetch(term: &AtomicBuffer, offset: usize, ahead: usize) -> Option<PublishedFrame> {
-    let frame = at(term, offset)?;
+fn published_with_prefetch_ahead(
+    term: &AtomicBuffer,
+    offset: usize,
+    ahead: usize,
+) -> Option<PublishedFrame> {
+    let frame = published_at(term, offset)?;
     if frame.aligned_length >= PREFETCH_LENGTH_MIN {
         term.prefetch(offset + ahead * frame.aligned_length);
     }
@@ -164,4 +180,4 @@ fn at_and_prefetch(term: &AtomicBuffer, offset: usize, ahead: usize) -> Option<P
 
 /// The 4-byte word after the length has version, flags and type. Shifted to the right by this
 /// number of bits, it is the type.
-const KIND_SHIFT: u32 = 8 * (TYPE_OFFSET as u32 - 4);
+const TYPE_SHIFT: u32 = 8 * (TYPE_OFFSET as u32 - 4);

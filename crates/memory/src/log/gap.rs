@@ -18,7 +18,7 @@ pub struct Gap {
 }
 
 /// Frames begin at multiples of this number of bytes.
-const STEP: usize = FRAME_ALIGNMENT as usize;
+const ALIGNMENT: usize = FRAME_ALIGNMENT as usize;
 
 impl LogBuffer {
     /// Skips published frames from `position` on, up to `bound` or the end of the term. `bound` is
@@ -31,7 +31,7 @@ impl LogBuffer {
         let end = begin.saturating_add(room).min(term.length());
         let mut offset = begin;
         while offset < end {
-            let Some(frame) = frame::at(term, offset) else { break };
+            let Some(frame) = frame::published_at(term, offset) else { break };
             offset += frame.aligned_length;
         }
         let rebuilt = Position(position.0 + (offset - begin) as i64);
@@ -40,7 +40,7 @@ impl LogBuffer {
         }
         let start = offset;
         while offset < end && length_at(term, offset) == 0 {
-            offset += STEP;
+            offset += ALIGNMENT;
         }
         // In a corrupt log, the length at `start` can be invalid but not 0. That is not a gap.
         let gap = (offset > start).then(|| Gap {
@@ -63,12 +63,12 @@ impl LogBuffer {
         }
         // Frames may have arrived since the gap was found. As in Aeron, the check goes backwards.
         let is_empty =
-            (begin..begin + length).step_by(STEP).rev().all(|at| length_at(term, at) == 0);
+            (begin..begin + length).step_by(ALIGNMENT).rev().all(|at| length_at(term, at) == 0);
         if is_empty {
             let (kind, flags) = (FrameType::PADDING, flags::UNFRAGMENTED);
             let mut header = self.stream().header(kind, flags, gap.term_id, gap.term_offset);
             header.frame_length = gap.length;
-            term.store_header_last(begin, frame::words(&header));
+            term.store_header_last(begin, frame::header_words(&header));
         }
         is_empty
     }

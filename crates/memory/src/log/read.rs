@@ -74,7 +74,7 @@ impl LogBuffer {
         let mut progress = Progress { position, fragments: 0 };
         let mut offset = begin;
         while progress.fragments < limit && offset < end {
-            let Some(frame) = frame::at_with_prefetch(term, offset) else { break };
+            let Some(frame) = frame::published_with_prefetch(term, offset) else { break };
             let after = Position(progress.position.0 + frame.aligned_length as i64);
             offset += frame.aligned_length;
             if frame.is_padding {
@@ -82,10 +82,10 @@ impl LogBuffer {
                 continue;
             }
             let length = usize::try_from(frame.length).unwrap_or(DATA_HEADER_LENGTH);
-            // SAFETY: the acquire load in `frame::at_with_prefetch` returned a positive length. The
-            // driver reuses the bytes only after the caller's position has passed them (condition 4
-            // of `AtomicBuffer`).
-            let bytes = unsafe { term.published(offset - frame.aligned_length, length) };
+            // SAFETY: the acquire load in `frame::published_with_prefetch` returned a positive
+            // length. The driver reuses the bytes only after the caller's position has passed them
+            // (condition 4 of `AtomicBuffer`).
+            let bytes = unsafe { term.borrow_published(offset - frame.aligned_length, length) };
             let Some((header, payload)) = bytes.split_first_chunk::<DATA_HEADER_LENGTH>() else {
                 break;
             };

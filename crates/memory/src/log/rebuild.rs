@@ -24,7 +24,7 @@ impl LogBuffer {
             return false;
         }
         term.copy_in(offset + DATA_HEADER_LENGTH, rest);
-        term.store_header_last(offset, frame::words(&DataHeader::from_bytes(header)));
+        term.store_header_last(offset, frame::header_words(&DataHeader::from_bytes(header)));
         true
     }
 }

@@ -57,11 +57,11 @@ impl ScannedFrames<'_> {
     /// Passes the bytes of all frames found so far to `send`, without copying them. Publishers do
     /// not overwrite them meanwhile, as described at [`LogBuffer::with_scanned`].
     pub fn with_bytes<R>(&self, send: impl FnOnce(&[u8]) -> R) -> R {
-        #[allow(clippy::needless_borrow)] // With Loom, `published` returns a `Cow`.
+        #[allow(clippy::needless_borrow)] // With Loom, `borrow_published` returns a `Cow`.
         // SAFETY: `scan_next` has found the frames published. The driver cleans and reuses only
         // bytes that are more than a term behind the sender's position (condition 4 of
         // `AtomicBuffer`).
-        send(&unsafe { self.term.published(self.begin, self.end - self.begin) })
+        send(&unsafe { self.term.borrow_published(self.begin, self.end - self.begin) })
     }
 }
 
@@ -101,11 +101,11 @@ impl LogBuffer {
             term.copy_out(offset, &mut copy);
             return send(&copy);
         }
-        #[allow(clippy::needless_borrow)] // With Loom, `published` returns a `Cow`.
+        #[allow(clippy::needless_borrow)] // With Loom, `borrow_published` returns a `Cow`.
         // SAFETY: `is_published` has found the frames published. The driver cleans and reuses only
         // bytes that are more than a term behind the sender's position (condition 4 of
         // `AtomicBuffer`).
-        send(&unsafe { term.published(offset, length) })
+        send(&unsafe { term.borrow_published(offset, length) })
     }
 }
 
@@ -113,7 +113,9 @@ impl LogBuffer {
 fn scan_term(term: &AtomicBuffer, begin: usize, limit: usize) -> Scan {
     let mut scan = Scan::default();
     while begin + scan.available < term.length() {
-        let Some(frame) = frame::at_with_prefetch(term, begin + scan.available) else { break };
+        let Some(frame) = frame::published_with_prefetch(term, begin + scan.available) else {
+            break;
+        };
         let on_wire = if frame.is_padding { DATA_HEADER_LENGTH } else { frame.aligned_length };
         if scan.available + on_wire > limit {
             if scan.available == 0 {
@@ -135,7 +137,7 @@ fn scan_term(term: &AtomicBuffer, begin: usize, limit: usize) -> Scan {
 fn is_published(term: &AtomicBuffer, begin: usize, end: usize) -> bool {
     let mut offset = begin;
     while offset < end {
-        let Some(frame) = frame::at(term, offset) else { return false };
+        let Some(frame) = frame::published_at(term, offset) else { return false };
         let rest = end - offset;
         if frame.aligned_length > rest {
             return frame.is_padding && rest == DATA_HEADER_LENGTH;

@@ -11,28 +11,28 @@ use super::*;
 
 mod batch;
 
-const TERM: i32 = 65_536;
+const TERM_LENGTH: i32 = 65_536;
 const MTU: i32 = 1_408;
-const INITIAL: TermId = TermId(7);
+const INITIAL_TERM_ID: TermId = TermId(7);
 const NO_LIMIT: Position = Position(i64::MAX);
 
 /// An empty log whose first frame will be at `offset` in the term `term_id`.
 fn log_at(term_id: TermId, offset: i32) -> LogBuffer {
     let description = LogDescription {
-        initial_term_id: INITIAL,
+        initial_term_id: INITIAL_TERM_ID,
         session_id: SessionId(3),
         stream_id: StreamId(4),
         mtu_length: MTU,
-        term_length: TERM,
+        term_length: TERM_LENGTH,
         page_size: 4096,
         ..LogDescription::default()
     };
-    let length = usize::try_from(layout::file_length(TERM, 4096)).unwrap();
+    let length = usize::try_from(layout::file_length(TERM_LENGTH, 4096)).unwrap();
     LogBuffer::create(Region::heap(length), &description, term_id, offset).unwrap()
 }
 
 fn log() -> LogBuffer {
-    log_at(INITIAL, 0)
+    log_at(INITIAL_TERM_ID, 0)
 }
 
 fn no_reserved_value(_offset: i32, _length: i32) -> i64 {
@@ -74,7 +74,7 @@ fn a_message_is_read_back_with_its_header_and_position() {
         term_offset: 0,
         session_id: SessionId(3),
         stream_id: StreamId(4),
-        term_id: INITIAL,
+        term_id: INITIAL_TERM_ID,
         reserved_value: 43,
     };
     assert_eq!(fragments, [(header, b"one message".to_vec(), Position(64))]);
@@ -82,18 +82,18 @@ fn a_message_is_read_back_with_its_header_and_position() {
 }
 
 #[test]
-fn a_long_message_is_cut_into_frames_across_the_borders_of_its_parts() {
+fn a_long_message_in_several_parts_is_fragmented_at_the_mtu() {
     let log = log();
     let message: Vec<u8> = (0..3_000_u32).map(|at| (at % 251) as u8).collect();
     let parts: [&[u8]; 3] = [&message[..1_000], &message[1_000..2_900], &message[2_900..]];
     let position = log.append(NO_LIMIT, &parts, no_reserved_value).unwrap();
-    let mut whole = Vec::new();
+    let mut reassembled = Vec::new();
     let mut all_flags = Vec::new();
     log.read(Position(0), NO_LIMIT, 10, |header, payload, _| {
-        whole.extend_from_slice(payload);
+        reassembled.extend_from_slice(payload);
         all_flags.push((header.flags, header.frame_length));
     });
-    assert_eq!(whole, message);
+    assert_eq!(reassembled, message);
     assert_eq!(all_flags, [(flags::BEGIN, MTU), (0, MTU), (flags::END, 3_000 - 2 * 1_376 + 32)]);
     assert_eq!(position.0, i64::from(log.framed_length(3_000)));
 }
@@ -117,7 +117,7 @@ fn append_one_writes_the_same_frames_as_append() {
     assert_eq!(expected_log.active_term_count(), 2);
     for term in 0..3 {
         let bytes_of = |log: &LogBuffer| {
-            let mut bytes = vec![0; TERM as usize];
+            let mut bytes = vec![0; TERM_LENGTH as usize];
             log.terms[term].copy_out(0, &mut bytes);
             bytes
         };
@@ -127,31 +127,31 @@ fn append_one_writes_the_same_frames_as_append() {
 }
 
 #[test]
-fn an_exact_fit_succeeds_and_the_next_append_passes_to_the_next_term() {
-    let log = log_at(INITIAL, TERM - 64);
-    assert_eq!(append(&log, 32), Ok(i64::from(TERM)));
+fn a_message_may_fill_the_term_exactly_and_the_next_append_rotates_the_log() {
+    let log = log_at(INITIAL_TERM_ID, TERM_LENGTH - 64);
+    assert_eq!(append(&log, 32), Ok(i64::from(TERM_LENGTH)));
     assert_eq!(append(&log, 32), Err(AppendError::AdminAction));
     assert_eq!(log.active_term_count(), 1);
-    assert_eq!(append(&log, 32), Ok(i64::from(TERM) + 64));
+    assert_eq!(append(&log, 32), Ok(i64::from(TERM_LENGTH) + 64));
 }
 
 #[test]
 fn the_rest_of_a_term_is_padded_even_if_only_a_header_fits() {
-    let log = log_at(INITIAL, TERM - 32);
+    let log = log_at(INITIAL_TERM_ID, TERM_LENGTH - 32);
     assert_eq!(append(&log, 1), Err(AppendError::AdminAction));
-    assert_eq!(read_all(&log, i64::from(TERM) - 32), (vec![], i64::from(TERM)));
+    assert_eq!(read_all(&log, i64::from(TERM_LENGTH) - 32), (vec![], i64::from(TERM_LENGTH)));
 }
 
 #[test]
-fn only_the_first_claim_beyond_the_end_of_a_term_pads_it() {
-    let log = log_at(INITIAL, TERM - 32);
+fn only_the_first_claim_that_exceeds_a_term_writes_the_padding() {
+    let log = log_at(INITIAL_TERM_ID, TERM_LENGTH - 32);
     let tail = layout::tail_counter_offset(0);
     // Another publisher has claimed more than the rest of the term, and has not padded it yet.
     log.metadata.fetch_add_i64(tail, 64);
     assert_eq!(append(&log, 100), Err(AppendError::AdminAction));
-    let (term, offset) = log.term_at(Position(i64::from(TERM) - 32));
+    let (term, offset) = log.term_at(Position(i64::from(TERM_LENGTH) - 32));
     assert_eq!(frame::length_at(term, offset), 0, "the other publisher has to pad this space");
-    assert_eq!(append(&log, 8), Ok(i64::from(TERM) + 64));
+    assert_eq!(append(&log, 8), Ok(i64::from(TERM_LENGTH) + 64));
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn the_limit_is_compared_with_the_position_before_the_message() {
 
 #[test]
 fn a_message_over_an_eighth_of_the_term_is_refused() {
-    let longest = TERM / 8;
+    let longest = TERM_LENGTH / 8;
     let error = AppendError::TooLong { length: 8_193, longest };
     assert_eq!(append(&log(), 8_193), Err(error));
     assert!(append(&log(), 8_192).is_ok());
@@ -177,14 +177,14 @@ fn a_message_over_an_eighth_of_the_term_is_refused() {
 
 #[test]
 fn the_last_term_is_padded_to_its_end_and_never_passed() {
-    let last = INITIAL.wrapping_add(i32::MAX);
-    let log = log_at(last, TERM - 64);
+    let last = INITIAL_TERM_ID.wrapping_add(i32::MAX);
+    let log = log_at(last, TERM_LENGTH - 64);
     assert_eq!(append(&log, 100), Err(AppendError::MaxPositionExceeded));
     assert_eq!(append(&log, 100), Err(AppendError::MaxPositionExceeded));
     assert_eq!(log.active_term_count(), i32::MAX);
-    let end = Position::limit(TERM);
+    let end = Position::limit(TERM_LENGTH);
     assert_eq!(read_all(&log, end.0 - 64), (vec![], end.0));
-    let mut exclusive = ExclusiveAppender::new(log_at(last, TERM - 64));
+    let mut exclusive = ExclusiveAppender::new(log_at(last, TERM_LENGTH - 64));
     let refused = exclusive.append(NO_LIMIT, &[&[0; 100]], no_reserved_value);
     assert_eq!(refused, Err(AppendError::MaxPositionExceeded));
     assert_eq!(read_all(exclusive.log(), end.0 - 64), (vec![], end.0));
@@ -210,12 +210,12 @@ fn a_claim_cannot_be_overrun() {
 }
 
 #[test]
-fn a_read_ends_at_its_bound_its_limit_and_the_end_of_the_term() {
-    let log = log_at(INITIAL, TERM - 128);
+fn a_read_stops_at_the_position_bound_the_fragment_limit_or_the_end_of_the_term() {
+    let log = log_at(INITIAL_TERM_ID, TERM_LENGTH - 128);
     assert!(append(&log, 1).is_ok() && append(&log, 1).is_ok());
     assert_eq!(append(&log, 1), Err(AppendError::AdminAction));
     assert!(append(&log, 1).is_ok());
-    let begin = Position(i64::from(TERM) - 128);
+    let begin = Position(i64::from(TERM_LENGTH) - 128);
     let read = |bound: i64, limit| log.read(begin, Position(bound), limit, |_, _, _| ());
     let end = |offset: i64, fragments| Progress { position: Position(begin.0 + offset), fragments };
     assert_eq!(read(i64::MAX, 9), end(128, 2));
@@ -249,12 +249,12 @@ fn a_controlled_read_can_stop_before_or_after_a_fragment_and_commit_its_position
 }
 
 #[test]
-fn blocks_are_whole_frames_and_padding_comes_alone() {
+fn a_block_consists_of_whole_data_frames_or_of_one_padding_frame() {
     // Two frames of 160 bytes, and 192 bytes of padding to the end of the term.
-    let log = log_at(INITIAL, TERM - 512);
+    let log = log_at(INITIAL_TERM_ID, TERM_LENGTH - 512);
     assert!(append(&log, 100).is_ok() && append(&log, 100).is_ok());
     assert_eq!(append(&log, 400), Err(AppendError::AdminAction));
-    let begin = i64::from(TERM) - 512;
+    let begin = i64::from(TERM_LENGTH) - 512;
     let block = |offset: i64, limit| {
         let mut block_length = 0;
         let length =
@@ -274,10 +274,10 @@ fn blocks_are_whole_frames_and_padding_comes_alone() {
 fn a_scan_takes_whole_frames_and_only_the_header_of_padding() {
     // Two frames of 160 bytes, and 192 bytes of padding to the end of the term: a header of 32
     // bytes and a body of 160.
-    let log = log_at(INITIAL, TERM - 512);
+    let log = log_at(INITIAL_TERM_ID, TERM_LENGTH - 512);
     assert!(append(&log, 100).is_ok() && append(&log, 100).is_ok());
     assert_eq!(append(&log, 400), Err(AppendError::AdminAction));
-    let scan = |limit| log.scan(Position(i64::from(TERM) - 512), limit);
+    let scan = |limit| log.scan(Position(i64::from(TERM_LENGTH) - 512), limit);
     let expected = |available, padding, blocked| Scan { available, padding, blocked };
     assert_eq!(scan(159), expected(0, 0, 160));
     assert_eq!(scan(319), expected(160, 0, 0));
@@ -322,7 +322,7 @@ fn a_scan_continues_after_an_aborted_empty_claim() {
 }
 
 #[test]
-fn an_exclusive_appender_writes_what_a_concurrent_one_writes() {
+fn exclusive_and_concurrent_appends_write_the_same_bytes() {
     let (concurrent, exclusive) = (log(), log());
     let mut appender = ExclusiveAppender::new(exclusive.clone());
     for length in (0..200).map(|at| at * 41 % 7_000) {
@@ -352,21 +352,21 @@ fn a_block_that_does_not_begin_with_a_data_frame_is_refused() {
     let mut block = Vec::new();
     source.read_block(Position(0), 4_096, |bytes| block.extend_from_slice(bytes));
     let mut target = ExclusiveAppender::new(log());
-    let elsewhere = Err(BlockError::Elsewhere { term_id: INITIAL, term_offset: 0 });
+    let refusal = Err(BlockError::Elsewhere { term_id: INITIAL_TERM_ID, term_offset: 0 });
     for length in [0, -64, 31, i32::MIN] {
-        let mut wrong = block.clone();
-        wrong[..4].copy_from_slice(&length.to_le_bytes());
-        assert_eq!(target.append_block(NO_LIMIT, &wrong), elsewhere, "{length}");
+        let mut corrupt = block.clone();
+        corrupt[..4].copy_from_slice(&length.to_le_bytes());
+        assert_eq!(target.append_block(NO_LIMIT, &corrupt), refusal, "{length}");
     }
     let mut padding = block.clone();
     // Byte 6 is the frame type, and type 0 is padding.
     padding[6] = 0;
-    assert_eq!(target.append_block(NO_LIMIT, &padding), elsewhere);
+    assert_eq!(target.append_block(NO_LIMIT, &padding), refusal);
     assert_eq!(target.append_block(NO_LIMIT, &block), Ok(Position(64)));
 }
 
 #[test]
-fn frames_after_a_block_become_visible_with_it_and_an_incomplete_one_is_erased() {
+fn an_extended_block_is_published_at_once_and_its_incomplete_frame_is_erased() {
     let (source, target) = (log(), log());
     (0..4).for_each(|_| assert!(append(&source, 32).is_ok()));
     let mut frames = Vec::new();
@@ -383,7 +383,7 @@ fn frames_after_a_block_become_visible_with_it_and_an_incomplete_one_is_erased()
 }
 
 #[test]
-fn messages_of_every_length_and_division_into_parts_are_copied_exactly() {
+fn messages_of_every_length_are_copied_exactly_from_one_or_several_parts() {
     let bytes: Vec<u8> = (0..=255).cycle().take(300).collect();
     for length in 0..=bytes.len() {
         let (message, log) = (&bytes[..length], log());
@@ -399,19 +399,19 @@ fn messages_of_every_length_and_division_into_parts_are_copied_exactly() {
 
 #[test]
 fn a_block_is_refused_at_the_end_of_the_last_term() {
-    let last = INITIAL.wrapping_add(i32::MAX);
-    let mut target = ExclusiveAppender::new(log_at(last, TERM));
+    let last = INITIAL_TERM_ID.wrapping_add(i32::MAX);
+    let mut target = ExclusiveAppender::new(log_at(last, TERM_LENGTH));
     let error = target.append_block(NO_LIMIT, &[0; 32]);
     assert_eq!(error, Err(BlockError::Append(AppendError::MaxPositionExceeded)));
-    assert_eq!(target.position(), Position::limit(TERM));
+    assert_eq!(target.position(), Position::limit(TERM_LENGTH));
 }
 
 #[test]
 fn a_message_in_a_single_frame_may_exceed_an_eighth_of_the_term() {
     let mut description = *log().description();
     description.mtu_length = 16_384;
-    let length = usize::try_from(layout::file_length(TERM, 4096)).unwrap();
-    let log = LogBuffer::create(Region::heap(length), &description, INITIAL, 0).unwrap();
+    let length = usize::try_from(layout::file_length(TERM_LENGTH, 4096)).unwrap();
+    let log = LogBuffer::create(Region::heap(length), &description, INITIAL_TERM_ID, 0).unwrap();
     assert_eq!(append(&log, 16_352), Ok(16_384));
     let error = AppendError::TooLong { length: 16_353, longest: 16_352 };
     assert_eq!(append(&log, 16_353), Err(error));
@@ -431,8 +431,11 @@ fn a_block_must_begin_at_the_tail_and_is_appended_unchanged() {
     let mut target = ExclusiveAppender::new(log());
     // The first frame takes 160 bytes, and the second one 96.
     let misplaced = target.append_block(NO_LIMIT, &block[160..]);
-    assert_eq!(misplaced, Err(BlockError::Elsewhere { term_id: INITIAL, term_offset: 160 }));
-    let room = TERM;
+    assert_eq!(
+        misplaced,
+        Err(BlockError::Elsewhere { term_id: INITIAL_TERM_ID, term_offset: 160 })
+    );
+    let room = TERM_LENGTH;
     assert_eq!(
         target.append_block(NO_LIMIT, &block[..33]),
         Err(BlockError::Length { length: 33, room })
@@ -455,44 +458,44 @@ fn received_frames_are_inserted_once_and_gaps_are_found_and_filled() {
         bytes
     };
     let image = log();
-    let hwm = Position(640);
+    let high_water_mark = Position(640);
     assert!(image.insert(Position(0), &frame(0)));
     assert!(!image.insert(Position(0), &frame(0)));
     assert!(image.insert(Position(480), &frame(3)));
-    let gap = Gap { term_id: INITIAL, term_offset: 160, length: 320 };
-    assert_eq!(image.scan_gap(Position(0), hwm), (Position(160), Some(gap)));
+    let gap = Gap { term_id: INITIAL_TERM_ID, term_offset: 160, length: 320 };
+    assert_eq!(image.scan_gap(Position(0), high_water_mark), (Position(160), Some(gap)));
     assert!(image.insert(Position(320), &frame(2)));
     assert!(!image.fill_gap(gap), "a part of the gap is filled already");
     let gap = Gap { length: 160, ..gap };
-    assert_eq!(image.scan_gap(Position(160), hwm), (Position(160), Some(gap)));
+    assert_eq!(image.scan_gap(Position(160), high_water_mark), (Position(160), Some(gap)));
     assert!(image.fill_gap(gap));
-    assert_eq!(image.scan_gap(Position(160), hwm), (hwm, None));
+    assert_eq!(image.scan_gap(Position(160), high_water_mark), (high_water_mark, None));
     assert_eq!(read_all(&image, 0), (vec![(0xC0, 100); 3], 640));
 }
 
 #[test]
 fn a_received_padding_header_covers_the_whole_padding() {
-    let source = log_at(INITIAL, TERM - 256);
+    let source = log_at(INITIAL_TERM_ID, TERM_LENGTH - 256);
     append(&source, 10).unwrap();
     assert_eq!(append(&source, 400), Err(AppendError::AdminAction));
-    let begin = Position(i64::from(TERM) - 256);
+    let begin = Position(i64::from(TERM_LENGTH) - 256);
     let scan = source.scan(begin, 1_408);
     // A frame of 64 bytes, and the header of the padding, whose other 160 bytes are not sent.
     assert_eq!(scan, Scan { available: 96, padding: 160, blocked: 0 });
     let image = log();
     assert!(source.with_scanned(begin, scan.available, |bytes| image.insert(begin, bytes)));
-    assert_eq!(read_all(&image, begin.0), (vec![(0xC0, 10)], i64::from(TERM)));
+    assert_eq!(read_all(&image, begin.0), (vec![(0xC0, 10)], i64::from(TERM_LENGTH)));
 }
 
 #[test]
 fn cleaning_stops_at_the_end_of_a_term_and_at_its_limit() {
     // 128 bytes of padding to the end of the term, and a frame of 160 bytes in the next term.
-    let log = log_at(INITIAL, TERM - 128);
+    let log = log_at(INITIAL_TERM_ID, TERM_LENGTH - 128);
     assert!(append(&log, 100).is_err() && append(&log, 100).is_ok());
-    let begin = Position(i64::from(TERM) - 128);
+    let begin = Position(i64::from(TERM_LENGTH) - 128);
     assert_eq!(log.clean(begin, Position(begin.0 + 288), 64), Position(begin.0 + 64));
     let end = log.clean(Position(begin.0 + 64), Position(begin.0 + 288), usize::MAX);
-    assert_eq!(end, Position(i64::from(TERM)));
+    assert_eq!(end, Position(i64::from(TERM_LENGTH)));
     assert_eq!(log.clean(end, begin, usize::MAX), end);
     let (term, offset) = log.term_at(begin);
     let mut bytes = [1; 128];
@@ -534,7 +537,7 @@ fn an_unfinished_frame_is_turned_into_padding() {
 }
 
 #[test]
-fn an_unfinished_frame_that_is_shorter_than_a_header_is_passed_too() {
+fn an_unfinished_frame_shorter_than_a_header_is_turned_into_padding() {
     for length in [-1, -20, -31] {
         let log = log();
         // A publisher claims 32 bytes, writes an invalid length and dies.
@@ -557,30 +560,30 @@ fn a_hole_before_a_frame_is_turned_into_padding() {
 }
 
 #[test]
-fn a_hole_to_the_end_of_a_term_rotates() {
-    let log = log_at(INITIAL, TERM - 96);
+fn unblocking_a_hole_at_the_end_of_a_term_rotates_the_log() {
+    let log = log_at(INITIAL_TERM_ID, TERM_LENGTH - 96);
     // A publisher claims more than the rest of the term and dies.
     log.metadata.fetch_add_i64(layout::tail_counter_offset(0), 4_096);
-    let blocked = Position(i64::from(TERM) - 96);
+    let blocked = Position(i64::from(TERM_LENGTH) - 96);
     assert_eq!(log.unblock(blocked), Unblocked::Rotated);
-    assert_eq!(read_all(&log, blocked.0), (vec![], i64::from(TERM)));
-    assert_eq!(append(&log, 1), Ok(i64::from(TERM) + 64));
+    assert_eq!(read_all(&log, blocked.0), (vec![], i64::from(TERM_LENGTH)));
+    assert_eq!(append(&log, 1), Ok(i64::from(TERM_LENGTH) + 64));
 }
 
 #[test]
-fn a_rotation_left_half_done_is_completed() {
-    let log = log_at(INITIAL, TERM - 64);
+fn unblocking_completes_an_interrupted_rotation() {
+    let log = log_at(INITIAL_TERM_ID, TERM_LENGTH - 64);
     assert!(append(&log, 32).is_ok());
     // A publisher that rotates the log stores the tail of the next term and dies.
-    let next = RawTail::new(INITIAL.wrapping_add(1), 0);
+    let next = RawTail::new(INITIAL_TERM_ID.wrapping_add(1), 0);
     log.metadata.store_i64_release(layout::tail_counter_offset(1), next.0);
-    assert_eq!(log.unblock(Position(i64::from(TERM))), Unblocked::Rotated);
+    assert_eq!(log.unblock(Position(i64::from(TERM_LENGTH))), Unblocked::Rotated);
     assert_eq!(log.active_term_count(), 1);
 }
 
 #[test]
 fn invalid_frame_lengths_end_a_read_without_a_panic() {
-    for length in [1, 31, TERM + 32, i32::MAX, i32::MIN] {
+    for length in [1, 31, TERM_LENGTH + 32, i32::MAX, i32::MIN] {
         let log = log();
         log.terms[0].store_i32_release(0, length);
         assert_eq!(read_all(&log, 0), (vec![], 0), "{length}");
@@ -593,8 +596,11 @@ fn invalid_frame_lengths_end_a_read_without_a_panic() {
 #[test]
 fn a_log_is_opened_only_if_its_length_matches_its_metadata() {
     let log = log();
-    assert_eq!(LogBuffer::open(Arc::clone(log.metadata.region())).unwrap().term_length(), TERM);
-    log.metadata.store_i32(layout::TERM_LENGTH_OFFSET, TERM * 2);
+    assert_eq!(
+        LogBuffer::open(Arc::clone(log.metadata.region())).unwrap().term_length(),
+        TERM_LENGTH
+    );
+    log.metadata.store_i32(layout::TERM_LENGTH_OFFSET, TERM_LENGTH * 2);
     let refused = LogBuffer::open(Arc::clone(log.metadata.region()));
     assert!(matches!(refused, Err(LogError::FileLength { .. })));
     assert!(matches!(LogBuffer::open(Region::heap(64)), Err(LogError::Short { length: 64 })));
@@ -612,7 +618,7 @@ fn concurrent_appends_are_neither_lost_nor_duplicated() {
                 for number in 0..MESSAGES_PER_WRITER {
                     let message = [writer.to_le_bytes(), number.to_le_bytes()].concat();
                     let limit = || consumed.load(std::sync::atomic::Ordering::Acquire);
-                    let window = i64::from(TERM / 2);
+                    let window = i64::from(TERM_LENGTH / 2);
                     while log
                         .append(Position(limit() + window), &[&message], no_reserved_value)
                         .is_err()

@@ -82,7 +82,7 @@ impl LogBuffer {
         let at = position.term_offset(self.term_length());
         let term_id = self.term_id_at(position);
         let header = self.stream().header(FrameType::PADDING, flags::UNFRAGMENTED, term_id, at);
-        let mut words = frame::words(&header);
+        let mut words = frame::header_words(&header);
         // Readers do not see the frame before `publish` replaces the negative length.
         words[0] |= i64::from((-length).cast_unsigned());
         term.store_header_last(offset, words);

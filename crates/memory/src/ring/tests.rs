@@ -18,8 +18,8 @@ fn read_all(consumer: &mut RingConsumer) -> Vec<(i32, Vec<u8>)> {
     let mut messages = Vec::new();
     for _ in 0..2 {
         consumer
-            .read(usize::MAX, |kind, message| {
-                messages.push((kind, message.to_vec()));
+            .read(usize::MAX, |message_type, message| {
+                messages.push((message_type, message.to_vec()));
                 ReadAction::Continue
             })
             .unwrap();
@@ -78,7 +78,7 @@ fn a_full_ring_refuses_messages_until_one_was_read() {
 }
 
 #[test]
-fn a_wrap_without_space_at_the_front_is_refused_and_does_not_move_the_tail() {
+fn a_write_that_cannot_wrap_to_the_front_is_refused_and_does_not_move_the_tail() {
     let (producer, mut consumer) = ring();
     for _ in 0..7 {
         producer.write(1, &[1; 120]).unwrap();
@@ -121,7 +121,7 @@ fn a_message_left_in_place_is_delivered_again() {
     let (producer, mut consumer) = ring();
     producer.write(1, b"a").unwrap();
     producer.write(2, b"b").unwrap();
-    let stop_at_two = |kind: i32, _: &[u8]| match kind {
+    let stop_at_two = |message_type: i32, _: &[u8]| match message_type {
         2 => ReadAction::LeaveInPlace,
         _ => ReadAction::Continue,
     };
@@ -134,7 +134,7 @@ fn a_message_left_in_place_is_delivered_again() {
 fn unblocking_skips_a_claim_whose_producer_died() {
     let (producer, mut consumer) = ring();
     assert!(!consumer.unblock());
-    let _dead = producer.try_claim(1, 20).unwrap();
+    let _abandoned = producer.try_claim(1, 20).unwrap();
     producer.write(2, b"alive").unwrap();
     assert!(consumer.unblock());
     assert_eq!(read_all(&mut consumer), [(2, b"alive".to_vec())]);
@@ -178,7 +178,7 @@ fn unblocking_skips_a_hole_at_the_end_of_the_buffer() {
 fn unblocking_a_claim_of_invalid_length_does_not_pass_the_tail() {
     for length in [-1, -7, -1025, i32::MIN] {
         let (producer, mut consumer) = ring();
-        let _dead = producer.try_claim(1, 20).unwrap();
+        let _abandoned = producer.try_claim(1, 20).unwrap();
         consumer.ring.buffer.store_i32(0, length);
         assert!(consumer.unblock());
         assert_eq!(read_all(&mut consumer), []);
@@ -204,20 +204,20 @@ fn invalid_lengths_are_an_error_and_the_ring_continues_after_them() {
         producer.write(2, b"bad").unwrap();
         // The second record begins at 16.
         consumer.ring.buffer.store_i32(16, length);
-        let mut kinds = Vec::new();
-        let error = consumer.read(10, |kind, _| {
-            kinds.push(kind);
+        let mut message_types = Vec::new();
+        let error = consumer.read(10, |message_type, _| {
+            message_types.push(message_type);
             ReadAction::Continue
         });
         assert_eq!(error, Err(MalformedRecord { position: 16, length, dropped: 16 }));
-        assert_eq!(kinds, [1]);
+        assert_eq!(message_types, [1]);
         producer.write(3, b"next").unwrap();
         assert_eq!(read_all(&mut consumer), [(3, b"next".to_vec())]);
     }
 }
 
 #[test]
-fn corrupt_positions_neither_panic_nor_loop() {
+fn a_corrupt_head_or_tail_causes_no_panic_and_no_endless_loop() {
     for (head, tail) in [(0, i64::MAX), (i64::MIN, 0), (1, 3), (4096, 0), (-5, 100)] {
         let (producer, mut consumer) = ring();
         let buffer = &consumer.ring.buffer;
@@ -231,7 +231,7 @@ fn corrupt_positions_neither_panic_nor_loop() {
 }
 
 #[test]
-fn correlation_ids_are_handed_out_once_and_heartbeats_read_back() {
+fn correlation_ids_are_unique_and_producers_see_the_heartbeat() {
     let (producer, mut consumer) = ring();
     assert_eq!((producer.next_correlation_id(), producer.next_correlation_id()), (0, 1));
     assert_eq!(producer.consumer_heartbeat_ms(), 0);
@@ -247,13 +247,13 @@ fn concurrent_messages_are_neither_lost_nor_reordered() {
     const COUNT: u32 = if cfg!(miri) { 50 } else { 20_000 };
     let (producer, mut consumer) = ring();
     let threads: Vec<_> = (1..=3)
-        .map(|kind| {
+        .map(|message_type| {
             let producer = producer.clone();
             std::thread::spawn(move || {
                 for number in 0..COUNT {
                     let mut message = number.to_le_bytes().to_vec();
-                    message.resize(4 + number as usize % 60, kind as u8);
-                    while producer.write(kind, &message).is_err() {
+                    message.resize(4 + number as usize % 60, message_type as u8);
+                    while producer.write(message_type, &message).is_err() {
                         std::thread::yield_now();
                     }
                 }
@@ -262,11 +262,11 @@ fn concurrent_messages_are_neither_lost_nor_reordered() {
         .collect();
     let mut next = [0; 3];
     while next != [COUNT; 3] {
-        let result = consumer.read(16, |kind, message| {
-            let at = kind as usize - 1;
+        let result = consumer.read(16, |message_type, message| {
+            let at = message_type as usize - 1;
             let (number, rest) = message.split_first_chunk().unwrap();
             assert_eq!(u32::from_le_bytes(*number), next[at]);
-            assert!(rest.iter().all(|&byte| byte == kind as u8));
+            assert!(rest.iter().all(|&byte| byte == message_type as u8));
             assert_eq!(rest.len(), next[at] as usize % 60);
             next[at] += 1;
             ReadAction::Continue

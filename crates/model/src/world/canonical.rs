@@ -1,9 +1,8 @@
 //! Fingerprints of cluster states. States that differ only in the ids of the members have the same
-//! fingerprint. A *row* is a cluster state, and a *renaming* is a permutation of the member ids.
-//! The *ghost* is the history of the cluster. A *late* message may arrive after its sender has
-//! changed state.
+//! fingerprint. A *renaming* is a permutation of the member ids. The *ghost* is the history of the
+//! cluster. A *late* message may arrive after its sender has changed state.
 
-use super::{MEMBERS_MAX, ROW_LENGTH, Row, UNUSED, World};
+use super::{MEMBERS_MAX, SLOT_COUNT, State, UNUSED, World};
 use crate::hash::{Renaming, mix};
 use crate::member::MemberState;
 
@@ -11,21 +10,21 @@ impl World {
     /// The fingerprint of a state: the lowest under all renamings of its members. With more than
     /// three members, only renamings that sort them by rank are tried. The rank of a member is a
     /// hash of its properties that do not depend on member ids.
-    pub fn canonical(&mut self, row: &Row) -> u128 {
+    pub fn canonical(&mut self, state: &State) -> u128 {
         // True for up to three members.
         if self.keeps_all_hashes() {
             let all = 0..self.renamings.len();
-            return all.map(|renaming| self.renamed_hash(row, renaming)).min().unwrap_or(0);
+            return all.map(|renaming| self.renamed_hash(state, renaming)).min().unwrap_or(0);
         }
         // `order` holds the rank and the id of each member.
         let members = self.setup.members;
         let mut order = [(u64::MAX, 0); MEMBERS_MAX];
-        for (member, place) in order.iter_mut().enumerate().take(members) {
-            *place = (self.member(row, member).rank, member);
+        for (member, slot) in order.iter_mut().enumerate().take(members) {
+            *slot = (self.member(state, member).rank, member);
         }
         let order = &mut order[..members];
         order.sort_unstable();
-        let first = self.renamed_hash(row, renaming_by_order(order));
+        let first = self.renamed_hash(state, renaming_by_order(order));
         let mut is_symmetric = true;
         for at in 1..members {
             // Exchanges two neighbours of equal rank. If the hash stays the same, the exchange does
@@ -33,7 +32,7 @@ impl World {
             // by rank. So if none of them changes the state, all these orders have the same hash.
             if is_symmetric && order[at - 1].0 == order[at].0 {
                 order.swap(at - 1, at);
-                is_symmetric = self.renamed_hash(row, renaming_by_order(order)) == first;
+                is_symmetric = self.renamed_hash(state, renaming_by_order(order)) == first;
                 order.swap(at - 1, at);
             }
         }
@@ -50,44 +49,48 @@ impl World {
                 one.0 >= two.0 || new_ids[one.1] < new_ids[two.1]
             };
             if order.iter().all(|one| order.iter().all(|two| keeps_order(one, two))) {
-                lowest = lowest.min(self.renamed_hash(row, renaming));
+                lowest = lowest.min(self.renamed_hash(state, renaming));
             }
         }
         lowest
     }
 
     /// The fingerprint of a state under the renaming with this index.
-    pub(super) fn renamed_hash(&mut self, row: &Row, renaming: usize) -> u128 {
+    pub(super) fn renamed_hash(&mut self, state: &State, renaming: usize) -> u128 {
         let members = self.setup.members;
-        // The fingerprint of each place in the row, after the renaming.
-        let mut places = [0u128; ROW_LENGTH];
-        for (member, &state) in row.iter().enumerate().take(members) {
-            let hash = match self.members[state as usize].hashes.get(renaming) {
+        // The fingerprint of each slot of the state, after the renaming.
+        let mut hashes = [0u128; SLOT_COUNT];
+        for (member, &state_id) in state.iter().enumerate().take(members) {
+            let hash = match self.members[state_id as usize].hashes.get(renaming) {
                 Some(&hash) => hash,
-                None => self.renamed_state_hash(state, renaming),
+                None => self.renamed_state_hash(state_id, renaming),
             };
-            places[self.renamings[renaming].0[member]] = hash;
+            hashes[self.renamings[renaming].0[member]] = hash;
         }
-        places[members] = self.ghosts[row[members] as usize].1[renaming];
-        let late = self.late_places();
-        for place in late.clone() {
-            if row[place] != UNUSED {
-                places[place] = self.messages[row[place] as usize].1[renaming];
+        hashes[members] = self.ghosts[state[members] as usize].1[renaming];
+        let late = self.late_slots();
+        for slot in late.clone() {
+            if state[slot] != UNUSED {
+                hashes[slot] = self.messages[state[slot] as usize].1[renaming];
             }
         }
-        // The order of late messages in the row has no meaning.
-        places[late.clone()].sort_unstable();
+        // The order of late messages in the state has no meaning.
+        hashes[late.clone()].sort_unstable();
         // 7 is an arbitrary start value.
-        places[..late.end].iter().fold(7, |hash, &place| mix(hash, place))
+        hashes[..late.end].iter().fold(7, |hash, &slot| mix(hash, slot))
     }
 
     /// The fingerprint of a member state under a renaming, computed when it is first needed.
-    fn renamed_state_hash(&mut self, state: u32, renaming: usize) -> u128 {
+    fn renamed_state_hash(&mut self, state_id: u32, renaming: usize) -> u128 {
         let (members, renamings) = (&self.members, &self.renamings);
         // Whether members that differ only in their expired timeouts have different fingerprints.
-        let with_waits = !self.setup.is_coarse;
-        *self.renamed_hashes.entry((state, renaming as u32)).or_insert_with(|| {
-            MemberState::hash(&members[state as usize].node, with_waits, &renamings[renaming])
+        let with_fine_steps = !self.setup.is_coarse;
+        *self.renamed_hashes.entry((state_id, renaming as u32)).or_insert_with(|| {
+            MemberState::hash(
+                &members[state_id as usize].node,
+                with_fine_steps,
+                &renamings[renaming],
+            )
         })
     }
 }

@@ -180,7 +180,7 @@ fn a_node_waits_for_services_in_other_processes() {
 }
 
 #[test]
-fn a_node_without_services_accepts_their_options() {
+fn a_node_without_services_accepts_service_options() {
     let mut config = Settings { services: Vec::new(), ..base_settings() }.config().unwrap();
     config.set("aeron.cluster.app.version", "512").unwrap();
     config.set("aeron.cluster.service.snapshot.threshold", "5s").unwrap();
@@ -204,7 +204,7 @@ fn a_renamed_option_may_not_have_two_values() {
 }
 
 #[test]
-fn unknown_properties_and_ids_of_the_node_are_refused() {
+fn unknown_and_derived_properties_are_refused() {
     let mut config = base_settings().config().unwrap();
     for name in ["aeron.no.such", "aeron.cluster.member.id", "aeron.cluster.service.id"] {
         assert_eq!(config.set(name, "1"), Err(SettingError::Unknown(name.to_string())));

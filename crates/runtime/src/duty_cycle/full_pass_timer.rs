@@ -24,7 +24,7 @@ pub struct FullPassTimer {
     /// Whether another agent waits for the next full pass.
     is_awaited: bool,
     /// Until this time all passes are full, because more requests are likely after the last ones.
-    eager_until: Nanos,
+    all_full_until: Nanos,
     /// Time of the last full pass.
     last_full: Option<Nanos>,
     /// Time of the last pass, full or short.
@@ -39,7 +39,7 @@ const SPAN_BITS: u32 = 17;
 const AWAITED_SPAN_BITS: u32 = 14;
 /// After a request, another one is likely for this long: creating one stream takes several requests
 /// between agents.
-const EAGER_SPAN: Nanos = Nanos::from_micros(500);
+const ALL_FULL_SPAN: Nanos = Nanos::from_micros(500);
 
 impl Default for FullPassTimer {
     fn default() -> Self {
@@ -54,7 +54,7 @@ impl FullPassTimer {
         Self {
             span_bits: SPAN_BITS,
             is_awaited: false,
-            eager_until: Nanos(0),
+            all_full_until: Nanos(0),
             last_full: None,
             last: None,
             due: Nanos(0),
@@ -71,7 +71,7 @@ impl FullPassTimer {
     /// were any, all passes of the next 500 us are full.
     pub fn on_requests(&mut self, count: usize, now: Now) {
         if count > 0 {
-            self.eager_until = now.mono + EAGER_SPAN;
+            self.all_full_until = now.mono + ALL_FULL_SPAN;
         }
     }
 
@@ -87,7 +87,7 @@ impl FullPassTimer {
         self.span_bits = if self.is_awaited { AWAITED_SPAN_BITS } else { SPAN_BITS };
         let is_same_span =
             self.last_full.is_some_and(|last| last.0 >> self.span_bits == now.0 >> self.span_bits);
-        if is_same_span && !is_repeated && now < self.due && now >= self.eager_until {
+        if is_same_span && !is_repeated && now < self.due && now >= self.all_full_until {
             return false;
         }
         self.last_full = Some(now);
@@ -100,7 +100,7 @@ impl FullPassTimer {
     /// longer.
     pub fn after_full_pass(&mut self, work: Work) -> Work {
         self.due = work.next_deadline;
-        if self.last_full.is_some_and(|last| last < self.eager_until) {
+        if self.last_full.is_some_and(|last| last < self.all_full_until) {
             self.after_short_pass(work)
         } else {
             work
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_pass_of_a_span_a_repeated_one_and_one_at_the_deadline_are_full() {
+    fn a_pass_is_full_if_it_begins_a_span_repeats_the_time_or_reaches_the_deadline() {
         let next = Some(131_072);
         let times = [5, 6, 6, 16_384, 131_071, 131_072];
         assert_eq!(passes(false, times), [None, next, None, next, next, None]);

@@ -165,9 +165,9 @@ fn bits_of_word(part: usize, word: &str) -> Option<u64> {
         return Some(bit(driver::NAK_SENT));
     }
     let number = word.parse().ok();
-    let is_meant =
+    let is_match =
         |code: &&EventCode| code.name().eq_ignore_ascii_case(word) || number == Some(code.number());
-    BY_PART[part].iter().find(is_meant).map(|code| bit(*code))
+    BY_PART[part].iter().find(is_match).map(|code| bit(*code))
 }
 
 impl<const PART: usize> EventSet<PART> {
@@ -261,14 +261,14 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_read_as_it_was_shown() {
+    fn parsing_and_formatting_a_value_returns_the_same_text() {
         for text in ["", "all", "admin", "FRAME_IN,CMD_OUT_ERROR", "FRAME_IN,x"] {
             assert_eq!(EventSet::<DRIVER>::parse(text).unwrap().show(), text);
         }
     }
 
     #[test]
-    fn without_a_choice_an_operator_switches_on_admin_of_all_parts() {
+    fn admin_events_of_all_parts_are_logged_on_demand_if_no_events_are_chosen() {
         let none = options(&[("aeron.event.cluster.log.disable", "VOTE")]);
         assert!(none.chosen().is_empty());
         let events = none.on_demand();
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn only_listed_events_of_frames_are_reported_as_unavailable() {
+    fn per_frame_events_are_reported_as_unavailable_only_if_listed_by_name() {
         let unavailable = |text| options(&[("aeron.event.log", text)]).unavailable();
         assert_eq!(unavailable("FRAME_IN,admin,send_nak_message"), ["FRAME_IN", "NAK_SENT"]);
         assert!(unavailable("all").is_empty() && unavailable("admin").is_empty());

@@ -43,10 +43,10 @@ const APPLIED: u32 = 3;
 const HEADER_LENGTH: usize = 28;
 /// The length of the log file is a multiple of this, in bytes. Any other length shows that the log
 /// file was truncated.
-const CHUNK: u64 = 64 << 10;
+const LENGTH_ALIGNMENT: u64 = 64 << 10;
 /// A log may be this many bytes longer than the file that it protects. A longer log is replaced by
 /// a new one, because each start reads the whole log.
-const SLACK: u64 = 1 << 20;
+const EXTRA_LENGTH_MAX: u64 = 1 << 20;
 
 /// The path of the log that belongs to a file.
 pub(super) fn path(file_path: &Path) -> PathBuf {
@@ -59,7 +59,10 @@ pub(super) fn new_path(file_path: &Path) -> PathBuf {
 }
 
 pub(super) fn directory(file_path: &Path) -> &Path {
-    file_path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
+    file_path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or_else(|| Path::new("."))
 }
 
 /// Sectors that change together.
@@ -160,8 +163,8 @@ impl Log {
     }
 
     /// Whether the log is long enough to be replaced by a new one.
-    pub(super) fn is_long(&self, content_length: usize) -> bool {
-        self.end > content_length as u64 + SLACK
+    pub(super) fn is_too_long(&self, content_length: usize) -> bool {
+        self.end > content_length as u64 + EXTRA_LENGTH_MAX
     }
 
     /// Appends a change. If the content of the file before the change is given, first creates a new
@@ -220,7 +223,7 @@ impl Log {
         record.extend_from_slice(&checksum.to_le_bytes());
         let end = self.end + record.len() as u64;
         if end > self.length {
-            self.length = end.next_multiple_of(CHUNK);
+            self.length = end.next_multiple_of(LENGTH_ALIGNMENT);
             self.file.set_length(self.length)?;
         }
         write_all_at(&*self.file, &record, self.end)?;
@@ -276,7 +279,7 @@ impl ReplayedLog {
             }
             let log = Self::open(&*files.open(&path)?, file_path)?;
             if let Some(log) = log
-                && newest.as_ref().is_none_or(|it| it.sequence < log.sequence)
+                && newest.as_ref().is_none_or(|other| other.sequence < log.sequence)
             {
                 newest = Some(log);
             }
@@ -295,7 +298,8 @@ impl ReplayedLog {
         let length = file.length()?;
         let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
         read_exact_at(file, &mut bytes, 0)?;
-        let Some(first) = Record::decode(&bytes, file_path).filter(|it| it.kind == CONTENT) else {
+        let Some(first) = Record::decode(&bytes, file_path).filter(|first| first.kind == CONTENT)
+        else {
             return Ok(None);
         };
         let mut replayed = Self {
@@ -315,7 +319,8 @@ impl ReplayedLog {
             at += skipped + record.length;
             replayed.apply_next(&record, skipped > 0)?;
         }
-        replayed.has_corrupt_end = length % CHUNK != 0 || bytes[at..].iter().any(|&byte| byte != 0);
+        replayed.has_corrupt_end =
+            length % LENGTH_ALIGNMENT != 0 || bytes[at..].iter().any(|&byte| byte != 0);
         Ok(Some(replayed))
     }
 
@@ -446,9 +451,9 @@ impl<'a> Record<'a> {
             return None;
         }
         let length = HEADER_LENGTH.checked_add(u32_at(24)? as usize)?;
-        let (record, sum) = bytes.get(..length)?.split_last_chunk::<4>()?;
+        let (record, stored_checksum) = bytes.get(..length)?.split_last_chunk::<4>()?;
         let body = record.get(HEADER_LENGTH..)?;
-        let is_valid = checksum(file_path, record) == u32::from_le_bytes(*sum);
+        let is_valid = checksum(file_path, record) == u32::from_le_bytes(*stored_checksum);
         let (kind, sequence, file_length) = (u32_at(4)?, u64_at(8)?, u64_at(16)?);
         is_valid.then_some(Self { kind, sequence, file_length, body, length })
     }

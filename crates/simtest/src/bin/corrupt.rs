@@ -46,7 +46,7 @@ fn main() -> ExitCode {
 fn describe_missing(totals: &Totals, number: Option<u64>) -> Option<String> {
     if let Some(number) = number {
         let has_run = totals.count() > 0 || !totals.failures.is_empty();
-        return (!has_run).then(|| format!(", damage {number} changes no byte of a file"));
+        return (!has_run).then(|| format!(", case {number} damaged no file"));
     }
     let missing = FILE_KINDS.iter().find(|it| totals.count_of(**it) == 0);
     missing.map(|it| format!(", no file of this kind was damaged: {it}"))
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_without_a_damage_is_an_error() {
+    fn a_case_number_that_damages_no_file_is_an_error() {
         let is_accepted = |number: u64| {
             Arguments::try_parse_from(["corrupt", "--number", &number.to_string()]).is_ok()
         };

@@ -52,14 +52,14 @@ fn main() -> ExitCode {
 
 fn print_totals(totals: &Totals) {
     println!("{:<15} {:>7} {:<10} {:>8}  outcomes", "protocol", "events", "end", "images");
-    for ((protocol, end), tally) in &totals.rows {
+    for ((protocol, end), counts) in &totals.rows {
         let events = totals.events_checked.get(protocol).copied().unwrap_or_default();
         let end = match end {
             ProcessEnd::Kill => "kill",
             ProcessEnd::PowerCut => "power cut",
         };
-        let outcomes: Vec<String> = tally.outcomes.iter().map(describe).collect();
-        let images = tally.images;
+        let outcomes: Vec<String> = counts.outcomes.iter().map(describe).collect();
+        let images = counts.images;
         println!("{protocol:<15} {events:>7} {end:<10} {images:>8}  {}", outcomes.join(", "));
     }
     for failure in &totals.failures {
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_run_names_its_seed_and_how_to_repeat_it() {
+    fn the_report_of_a_failed_run_has_its_seed_and_the_command_to_repeat_it() {
         let text = with_seed("live write 5: the run itself: no space");
         assert!(text.starts_with("live write (seed 5), the run itself: no space\n"), "{text}");
         assert!(text.ends_with("check crash --protocol 'live write' --seed 5 --count 1"), "{text}");

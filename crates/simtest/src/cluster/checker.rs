@@ -18,7 +18,7 @@ use crate::lock;
 
 /// Time in which a running archive reads and checks all its recordings. It reads 64 KiB every 100
 /// ms: 7.5 MiB in this time. The recordings of a run are shorter.
-const SCRUB_SPAN: Nanos = Nanos::from_secs(12);
+const SCRUB_DURATION: Nanos = Nanos::from_secs(12);
 
 /// A position that no log reaches in a run.
 const POSITION_MAX: i64 = 1 << 40;
@@ -34,7 +34,7 @@ struct MemberRecord {
     /// member must not end before this position, unless the disk is corrupt.
     commit_max: i64,
     /// Whether the log was checked since the last start of the member.
-    is_checked: bool,
+    is_checked_since_start: bool,
     /// Since when the disk counts as corrupt; `None` if it is intact. A restart of the member moves
     /// this time forward, because its archive must then read all files again.
     corrupt_since: Option<Nanos>,
@@ -42,20 +42,20 @@ struct MemberRecord {
     was_corrupt: bool,
     /// Append position when the process last ended, or before the member last lost a part of its
     /// log. The leader may still count this position for the quorum.
-    append_at_end: i64,
+    append_at_exit: i64,
     /// Leadership term when the process last ended.
-    term_at_end: i64,
+    term_at_exit: i64,
     /// Term and append position of the member when its disk was replaced. The leader of that term
     /// may still count this position for the quorum.
-    lost_log: Option<(i64, i64)>,
+    state_at_disk_loss: Option<(i64, i64)>,
     /// Number of cluster members in the configuration with which this member started.
-    listed: usize,
+    configured_members: usize,
 }
 
 impl MemberRecord {
     /// Highest append position that the member may have reported to a leader.
-    fn acknowledged(&self) -> i64 {
-        lock(&self.view).append.max(self.append_at_end)
+    fn acknowledged_position(&self) -> i64 {
+        lock(&self.view).append.max(self.append_at_exit)
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) struct MemberChecker {
     /// ids, are set to zero: see [`super::frames`].
     committed: Vec<u8>,
     /// By leadership term: the end of the entries that were first committed in this term.
-    committed_in: BTreeMap<i64, i64>,
+    commit_end_by_term: BTreeMap<i64, i64>,
     /// Measures times without a leader; `None` until faults end.
     pub(super) recovery: Option<RecoveryTimes>,
     /// Snapshots of the consensus modules, by position.
@@ -96,13 +96,13 @@ impl MemberChecker {
                 last,
                 disk,
                 commit_max: 0,
-                is_checked: false,
+                is_checked_since_start: false,
                 corrupt_since,
                 was_corrupt: false,
-                append_at_end: 0,
-                term_at_end: -1,
-                lost_log: None,
-                listed: 0,
+                append_at_exit: 0,
+                term_at_exit: -1,
+                state_at_disk_loss: None,
+                configured_members: 0,
             }
         };
         let members = disks.into_iter().map(new_record).collect();
@@ -113,21 +113,25 @@ impl MemberChecker {
             members,
             leaders: BTreeMap::new(),
             committed: Vec::new(),
-            committed_in: BTreeMap::new(),
+            commit_end_by_term: BTreeMap::new(),
             recovery: None,
             snapshots: BTreeMap::new(),
             leaderless_max: Nanos(leader_timeout().0 * LEADERLESS_TIMEOUTS_MAX),
         }
     }
 
-    /// Called before a member starts. `listed` is the number of cluster members in its
+    /// Called before a member starts. `configured_members` is the number of cluster members in its
     /// configuration. Returns the state that the consensus module of the member will update.
-    pub(super) fn on_starting(&mut self, member: usize, listed: usize) -> Arc<Mutex<CoreView>> {
+    pub(super) fn on_starting(
+        &mut self,
+        member: usize,
+        configured_members: usize,
+    ) -> Arc<Mutex<CoreView>> {
         lock(&self.oracle).reset(member);
         let record = &mut self.members[member];
         (record.view, record.last) = (Arc::default(), CoreView::default());
-        record.is_checked = false;
-        record.listed = listed;
+        record.is_checked_since_start = false;
+        record.configured_members = configured_members;
         lock(&self.oracle).totals.restarts += u64::from(record.disk.has_log());
         let view = Arc::clone(&record.view);
         self.check_records(member);
@@ -148,7 +152,7 @@ impl MemberChecker {
         } = self.members[member].last.counters;
         let mut oracle = lock(&self.oracle);
         oracle.totals.losses += losses;
-        oracle.totals.regains += regains;
+        oracle.totals.recovered_losses += regains;
         oracle.totals.elections += elections;
         oracle.totals.snapshots += snapshots;
         oracle.totals.truncations += truncations;
@@ -162,8 +166,8 @@ impl MemberChecker {
         oracle.reset(member);
         drop(oracle);
         let record = &mut self.members[member];
-        record.append_at_end = lock(&record.view).append.max(record.last.append);
-        record.term_at_end = record.last.term;
+        record.append_at_exit = lock(&record.view).append.max(record.last.append);
+        record.term_at_exit = record.last.term;
         (record.view, record.last) = (Arc::default(), CoreView::default());
     }
 
@@ -174,8 +178,8 @@ impl MemberChecker {
         if self.is_corrupt(member) {
             return;
         }
-        if let Err(what) = self.members[member].disk.check_records() {
-            lock(&self.oracle).fail(format!("I-17: member {member}: {what}"));
+        if let Err(violation) = self.members[member].disk.check_records() {
+            lock(&self.oracle).fail(format!("I-17: member {member}: {violation}"));
         }
     }
 
@@ -187,16 +191,17 @@ impl MemberChecker {
             return;
         }
         let disk = &self.members[member].disk;
-        if let Err(what) = disk.check_catalog() {
-            lock(&self.oracle).fail(format!("I-17: member {member}: {what}"));
+        if let Err(violation) = disk.check_catalog() {
+            lock(&self.oracle).fail(format!("I-17: member {member}: {violation}"));
         }
         for (position, bytes) in disk.module_snapshots() {
             let known = self.snapshots.entry(position).or_insert_with(|| bytes.clone());
             if *known != bytes {
-                let same = known.iter().zip(&bytes).take_while(|(one, two)| one == two).count();
+                let equal_length =
+                    known.iter().zip(&bytes).take_while(|(left, right)| left == right).count();
                 lock(&self.oracle).fail(format!(
                     "I-15: the snapshot of member {member} at position {position} has {} bytes, \
-                     and that of another member {} bytes. They differ from byte {same} on",
+                     and that of another member {} bytes. They differ from byte {equal_length} on",
                     bytes.len(),
                     known.len()
                 ));
@@ -235,9 +240,9 @@ impl MemberChecker {
         let mut corrupt = Vec::new();
         for (member, record) in self.members.iter_mut().enumerate() {
             let Some(since) = record.corrupt_since else { continue };
-            let is_intact = since + SCRUB_SPAN <= now
-                && !record.last.is_lossy
-                && record.last.is_settled()
+            let is_intact = since + SCRUB_DURATION <= now
+                && !record.last.has_lost_entries
+                && record.last.is_election_closed()
                 && find_difference(&mut record.disk, &self.committed, end).is_none();
             if is_intact {
                 record.corrupt_since = None;
@@ -252,7 +257,7 @@ impl MemberChecker {
     pub(super) fn on_files_lost(&mut self, member: usize) {
         let record = &mut self.members[member];
         record.commit_max = 0;
-        record.lost_log = Some((record.term_at_end, record.append_at_end));
+        record.state_at_disk_loss = Some((record.term_at_exit, record.append_at_exit));
     }
 
     /// Sets the `Ports` (access to files) through which the test reads the disk of a member. Call
@@ -296,7 +301,10 @@ impl MemberChecker {
             let progress = oracle.members[member];
             if progress.has_started && progress.position > view.commit {
                 let (at, commit) = (progress.position, view.commit);
-                oracle.fail(format!("I-7: service of {member} at {at}, commit position {commit}"));
+                oracle.fail(format!(
+                    "I-7: the service of member {member} is at {at}, beyond the commit position \
+                     {commit}"
+                ));
             }
         }
         if let Some(recovery) = &mut self.recovery {
@@ -317,17 +325,17 @@ impl MemberChecker {
     fn check_change(&mut self, member: usize, view: CoreView) {
         let last = self.members[member].last;
         let record = &mut self.members[member];
-        if !record.is_checked {
-            record.is_checked = true;
+        if !record.is_checked_since_start {
+            record.is_checked_since_start = true;
             self.check_recordings(member);
             let record = &mut self.members[member];
             let (append, committed) = (view.append, record.commit_max);
             // A member may lose committed entries only if its disk was corrupt. It then recovers
             // them from other members.
-            let is_excused = view.is_lossy || record.corrupt_since.is_some();
-            if append < committed && !is_excused {
+            let is_explained = view.has_lost_entries || record.corrupt_since.is_some();
+            if append < committed && !is_explained {
                 let violation = format!(
-                    "I-25: member {member} had committed {committed}, its log ends at {append} now"
+                    "I-25: member {member} had committed {committed}, but its log ends at {append}"
                 );
                 lock(&self.oracle).fail(violation);
             }
@@ -335,21 +343,22 @@ impl MemberChecker {
         let record = &mut self.members[member];
         record.commit_max = record.commit_max.max(view.commit);
         // The leader may still count the lost part of the log for the quorum.
-        if view.is_lossy && view.append < last.append {
-            record.append_at_end = last.append;
+        if view.has_lost_entries && view.append < last.append {
+            record.append_at_exit = last.append;
         }
         let summary = |view: &CoreView| (view.is_leading, view.election, view.term);
         if summary(&view) != summary(&last) {
             let CoreView { election, term, append, commit, .. } = view;
-            let leads = if view.is_leading { ", leads" } else { "" };
+            let role = if view.is_leading { ", leader" } else { "" };
             lock(&self.oracle).log(format_args!(
-                "member {member} {election:?} term {term} append {append} commit {commit}{leads}"
+                "member {member} {election:?} term {term} append {append} commit {commit}{role}"
             ));
         }
         if view.is_leading {
             let known = self.leaders.insert(view.term, member);
             if let Some(known) = known.filter(|known| *known != member) {
-                let violation = format!("I-1: {known} and {member} lead in term {}", view.term);
+                let violation =
+                    format!("I-1: members {known} and {member} both lead term {}", view.term);
                 lock(&self.oracle).fail(violation);
             }
             if known.is_none() {
@@ -367,14 +376,15 @@ impl MemberChecker {
             lock(&self.oracle).fail(format!("I-13: member {member}: {view:?}"));
             return;
         }
-        if view.commit > view.append && !view.is_lossy {
+        if view.commit > view.append && !view.has_lost_entries {
             let CoreView { commit, append, .. } = view;
             let violation =
-                format!("I-6: member {member} commits {commit}, recorded up to {append}");
+                format!("I-6: member {member} commits {commit}, but recorded only {append}");
             lock(&self.oracle).fail(violation);
         }
         if view.commit < last.commit {
-            let violation = format!("I-6: commit of member {member} falls: {last:?}, {view:?}");
+            let violation =
+                format!("I-6: commit position of member {member} decreased: {last:?}, {view:?}");
             lock(&self.oracle).fail(violation);
         } else if view.commit > last.commit {
             self.check_commit(member, view.term, last.commit, view.commit);
@@ -388,7 +398,7 @@ impl MemberChecker {
         if self.is_corrupt(member) {
             return;
         }
-        let end = self.committed_in.range(..term).map(|(_, &end)| end).max().unwrap_or(0);
+        let end = self.commit_end_by_term.range(..term).map(|(_, &end)| end).max().unwrap_or(0);
         if let Some(details) = find_difference(&mut self.members[member].disk, &self.committed, end)
         {
             lock(&self.oracle).fail(format!("I-4: leader {member} of term {term}: {details}"));
@@ -402,70 +412,76 @@ impl MemberChecker {
     /// Disks that may be corrupt are not compared now, but at the end of the run. For I-5, such a
     /// disk counts as having the entries if its member may have acknowledged them.
     fn check_commit(&mut self, member: usize, term: i64, from: i64, to: i64) {
-        let known = as_position(self.committed.len());
+        let committed_end = as_position(self.committed.len());
         if !self.is_corrupt(member) && !self.has_committed_log(member, from, to) {
             return;
         }
-        if to <= known {
+        if to <= committed_end {
             return;
         }
-        let may_have_copy =
-            |record: &&MemberRecord| record.corrupt_since.is_some() && record.acknowledged() >= to;
-        let unread_copies = self.members.iter().filter(may_have_copy).count();
+        let may_have_copy = |record: &&MemberRecord| {
+            record.corrupt_since.is_some() && record.acknowledged_position() >= to
+        };
+        let copies_on_corrupt_disks = self.members.iter().filter(may_have_copy).count();
         let is_corrupt = self.is_corrupt(member);
-        let (mut copies, mut copy_of_term, mut lost_copies) = (Vec::new(), None, 0);
+        let (mut copies, mut copy_in_same_term, mut lost_copies) = (Vec::new(), None, 0);
         for record in self.members.iter_mut().filter(|record| record.corrupt_since.is_none()) {
-            let copy = record.disk.log(known, to);
+            let copy = record.disk.log(committed_end, to);
             // Only a member that is in `term` is certain to have the bytes of that term's leader. A
             // member that has just started, or that follows another leader, may have other bytes.
             if lock(&record.view).term == term {
-                copy_of_term = copy_of_term.or_else(|| copy.clone());
+                copy_in_same_term = copy_in_same_term.or_else(|| copy.clone());
             }
             // The leader may count entries that this member acknowledged before its disk was
             // replaced.
-            let had_entries =
-                record.lost_log.is_some_and(|(lost_in, end)| lost_in == term && end >= to);
+            let had_entries = record
+                .state_at_disk_loss
+                .is_some_and(|(lost_in, end)| lost_in == term && end >= to);
             lost_copies += usize::from(copy.is_none() && had_entries);
             copies.extend(copy);
         }
         // The bytes that `member` commits. If the disk of `member` may be corrupt, they are read
         // from another member in the same term. If no such member has them, they are read from the
         // disk of `member` after all.
-        let own = copy_of_term
+        let entries = copy_in_same_term
             .filter(|_| is_corrupt)
-            .or_else(|| self.members[member].disk.log(known, to));
-        let own = own.unwrap_or_default();
-        let copies = copies.iter().filter(|it| **it == own).count() + unread_copies + lost_copies;
+            .or_else(|| self.members[member].disk.log(committed_end, to));
+        let entries = entries.unwrap_or_default();
+        let copies = copies.iter().filter(|it| **it == entries).count()
+            + copies_on_corrupt_disks
+            + lost_copies;
         let mut oracle = lock(&self.oracle);
         // The size of the quorum follows from the number of members in the leader's configuration.
-        let listed = self.members[self.leader().unwrap_or(member)].listed;
-        if copies < listed / 2 + 1 {
+        let configured_members = self.members[self.leader().unwrap_or(member)].configured_members;
+        if copies < configured_members / 2 + 1 {
             oracle.fail(format!(
-                "I-5: member {member} commits {known}..{to}, which only {copies} disks have"
+                "I-5: member {member} commits {committed_end}..{to}, but only {copies} disks \
+                 have these entries"
             ));
         }
         oracle.committed = to;
-        oracle.totals.committed += (to - known).cast_unsigned();
-        self.committed.extend_from_slice(&own);
-        self.committed_in.insert(term, to);
+        oracle.totals.committed += (to - committed_end).cast_unsigned();
+        self.committed.extend_from_slice(&entries);
+        self.commit_end_by_term.insert(term, to);
     }
 
     /// Whether the disk of a member has the entries that the member commits, and no other member
     /// has committed different ones there. If not, records the violation.
     fn has_committed_log(&mut self, member: usize, from: i64, to: i64) -> bool {
-        let known = as_position(self.committed.len());
-        let (first, log) = self.members[member].disk.kept_log(from, to);
-        let (begin, end) = (as_index(first), as_index(to.min(known)));
+        let committed_end = as_position(self.committed.len());
+        let (first, log) = self.members[member].disk.retained_log(from, to);
+        let (begin, end) = (as_index(first), as_index(to.min(committed_end)));
         let violation = match log {
-            None => format!("I-6: member {member} commits {from} to {to}, not on its disk"),
-            Some(_) if first > known => {
+            None => format!("I-6: member {member} commits {from}..{to}, which its disk lacks"),
+            Some(_) if first > committed_end => {
                 format!(
-                    "I-6: member {member} commits from {first}, not from the last commit {known}"
+                    "I-6: member {member} commits from {first}, but the committed log ends at \
+                     {committed_end}"
                 )
             }
             Some(log) if end > begin && log[..end - begin] != self.committed[begin..end] => {
-                let details = difference(Some(log), &self.committed[begin..end], first);
-                format!("I-3: member {member} commits another log: {details}")
+                let details = describe_difference(Some(log), &self.committed[begin..end], first);
+                format!("I-3: member {member} commits different entries: {details}")
             }
             Some(_) => return true,
         };
@@ -497,14 +513,17 @@ fn as_index(position: i64) -> usize {
 /// Compares the log on a disk, from its start up to `end`, with the committed log. Describes the
 /// difference if there is one.
 fn find_difference(disk: &mut Disk, committed: &[u8], end: i64) -> Option<String> {
-    let (from, log) = disk.kept_log(0, end);
+    let (from, log) = disk.retained_log(0, end);
     let committed = committed.get(as_index(from)..as_index(end)).unwrap_or_default();
-    (log.as_deref() != Some(committed)).then(|| difference(log, committed, from))
+    (log.as_deref() != Some(committed)).then(|| describe_difference(log, committed, from))
 }
 
 /// Describes how a log that begins at position `from` differs from the committed log.
-fn difference(log: Option<Vec<u8>>, committed: &[u8], from: i64) -> String {
+fn describe_difference(log: Option<Vec<u8>>, committed: &[u8], from: i64) -> String {
     let Some(log) = log else { return format!("the committed log from {from} on is missing") };
-    let same = log.iter().zip(committed).take_while(|(left, right)| left == right).count();
-    format!("the log differs from the committed one at position {}", from + as_position(same))
+    let equal_length = log.iter().zip(committed).take_while(|(left, right)| left == right).count();
+    format!(
+        "the log differs from the committed one at position {}",
+        from + as_position(equal_length)
+    )
 }

@@ -39,7 +39,7 @@ struct ConnectedClient {
     next_submit: Nanos,
     /// Number of the first message that was submitted after faults had ended. The cluster counts as
     /// healed when enough of these fresh messages are answered.
-    fresh_from: Option<i64>,
+    first_fresh_number: Option<i64>,
     /// How many lost sessions were added to the totals of the run.
     sessions_lost: u64,
 }
@@ -67,7 +67,7 @@ pub(super) struct ClientProcess {
     /// it kills the process.
     ids: Arc<Mutex<Option<ClientIds>>>,
     /// Client name of the previous process, if this process uses it again.
-    kept_name: Option<i64>,
+    reused_name: Option<i64>,
 }
 
 impl ClientProcess {
@@ -75,7 +75,7 @@ impl ClientProcess {
         plan: &Plan,
         host: usize,
         (oracle, ids): (Arc<Mutex<Oracle>>, Arc<Mutex<Option<ClientIds>>>),
-        kept_name: Option<i64>,
+        reused_name: Option<i64>,
         ports: &Ports,
     ) -> Self {
         let config = Config {
@@ -94,7 +94,7 @@ impl ClientProcess {
             oracle,
             state: ClientState::Disconnected { until: Nanos(0) },
             ids,
-            kept_name,
+            reused_name,
         }
     }
 
@@ -102,7 +102,7 @@ impl ClientProcess {
         let credentials = Box::new(NoCredentials);
         let cluster = ClusterClient::connect(self.config.clone(), credentials, client, now);
         let process = self.rng.next_i64();
-        let name = self.kept_name.take().unwrap_or(process);
+        let name = self.reused_name.take().unwrap_or(process);
         *lock(&self.ids) = Some(ClientIds { process, name });
         lock(&self.oracle).clients.register(process, name);
         let options = ExactlyOnceOptions { window: WINDOW, ..ExactlyOnceOptions::new(name) };
@@ -111,7 +111,7 @@ impl ClientProcess {
             messages: ExactlyOnce::new(cluster, options),
             next_number: 1,
             next_submit: now.mono,
-            fresh_from: None,
+            first_fresh_number: None,
             sessions_lost: 0,
         })
     }
@@ -130,9 +130,9 @@ impl ClientProcess {
                 return None;
             }
         };
-        let (process, fresh_from) = (connected.process, connected.fresh_from);
+        let (process, first_fresh_number) = (connected.process, connected.first_fresh_number);
         let polled = connected.messages.poll(10, now, |number, answer| {
-            let is_fresh = fresh_from.is_some_and(|from| number >= from);
+            let is_fresh = first_fresh_number.is_some_and(|from| number >= from);
             oracle.on_answered(process, number, is_fresh, answer);
         });
         match polled {
@@ -154,12 +154,13 @@ impl ClientProcess {
             return Work::NONE;
         }
         if oracle.phase == Phase::Recovery {
-            connected.fresh_from.get_or_insert(connected.next_number);
+            connected.first_fresh_number.get_or_insert(connected.next_number);
         }
         let mut done = 0;
-        let is_too_long_due = oracle.now < oracle.contents.too_long_until && self.rng.chance(0.02);
+        let is_oversized_message_due =
+            oracle.now < oracle.contents.oversized_messages_until && self.rng.chance(0.02);
         // The limit is known once the first session is open.
-        if is_too_long_due && connected.messages.longest_message().is_some() {
+        if is_oversized_message_due && connected.messages.longest_message().is_some() {
             // Too long even for a log with term buffers of 128 KiB, which a member may get when the
             // test changes its options.
             let message = vec![7; 2 * LONGEST_MESSAGE + 100 + self.rng.below(20_000) as usize];
@@ -168,7 +169,10 @@ impl ClientProcess {
             // The client must refuse a message above the limit.
             if !is_refused {
                 let length = message.len();
-                oracle.fail(format!("client {}: {length} bytes: {outcome:?}", connected.process));
+                oracle.fail(format!(
+                    "client {}: {length} bytes were not refused as too long: {outcome:?}",
+                    connected.process
+                ));
             }
         }
         while now.mono >= connected.next_submit {

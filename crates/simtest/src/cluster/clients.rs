@@ -155,7 +155,9 @@ impl Clients {
         let clients = self.clients.iter();
         clients
             .filter(|(_, client)| client.acknowledged.iter().any(|&it| it > client.executed))
-            .map(|(id, client)| format!("I-9: client {id}: executed up to {}", client.executed))
+            .map(|(id, Client { executed, .. })| {
+                format!("I-9: client {id}: got an answer beyond last executed message {executed}")
+            })
             .collect()
     }
 }

@@ -25,8 +25,8 @@ pub(super) enum Purpose {
     Answer,
     /// A message of the service to itself. The first one has number 1.
     Service,
-    /// A filler record, which only makes a snapshot longer: see [`Contents::record`].
-    Record,
+    /// A filler record, which only makes a snapshot longer: see [`Contents::filler_record`].
+    FillerRecord,
 }
 
 impl Purpose {
@@ -34,14 +34,14 @@ impl Purpose {
         match self {
             Self::Answer => "answer",
             Self::Service => "service message",
-            Self::Record => "record",
+            Self::FillerRecord => "record",
         }
     }
 
-    const fn longest(self) -> usize {
+    const fn length_max(self) -> usize {
         match self {
             Self::Answer => LONGEST_PAYLOAD,
-            Self::Service | Self::Record => LONGEST_MESSAGE,
+            Self::Service | Self::FillerRecord => LONGEST_MESSAGE,
         }
     }
 }
@@ -52,19 +52,19 @@ pub(super) struct Contents {
     /// Until this virtual time the length of each message is drawn from 0 to the longest.
     pub(super) any_length_until: Nanos,
     /// Until this virtual time clients and services also send messages above the limit.
-    pub(super) too_long_until: Nanos,
+    pub(super) oversized_messages_until: Nanos,
     /// Snapshots have filler records until this virtual time or until `any_length_until`, whichever
     /// is later.
     pub(super) long_snapshots_until: Nanos,
-    /// The drawn length of each message so far; `None` if the message has the length `usual` that
-    /// the caller of `content` passes. A message must have the same length on all members and after
-    /// each restart, whatever the time is.
+    /// The drawn length of each message so far; `None` if the message has the length
+    /// `default_length` that the caller of `content` passes. A message must have the same length on
+    /// all members and after each restart, whatever the time is.
     lengths: BTreeMap<(Purpose, u64), Option<usize>>,
     /// Number of filler records in each snapshot, by the number of events before the snapshot.
-    record_counts: BTreeMap<u64, u64>,
+    filler_record_counts: BTreeMap<u64, u64>,
     /// Whether the service sends a message above the limit after an event, by the number of the
     /// event.
-    sends_too_long: BTreeMap<u64, bool>,
+    sends_oversized_message: BTreeMap<u64, bool>,
 }
 
 impl Contents {
@@ -72,60 +72,61 @@ impl Contents {
         Self {
             seed,
             any_length_until: Nanos(0),
-            too_long_until: Nanos(0),
+            oversized_messages_until: Nanos(0),
             long_snapshots_until: Nanos(0),
             lengths: BTreeMap::new(),
-            record_counts: BTreeMap::new(),
-            sends_too_long: BTreeMap::new(),
+            filler_record_counts: BTreeMap::new(),
+            sends_oversized_message: BTreeMap::new(),
         }
     }
 
-    /// The content of a message. It has `usual` bytes unless another length is drawn.
+    /// The content of a message. It has `default_length` bytes unless another length is drawn.
     pub(super) fn content(
         &mut self,
         (purpose, number): (Purpose, u64),
-        usual: usize,
+        default_length: usize,
         now: Nanos,
     ) -> Vec<u8> {
-        let is_any = now < self.any_length_until;
+        let has_random_length = now < self.any_length_until;
         let mut rng = Rng::new(self.seed ^ (number << 8), purpose.name());
         let length = self.lengths.entry((purpose, number));
         // The length is drawn from a copy of `rng`. So the bytes are the same whether this call
         // draws the length or an earlier one did.
-        let length = *length
-            .or_insert_with(|| is_any.then(|| draw_length(&mut rng.clone(), purpose.longest())));
+        let length = *length.or_insert_with(|| {
+            has_random_length.then(|| draw_length(&mut rng.clone(), purpose.length_max()))
+        });
         let mut content = Vec::new();
-        fill(&mut rng, length.unwrap_or(usual), &mut content);
+        fill(&mut rng, length.unwrap_or(default_length), &mut content);
         content
     }
 
     /// Number of filler records in the snapshot after `count` events.
-    pub(super) fn record_count(&mut self, count: u64, now: Nanos) -> u64 {
+    pub(super) fn filler_record_count(&mut self, count: u64, now: Nanos) -> u64 {
         let is_long = now < self.long_snapshots_until.max(self.any_length_until);
-        *self.record_counts.entry(count).or_insert(if is_long { 8 + count % 32 } else { 0 })
+        *self.filler_record_counts.entry(count).or_insert(if is_long { 8 + count % 32 } else { 0 })
     }
 
     /// Filler record `index` of the snapshot after `count` events.
-    pub(super) fn record(&mut self, count: u64, index: u64, now: Nanos) -> Vec<u8> {
-        self.content((Purpose::Record, (count << 8) + index), 40, now)
+    pub(super) fn filler_record(&mut self, count: u64, index: u64, now: Nanos) -> Vec<u8> {
+        self.content((Purpose::FillerRecord, (count << 8) + index), 40, now)
     }
 
     /// Whether the service sends a message above the limit after event number `count`.
-    pub(super) fn is_too_long_due(&mut self, count: u64, now: Nanos) -> bool {
-        let is_due = now < self.too_long_until && count.is_multiple_of(8);
-        *self.sends_too_long.entry(count).or_insert(is_due)
+    pub(super) fn is_oversized_message_due(&mut self, count: u64, now: Nanos) -> bool {
+        let is_due = now < self.oversized_messages_until && count.is_multiple_of(8);
+        *self.sends_oversized_message.entry(count).or_insert(is_due)
     }
 }
 
-/// Draws a length from 0 to `longest`, evenly distributed over its logarithm. One length in 20 is
-/// `longest` itself.
-pub(super) fn draw_length(rng: &mut Rng, longest: usize) -> usize {
+/// Draws a length from 0 to `length_max`, evenly distributed over its logarithm. One length in 20
+/// is `length_max` itself.
+pub(super) fn draw_length(rng: &mut Rng, length_max: usize) -> usize {
     if rng.chance(0.05) {
-        return longest;
+        return length_max;
     }
-    let bits = rng.below(u64::from(longest.ilog2()) + 2);
+    let bits = rng.below(u64::from(length_max.ilog2()) + 2);
     let length = rng.below(1 << bits);
-    usize::try_from(length).map_or(longest, |length| length.min(longest))
+    usize::try_from(length).map_or(length_max, |length| length.min(length_max))
 }
 
 /// Fills `target` with `length` bytes from `rng`.
@@ -142,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drawn_lengths_reach_from_zero_to_the_maximum() {
+    fn drawn_lengths_range_from_zero_to_the_maximum() {
         let mut rng = Rng::new(1, "lengths");
         let mut lengths: Vec<_> = (0..2_000).map(|_| draw_length(&mut rng, 8_000)).collect();
         lengths.sort_unstable();
@@ -154,8 +155,8 @@ mod tests {
     fn a_message_has_the_same_content_when_it_is_drawn_again() {
         let mut contents = Contents::new(7);
         contents.any_length_until = Nanos(10);
-        let mut make = |now| contents.content((Purpose::Answer, 3), 16, Nanos(now));
-        let first = make(5);
-        assert_eq!(make(20), first);
+        let mut content_at = |now| contents.content((Purpose::Answer, 3), 16, Nanos(now));
+        let first = content_at(5);
+        assert_eq!(content_at(20), first);
     }
 }

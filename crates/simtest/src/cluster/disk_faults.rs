@@ -6,7 +6,7 @@ use runtime::Nanos;
 use runtime::random::Rng;
 use sim::{Image, World};
 
-use super::faults::draw_span;
+use super::faults::draw_duration;
 use super::node::{ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY};
 use super::plan::FaultKind;
 use super::simulation::SimulationRun;
@@ -18,7 +18,7 @@ const EVERY_OPERATION: u32 = 1_000_000;
 const DOWN_TIME_MAX_MS: u64 = 3_000;
 
 /// The directories of a member on its disk. The files of its driver are in shared memory.
-const ROOTS: [&str; 2] = [ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY];
+const MEMBER_DIRECTORIES: [&str; 2] = [ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY];
 
 impl SimulationRun {
     /// Begins a fault of a member's disk, which ends after a random time. Does nothing if the
@@ -35,36 +35,37 @@ impl SimulationRun {
         if kind == FaultKind::CorruptRead && self.members[member].options.is_some() {
             return;
         }
-        if kind == FaultKind::Misdirect {
+        if kind == FaultKind::MisdirectedWrite {
             if !self.may_corrupt(member) {
                 return;
             }
             self.checker.mark_corrupt(member, self.world.elapsed());
         }
-        let failed_before = self.world.disk_faults(host).failed();
-        let mut span = draw_span(rng, 200, 3_200);
+        let failed_operations_before = self.world.disk_faults(host).failed();
+        let mut span = draw_duration(rng, 200, 3_200);
         let faults = self.world.disk_faults(host);
-        let few = u32::try_from(1 + rng.below(4)).unwrap_or_default();
+        let failure_count = u32::try_from(1 + rng.below(4)).unwrap_or_default();
         match kind {
             // Leaves up to 300 KiB free.
             FaultKind::FullDisk => faults.set_space(faults.used() + rng.below(300 << 10)),
             FaultKind::FailedSync => faults.fail_syncs(EVERY_OPERATION),
-            FaultKind::FailedWrite => faults.fail_writes(few),
-            FaultKind::FailedRead => faults.fail_reads(few),
+            FaultKind::FailedWrite => faults.fail_writes(failure_count),
+            FaultKind::FailedRead => faults.fail_reads(failure_count),
             FaultKind::ShortWrite => faults.shorten_writes(200),
             FaultKind::CorruptRead => faults.corrupt_reads(1),
-            FaultKind::Misdirect => faults.misdirect_writes(1),
+            FaultKind::MisdirectedWrite => faults.misdirect_writes(1),
             FaultKind::SlowDisk => {
-                let each = [1, 10, 100][usize::try_from(rng.below(3)).unwrap_or_default()];
-                self.world.slow_disk(host, Nanos::from_millis(each));
+                let delay_ms = [1, 10, 100][usize::try_from(rng.below(3)).unwrap_or_default()];
+                self.world.slow_disk(host, Nanos::from_millis(delay_ms));
             }
             FaultKind::StalledDisk => {
                 let longest = if rng.chance(0.3) { 30_000 } else { 2_000 };
-                span = draw_span(rng, 100, longest);
+                span = draw_duration(rng, 100, longest);
                 self.world.stall_disk(host, span);
             }
-            // The remaining kind is `LyingDisk`, a disk that ignores syncs. Only one disk at a time
-            // may do so: a cluster cannot restore data that two of its three members have lost.
+            // The remaining kind is `IgnoredSyncs`. Only one disk at a time may
+            // ignore syncs: a cluster cannot restore data that two of its three members have
+            // lost.
             _ if self.members.iter().any(|member| member.last_synced.is_some()) => return,
             _ => {
                 faults.ignore_syncs(true);
@@ -76,21 +77,22 @@ impl SimulationRun {
         let until = self.world.elapsed() + span;
         let elections_before = self.checker.views()[member].counters.elections;
         let state = &mut self.members[member];
-        (state.elections_before, state.failed_before) = (elections_before, failed_before);
+        (state.elections_before, state.failed_operations_before) =
+            (elections_before, failed_operations_before);
         state.disk_fault = Some((kind, until));
         // With these two faults a member must continue. With all other faults its process may end.
-        if !matches!(kind, FaultKind::ShortWrite | FaultKind::LyingDisk) {
+        if !matches!(kind, FaultKind::ShortWrite | FaultKind::IgnoredSyncs) {
             state.fault_since_start = Some(kind);
         }
         // A disk that ignores syncs counts as a fault only when the power is cut: see `cut_power`.
-        if kind != FaultKind::LyingDisk {
+        if kind != FaultKind::IgnoredSyncs {
             self.count_fault(kind);
         }
     }
 
     /// Flips a bit in a member's files, removes these files, or replaces them by an old copy. The
-    /// first fault of kind `Restore` only makes the copy. Does nothing if the cluster could not
-    /// survive the fault.
+    /// first fault of kind `RestoreBackup` only makes the copy. Does nothing if the cluster could
+    /// not survive the fault.
     pub(super) fn inject_file_fault(&mut self, kind: FaultKind, member: usize, rng: &mut Rng) {
         let host = self.members[member].host;
         if kind == FaultKind::CorruptFile {
@@ -100,11 +102,12 @@ impl SimulationRun {
             if rng.chance(0.5) {
                 self.end_member(member, DOWN_TIME_MAX_MS, rng, World::kill);
             }
-            let is_on_disk = |path: &Path| ROOTS.iter().any(|root| path.starts_with(root));
+            let is_on_disk =
+                |path: &Path| MEMBER_DIRECTORIES.iter().any(|root| path.starts_with(root));
             let Some((path, at)) = self.world.corrupt_file(host, is_on_disk) else { return };
             self.log(format_args!("bit flipped in {} at {at}", path.display()));
             self.checker.mark_corrupt(member, self.world.elapsed());
-            self.members[member].has_corrupt_mark |= path.to_string_lossy().contains("-mark");
+            self.members[member].has_corrupt_mark_file |= path.to_string_lossy().contains("-mark");
             return self.count_fault(kind);
         }
         let image = if kind == FaultKind::Wipe {
@@ -129,9 +132,9 @@ impl SimulationRun {
     /// entry. No member may have changed its options, because the change may have switched off the
     /// checksums that detect corruption.
     fn may_corrupt(&mut self, member: usize) -> bool {
-        let is_one_corrupt = !self.checker.update_corrupt_members(self.world.elapsed()).is_empty();
+        let is_any_corrupt = !self.checker.update_corrupt_members(self.world.elapsed()).is_empty();
         let has_changed_options = self.members.iter().any(|member| member.options.is_some());
-        !is_one_corrupt
+        !is_any_corrupt
             && !has_changed_options
             && self.members[member].last_synced.is_none()
             && self.can_lose_disk(member)
@@ -146,7 +149,7 @@ impl SimulationRun {
     /// one that has lost its disk.
     pub(super) fn restore_files(&mut self, member: usize, image: &Image) {
         let host = self.members[member].host;
-        for root in ROOTS {
+        for root in MEMBER_DIRECTORIES {
             self.world.restore(host, Path::new(root), image);
         }
         self.members[member].has_lost_disk = true;

@@ -28,13 +28,16 @@ impl SimulationRun {
                 self.heal_links();
                 self.count_fault(kind);
             }
-            FaultKind::Links | FaultKind::Late | FaultKind::Truncate | FaultKind::Corrupt => {
+            FaultKind::LossAndDelay
+            | FaultKind::LateDatagrams
+            | FaultKind::TruncateDatagrams
+            | FaultKind::CorruptDatagrams => {
                 self.set_link_faults(kind, rng);
             }
-            FaultKind::Mtu | FaultKind::Cut | FaultKind::Clog | FaultKind::Flap => {
+            FaultKind::LimitMtu | FaultKind::Cut | FaultKind::Clog | FaultKind::Flap => {
                 self.inject_link_fault(kind, member, rng);
             }
-            FaultKind::Swizzle => self.clog_links_in_turn(member, rng),
+            FaultKind::ClogInTurn => self.clog_links_in_turn(member, rng),
             FaultKind::Partition => self.partition(member, rng),
             FaultKind::Chain | FaultKind::Ring | FaultKind::Bridge => {
                 self.cut_to_topology(kind, rng)
@@ -46,7 +49,7 @@ impl SimulationRun {
                 self.count_fault(kind);
                 self.cut_power(member, DOWN_TIME_MAX_MS, rng);
             }
-            FaultKind::Pause | FaultKind::Freeze | FaultKind::Starve => {
+            FaultKind::Pause | FaultKind::Freeze | FaultKind::PauseAgent => {
                 self.pause_member(kind, member, rng);
             }
             FaultKind::FullDisk
@@ -56,17 +59,19 @@ impl SimulationRun {
             | FaultKind::ShortWrite
             | FaultKind::SlowDisk
             | FaultKind::StalledDisk
-            | FaultKind::LyingDisk
+            | FaultKind::IgnoredSyncs
             | FaultKind::CorruptRead
-            | FaultKind::Misdirect => self.inject_disk_fault(kind, member, rng),
-            FaultKind::CorruptFile | FaultKind::Wipe | FaultKind::Restore => {
+            | FaultKind::MisdirectedWrite => self.inject_disk_fault(kind, member, rng),
+            FaultKind::CorruptFile | FaultKind::Wipe | FaultKind::RestoreBackup => {
                 self.inject_file_fault(kind, member, rng);
             }
             FaultKind::SecondProcess => return self.start_second_process(member, rng),
-            FaultKind::Clock | FaultKind::Drift => self.change_clock(kind, member, rng),
+            FaultKind::ShiftClock | FaultKind::ClockDrift => self.change_clock(kind, member, rng),
             FaultKind::KillClient => self.kill_client(rng),
             FaultKind::ReplaceDisk => self.replace_disk(event.number, member, rng),
-            FaultKind::MessageLengths | FaultKind::TooLong => self.change_lengths(kind, rng),
+            FaultKind::MessageLengths | FaultKind::OversizedMessages => {
+                self.change_lengths(kind, rng)
+            }
             FaultKind::RestartClient => self.restart_client(rng),
             FaultKind::PauseClient => self.pause_client(rng),
             FaultKind::ChangeOptions => self.change_options(member, rng),
@@ -75,7 +80,7 @@ impl SimulationRun {
             FaultKind::FullMemory => self.fill_memory(member, rng),
             FaultKind::RemoveMemory => self.remove_memory(member),
             FaultKind::TransferLeadership => self.request_transfer(rng),
-            FaultKind::Sigterm => self.begin_closing(member, rng),
+            FaultKind::Sigterm => self.begin_shutdown(member, rng),
         }
         Ok(())
     }
@@ -126,9 +131,9 @@ impl SimulationRun {
     fn set_link_faults(&mut self, kind: FaultKind, rng: &mut Rng) {
         let links = self.links;
         self.links = match kind {
-            FaultKind::Late => LinkFaults { late: rng.next_f64() * 0.01, ..links },
-            FaultKind::Truncate => LinkFaults { truncate: rng.next_f64() * 0.05, ..links },
-            FaultKind::Corrupt => LinkFaults { corrupt: rng.next_f64() * 0.05, ..links },
+            FaultKind::LateDatagrams => LinkFaults { late: rng.next_f64() * 0.01, ..links },
+            FaultKind::TruncateDatagrams => LinkFaults { truncate: rng.next_f64() * 0.05, ..links },
+            FaultKind::CorruptDatagrams => LinkFaults { corrupt: rng.next_f64() * 0.05, ..links },
             _ => draw_link_faults(rng, links),
         };
         lock(&self.oracle).totals.delays += u64::from(self.links.delay != Delay::LOCAL);
@@ -146,9 +151,9 @@ impl SimulationRun {
             return;
         }
         let (from, to) = if rng.chance(0.5) { (host, other) } else { (other, host) };
-        let span = draw_span(rng, 100, 6_000);
+        let span = draw_duration(rng, 100, 6_000);
         match kind {
-            FaultKind::Mtu => {
+            FaultKind::LimitMtu => {
                 let mtu = draw_index(rng, 1_400).max(64);
                 self.world.set_link(from, to, LinkFaults { mtu, ..self.links });
             }
@@ -156,9 +161,9 @@ impl SimulationRun {
             FaultKind::Flap => {
                 // The link stays down or up for 50 to 850 ms each time, in both directions. The
                 // leader heartbeat timeout lies in this range.
-                let half = Nanos::from_millis(50 + rng.below(800).cast_signed());
-                self.world.flap(from, to, half, span);
-                self.world.flap(to, from, half, span);
+                let half_period = Nanos::from_millis(50 + rng.below(800).cast_signed());
+                self.world.flap(from, to, half_period, span);
+                self.world.flap(to, from, half_period, span);
             }
             _ => self.world.cut(from, to),
         }
@@ -173,10 +178,10 @@ impl SimulationRun {
         let directions = others.flat_map(|other| [(host, other), (other, host)]);
         for (number, (from, to)) in (0..).zip(directions.collect::<Vec<_>>()) {
             let after = Nanos::from_millis(number * 50);
-            let span = draw_span(rng, 200, 3_000);
+            let span = draw_duration(rng, 200, 3_000);
             self.world.clog(from, to, after, span);
         }
-        self.count_fault(FaultKind::Swizzle);
+        self.count_fault(FaultKind::ClogInTurn);
     }
 
     /// Separates some members from all other hosts: `member`, and a random number of others. At
@@ -185,11 +190,11 @@ impl SimulationRun {
         let mut side = vec![self.members[member].host];
         let mut others: Vec<_> = (0..self.members.len()).filter(|&it| it != member).collect();
         rng.shuffle(&mut others);
-        let companions = draw_index(rng, self.members.len() - 1);
-        side.extend(others.into_iter().take(companions).map(|it| self.members[it].host));
+        let extra_members = draw_index(rng, self.members.len() - 1);
+        side.extend(others.into_iter().take(extra_members).map(|it| self.members[it].host));
         self.world.partition(&side);
         // Counts how often a leader is cut off from all other members.
-        let is_leader_alone = companions == 0 && self.checker.leader() == Some(member);
+        let is_leader_alone = extra_members == 0 && self.checker.leader() == Some(member);
         lock(&self.oracle).totals.leader_partitions += u64::from(is_leader_alone);
         self.count_fault(FaultKind::Partition);
     }
@@ -201,16 +206,16 @@ impl SimulationRun {
         rng.shuffle(&mut hosts);
         let count = hosts.len();
         let middle = count / 2;
-        let is_linked = |one: usize, two: usize| match kind {
-            FaultKind::Chain => two - one == 1,
-            FaultKind::Ring => two - one == 1 || two - one == count - 1,
-            _ => one == middle || two == middle || (one < middle) == (two < middle),
+        let is_linked = |first: usize, second: usize| match kind {
+            FaultKind::Chain => second - first == 1,
+            FaultKind::Ring => second - first == 1 || second - first == count - 1,
+            _ => first == middle || second == middle || (first < middle) == (second < middle),
         };
-        for one in 0..count {
-            for two in one + 1..count {
-                if !is_linked(one, two) {
-                    self.world.cut(hosts[one], hosts[two]);
-                    self.world.cut(hosts[two], hosts[one]);
+        for first in 0..count {
+            for second in first + 1..count {
+                if !is_linked(first, second) {
+                    self.world.cut(hosts[first], hosts[second]);
+                    self.world.cut(hosts[second], hosts[first]);
                 }
             }
         }
@@ -238,7 +243,7 @@ impl SimulationRun {
         let Some(id) = self.members[member].id else { return };
         let longest = [300, 300, 3_000, 12_000][draw_index(rng, 4)];
         let longest = if kind == FaultKind::Pause { longest.min(3_000) } else { longest };
-        let span = draw_span(rng, 1, longest);
+        let span = draw_duration(rng, 1, longest);
         let now = self.world.elapsed();
         match kind {
             FaultKind::Pause => self.world.pause(id, span),
@@ -280,17 +285,19 @@ impl SimulationRun {
         self.world.kill(id);
         self.count_fault(FaultKind::SecondProcess);
         match refusal {
-            Some(what) => {
-                self.log(format_args!("refused: {what}"));
+            Some(reason) => {
+                self.log(format_args!("refused: {reason}"));
                 Ok(())
             }
-            None => Err(self.failure(format!("I-26: second process on {member}: {second:?}"))),
+            None => Err(self.failure(format!(
+                "I-26: member {member}: a second process was not refused: {second:?}"
+            ))),
         }
     }
 
     fn change_clock(&mut self, kind: FaultKind, member: usize, rng: &mut Rng) {
         let host = self.members[member].host;
-        if kind == FaultKind::Drift {
+        if kind == FaultKind::ClockDrift {
             let parts_per_million = i32::try_from(rng.below(2_001)).unwrap_or_default() - 1_000;
             self.world.set_clock_drift(host, parts_per_million);
         } else {
@@ -327,25 +334,25 @@ impl SimulationRun {
         if let Some(client) = lock(&slot.ids).take() {
             lock(&self.oracle).on_client_killed(client.process);
         }
-        slot.start_at = self.world.elapsed() + draw_span(rng, 0, 800);
+        slot.start_at = self.world.elapsed() + draw_duration(rng, 0, 800);
         self.count_fault(FaultKind::KillClient);
     }
 }
 
 /// Draws a time from `min` to `max` milliseconds.
-pub(super) fn draw_span(rng: &mut Rng, min: u64, max: u64) -> Nanos {
+pub(super) fn draw_duration(rng: &mut Rng, min: u64, max: u64) -> Nanos {
     Nanos::from_millis((min + rng.below(max - min + 1)).cast_signed())
 }
 
 /// Draws loss, bursts, duplicates, reordering and delay anew. The other faults of `links` stay.
 fn draw_link_faults(rng: &mut Rng, links: LinkFaults) -> LinkFaults {
     let mut faults = links;
-    let mut maybe = |most: f64| if rng.chance(0.4) { rng.next_f64() * most } else { 0.0 };
-    faults.loss = maybe(0.1);
-    faults.burst = maybe(0.005);
-    faults.duplicate = maybe(0.1);
-    faults.reorder = maybe(0.1);
-    let micros = |rng: &mut Rng, most| Nanos::from_micros(1 + rng.below(most).cast_signed());
+    let mut draw_probability = |max: f64| if rng.chance(0.4) { rng.next_f64() * max } else { 0.0 };
+    faults.loss = draw_probability(0.1);
+    faults.burst = draw_probability(0.005);
+    faults.duplicate = draw_probability(0.1);
+    faults.reorder = draw_probability(0.1);
+    let micros = |rng: &mut Rng, max| Nanos::from_micros(1 + rng.below(max).cast_signed());
     faults.delay = match rng.below(4) {
         0 | 1 => Delay::LOCAL,
         2 => Delay::Uniform { min: Nanos::from_micros(10), max: micros(rng, 5_000) },

@@ -9,7 +9,7 @@ use sim::{HostId, Image, World};
 use super::plan::FaultKind;
 use super::scenario::Scenario;
 use super::simulation::SimulationRun;
-use super::{Failure, HEAL_BOUND, InjectedBug, Outcome};
+use super::{Failure, InjectedBug, Outcome, RECOVERY_TIME_MAX};
 use crate::lock;
 
 /// State of a member. While the member is down, its term is -1 and all other fields are 0 or false.
@@ -26,7 +26,7 @@ pub struct MemberState {
     /// Elections that the member has entered since its last start.
     pub elections: u64,
     /// Whether the member lost a part of its log and has not recovered it yet.
-    pub is_lossy: bool,
+    pub has_lost_entries: bool,
 }
 
 /// A simulated cluster with clients, and methods to inject faults.
@@ -65,7 +65,7 @@ impl Fixture {
         members: usize,
         change: impl FnOnce(&mut Scenario),
     ) -> Result<Self, Failure> {
-        let mut scenario = Scenario::calm(seed);
+        let mut scenario = Scenario::without_faults(seed);
         (scenario.plan.members, scenario.plan.listed_member_count) = (members, None);
         (scenario.plan.clients, scenario.plan.client_hosts) = (1, 1);
         change(&mut scenario);
@@ -84,7 +84,7 @@ impl Fixture {
         while self.simulation.world.elapsed() < end {
             let remaining = end - self.simulation.world.elapsed();
             self.simulation.run(remaining.min(Nanos::from_millis(20)))?;
-            self.simulation.snapshot_when_due();
+            self.simulation.request_snapshot_if_due();
         }
         Ok(())
     }
@@ -138,7 +138,7 @@ impl Fixture {
     /// # Errors
     /// The first violated invariant, or that the messages are not answered within 30 s.
     pub fn await_answers(&mut self, count: u64) -> Result<(), Failure> {
-        self.simulation.await_answers(count, HEAL_BOUND)
+        self.simulation.await_answers(count, RECOVERY_TIME_MAX)
     }
 
     /// How many messages were answered so far.
@@ -170,7 +170,7 @@ impl Fixture {
                 commit: view.commit,
                 append: view.append,
                 elections: view.counters.elections,
-                is_lossy: view.is_lossy,
+                has_lost_entries: view.has_lost_entries,
             })
             .collect()
     }
@@ -257,13 +257,13 @@ impl Fixture {
     }
 
     /// Makes all links of a member fail and recover in turns for `span` milliseconds. They stay in
-    /// each state for `half` milliseconds.
-    pub fn flap(&mut self, member: usize, half: i64, span: i64) {
-        let (half, span) = (Nanos::from_millis(half), Nanos::from_millis(span));
+    /// each state for `half_period` milliseconds.
+    pub fn flap(&mut self, member: usize, half_period: i64, span: i64) {
+        let (half_period, span) = (Nanos::from_millis(half_period), Nanos::from_millis(span));
         let host = self.host(member);
         for other in self.simulation.world.hosts().filter(|it| *it != host).collect::<Vec<_>>() {
-            self.simulation.world.flap(host, other, half, span);
-            self.simulation.world.flap(other, host, half, span);
+            self.simulation.world.flap(host, other, half_period, span);
+            self.simulation.world.flap(other, host, half_period, span);
         }
     }
 
@@ -298,11 +298,11 @@ impl Fixture {
         self.simulation.world.shift_wall_clock(host, Nanos::from_millis(millis));
     }
 
-    /// Makes the clocks of a member run faster by `parts` per million, or slower if `parts` is
+    /// Makes the clocks of a member run faster by `parts_per_million`, or slower if this value is
     /// negative.
-    pub fn drift(&mut self, member: usize, parts: i32) {
+    pub fn drift(&mut self, member: usize, parts_per_million: i32) {
         let host = self.host(member);
-        self.simulation.world.set_clock_drift(host, parts);
+        self.simulation.world.set_clock_drift(host, parts_per_million);
     }
 
     /// Begins a fault of a member's disk, such as [`FaultKind::FullDisk`], which ends after a
@@ -349,7 +349,7 @@ impl Fixture {
     /// # Errors
     /// The first violated invariant.
     pub fn finish(mut self) -> Result<Outcome, Failure> {
-        self.simulation.heal(HEAL_BOUND)?;
+        self.simulation.heal(RECOVERY_TIME_MAX)?;
         self.simulation.finish(Nanos(0))
     }
 }

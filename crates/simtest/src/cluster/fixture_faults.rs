@@ -70,7 +70,7 @@ impl Fixture {
         self.simulation.world.stop(id);
         let answer = lock(&answer).take();
         if !has_answer {
-            return Err(self.simulation.failure("no answer to an operator".to_string()));
+            return Err(self.simulation.failure("the operator got no answer".to_string()));
         }
         Ok(answer.unwrap_or_else(|| Err("no answer".to_string())))
     }
@@ -104,15 +104,15 @@ impl Fixture {
             return false;
         }
         let (now, span) = (self.simulation.world.elapsed(), Nanos::from_millis(millis));
-        self.simulation.members[member].on_paused(now, span, FaultKind::Starve);
+        self.simulation.members[member].on_paused(now, span, FaultKind::PauseAgent);
         self.simulation.world.pause_agent(id, agent as usize, span);
         true
     }
 
     /// Allows the process of a member to end by itself from now on. Without this call, such an end
     /// is a violation, unless the test has injected a fault that explains it.
-    pub fn allow_end(&mut self, member: usize) {
-        self.simulation.members[member].may_end = true;
+    pub fn allow_exit(&mut self, member: usize) {
+        self.simulation.members[member].may_exit = true;
     }
 
     /// Whether the process of a member runs.
@@ -136,9 +136,9 @@ impl Fixture {
     pub fn try_start(&mut self, member: usize) -> Result<Option<String>, Failure> {
         match self.simulation.try_start(member) {
             Ok(()) => Ok(None),
-            Err(Refusal(what)) => {
+            Err(Refusal(reason)) => {
                 self.simulation.members[member].start_at = Nanos::MAX;
-                Ok(Some(what))
+                Ok(Some(reason))
             }
         }
     }
@@ -167,7 +167,7 @@ impl Fixture {
     /// Makes the main services of these members fail at the next client message. Each of them fails
     /// at this message again after a restart. A call with an empty list ends the fault.
     pub fn poison(&mut self, members: &[usize]) {
-        members.iter().for_each(|&member| self.allow_end(member));
+        members.iter().for_each(|&member| self.allow_exit(member));
         let mut oracle = lock(&self.simulation.oracle);
         let from = oracle.event_count();
         oracle.service_faults.poison(members, from);

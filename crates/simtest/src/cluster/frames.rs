@@ -105,12 +105,12 @@ impl Disk {
             // written before the recording began have the recording id -1. Once the recording
             // begins, the member writes the recording id into one entry after the other, so a crash
             // can leave -1 in the later entries.
-            let fits = earlier.leadership_term_id < later.leadership_term_id
+            let can_follow = earlier.leadership_term_id < later.leadership_term_id
                 && earlier.term_base_log_position <= later.term_base_log_position
                 && (earlier.log_position == -1
                     || earlier.log_position == later.term_base_log_position)
                 && (later.recording_id < 0 || earlier.recording_id == later.recording_id);
-            if !fits {
+            if !can_follow {
                 return Err(format!("{later:?} cannot follow {earlier:?}"));
             }
         }
@@ -135,16 +135,16 @@ impl Disk {
 
     /// Like [`Disk::log`], but if the member's log begins after `from`, as after a purge, returns
     /// only the part that the member has. Also returns the position at which this part begins.
-    pub(super) fn kept_log(&mut self, from: i64, to: i64) -> (i64, Option<Vec<u8>>) {
-        let mut kept = self.read_kept(from, to);
+    pub(super) fn retained_log(&mut self, from: i64, to: i64) -> (i64, Option<Vec<u8>>) {
+        let mut kept = self.read_retained(from, to);
         if kept.1.is_none() {
             self.find_log();
-            kept = self.read_kept(from, to);
+            kept = self.read_retained(from, to);
         }
         kept
     }
 
-    fn read_kept(&self, from: i64, to: i64) -> (i64, Option<Vec<u8>>) {
+    fn read_retained(&self, from: i64, to: i64) -> (i64, Option<Vec<u8>>) {
         let mut first = from.max(self.start);
         // If the member has joined from a snapshot, its log begins with an empty padding frame.
         // Other members do not have that frame, so it is skipped.
@@ -162,7 +162,7 @@ impl Disk {
     /// The log between two positions, made comparable. Returns `None` if a part of it is missing,
     /// or if the positions are not the boundaries of frames.
     pub(super) fn log(&mut self, from: i64, to: i64) -> Option<Vec<u8>> {
-        let (first, log) = self.kept_log(from, to);
+        let (first, log) = self.retained_log(from, to);
         log.filter(|_| first == from)
     }
 

@@ -73,24 +73,25 @@ impl DriverResources {
     ///
     /// `self` has the maxima of all members' drivers at the time when all members had completed an
     /// election for the first time.
-    pub(super) fn growth_in(&self, later: &Self, allowance: usize) -> Option<String> {
+    pub(super) fn find_member_leak(&self, later: &Self, allowance: usize) -> Option<String> {
         for (kind, labels) in &later.labels_by_type {
-            let first = self.labels_by_type.get(kind).map_or(&[][..], Vec::as_slice);
-            if labels.len() > first.len() + GROWTH_MAX + allowance {
-                return Some(format!("counters of type {kind}: {labels:?}, at first {first:?}"));
+            let initial = self.labels_by_type.get(kind).map_or(&[][..], Vec::as_slice);
+            if labels.len() > initial.len() + GROWTH_MAX + allowance {
+                return Some(format!("counters of type {kind}: {labels:?}, initially {initial:?}"));
             }
         }
-        let (then, now) = (self.logs.len(), later.logs.len());
-        (now > then + GROWTH_MAX + allowance)
-            .then(|| format!("{now} buffers, at first {then}: {:?}", later.logs))
+        let (initial_count, later_count) = (self.logs.len(), later.logs.len());
+        (later_count > initial_count + GROWTH_MAX + allowance).then(|| {
+            format!("{later_count} log buffers, initially {initial_count}: {:?}", later.logs)
+        })
     }
 
     /// Describes a leak in the driver on a host of clients: the driver has more counters or log
     /// buffers in `later` than in `self`. Returns `None` if there is no leak.
-    pub(super) fn excess_in(&self, later: &Self) -> Option<String> {
+    pub(super) fn find_client_leak(&self, later: &Self) -> Option<String> {
         if later.counters.len() > self.counters.len() {
-            let more = later.counters.iter().filter(|it| !self.counters.contains(it));
-            return Some(format!("counters {:?}", more.collect::<Vec<_>>()));
+            let added = later.counters.iter().filter(|it| !self.counters.contains(it));
+            return Some(format!("counters {:?}", added.collect::<Vec<_>>()));
         }
         (later.logs.len() > self.logs.len()).then(|| format!("log buffers {:?}", later.logs))
     }

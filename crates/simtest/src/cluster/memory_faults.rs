@@ -5,7 +5,7 @@ use std::path::Path;
 use runtime::Nanos;
 use runtime::random::Rng;
 
-use super::faults::draw_span;
+use super::faults::draw_duration;
 use super::node::DRIVER_DIRECTORY;
 use super::plan::FaultKind;
 use super::simulation::SimulationRun;
@@ -13,7 +13,7 @@ use super::{Failure, processes};
 
 /// How long a member may continue without its files in shared memory. Its driver checks once a
 /// second whether they exist.
-const END_BOUND: Nanos = Nanos::from_millis(2_500);
+const EXIT_DELAY_MAX: Nanos = Nanos::from_millis(2_500);
 
 /// Faults of the shared memory of a member.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,7 +31,7 @@ impl SimulationRun {
         let now = self.world.elapsed();
         let faults = self.world.memory_faults(self.members[member].host);
         faults.set_space(faults.used() + rng.below(400 << 10));
-        self.members[member].memory_faults.full_until = Some(now + draw_span(rng, 200, 3_200));
+        self.members[member].memory_faults.full_until = Some(now + draw_duration(rng, 200, 3_200));
         self.count_fault(FaultKind::FullMemory);
     }
 
@@ -70,7 +70,7 @@ impl SimulationRun {
         let processes::Member { memory_faults, paused_until, disk_fault, .. } =
             &self.members[member];
         let MemoryFaults { full_until, removed_at } = *memory_faults;
-        let is_late = removed_at.is_some_and(|at| now > at.max(*paused_until) + END_BOUND);
+        let is_late = removed_at.is_some_and(|at| now > at.max(*paused_until) + EXIT_DELAY_MAX);
         if is_late && disk_fault.is_none() && !self.plan.is_hostile {
             let violation = format!("I-28: member {member} still runs without shared memory");
             return Err(self.failure(violation));

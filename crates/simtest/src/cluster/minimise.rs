@@ -11,8 +11,8 @@ use super::{Failure, InjectedBug, run_scenario};
 pub struct MinimisedScenario {
     /// The smallest scenario that was found to fail.
     pub scenario: Scenario,
-    /// The violated invariant, as in [`Failure::what`], or "panicked".
-    pub what: String,
+    /// The violated invariant, as in [`Failure::description`], or "panicked".
+    pub description: String,
     /// How many scenarios were run in the search.
     pub runs: usize,
 }
@@ -23,7 +23,7 @@ struct Search {
     /// The smallest failing scenario so far.
     best: Scenario,
     /// The failure of `best`.
-    what: String,
+    description: String,
     runs: usize,
     runs_max: usize,
 }
@@ -36,8 +36,8 @@ pub fn minimise(
     bug: InjectedBug,
     runs_max: usize,
 ) -> Option<MinimisedScenario> {
-    let (what, at) = find_failure(scenario, bug)?;
-    let mut search = Search { bug, best: scenario.clone(), what, runs: 1, runs_max };
+    let (description, at) = find_failure(scenario, bug)?;
+    let mut search = Search { bug, best: scenario.clone(), description, runs: 1, runs_max };
     search.drop_later_faults(at);
     search.bisect();
     loop {
@@ -49,8 +49,8 @@ pub fn minimise(
             break;
         }
     }
-    let Search { best, what, runs, .. } = search;
-    Some(MinimisedScenario { scenario: best, what, runs })
+    let Search { best, description, runs, .. } = search;
+    Some(MinimisedScenario { scenario: best, description, runs })
 }
 
 /// Runs a scenario. Returns its failure and the time of the failure in milliseconds; `None` if the
@@ -59,7 +59,9 @@ pub fn minimise(
 fn find_failure(scenario: &Scenario, bug: InjectedBug) -> Option<(String, u64)> {
     match catch_unwind(AssertUnwindSafe(|| run_scenario(scenario, bug))) {
         Ok(Ok(_)) => None,
-        Ok(Err(Failure { what, at, .. })) => Some((what, at.as_millis().unsigned_abs())),
+        Ok(Err(Failure { description, at, .. })) => {
+            Some((description, at.as_millis().unsigned_abs()))
+        }
         Err(_) => Some(("panicked".to_owned(), scenario.end)),
     }
 }
@@ -70,13 +72,13 @@ fn find_failure(scenario: &Scenario, bug: InjectedBug) -> Option<(String, u64)> 
 ///
 /// A smaller scenario must have a failure of the same kind. The numbers in its text, such as
 /// positions and member ids, may differ.
-fn failure_kind(what: &str) -> String {
-    match what.split_once(':') {
+fn failure_kind(description: &str) -> String {
+    match description.split_once(':') {
         Some((rule, rest)) if rule.starts_with("I-") => {
             let words: String = rest.chars().filter(|it| !it.is_ascii_digit()).take(12).collect();
             format!("{rule}{words}")
         }
-        _ => what.chars().filter(|it| !it.is_ascii_digit()).take(24).collect(),
+        _ => description.chars().filter(|it| !it.is_ascii_digit()).take(24).collect(),
     }
 }
 
@@ -84,7 +86,7 @@ impl Search {
     /// Applies a change, and keeps it if the scenario still fails in the same way. Returns whether
     /// the change was kept. Returns `false` without a run if the change has no effect, or if the
     /// maximum number of runs is reached.
-    fn attempt(&mut self, change: impl FnOnce(&mut Scenario)) -> bool {
+    fn try_change(&mut self, change: impl FnOnce(&mut Scenario)) -> bool {
         let mut candidate = self.best.clone();
         change(&mut candidate);
         if candidate == self.best || self.runs >= self.runs_max {
@@ -92,8 +94,10 @@ impl Search {
         }
         self.runs += 1;
         match find_failure(&candidate, self.bug) {
-            Some((what, _)) if failure_kind(&what) == failure_kind(&self.what) => {
-                (self.best, self.what) = (candidate, what);
+            Some((description, _))
+                if failure_kind(&description) == failure_kind(&self.description) =>
+            {
+                (self.best, self.description) = (candidate, description);
                 true
             }
             _ => false,
@@ -102,7 +106,7 @@ impl Search {
 
     /// Removes the faults after the failure, which occurred at `at` milliseconds.
     fn drop_later_faults(&mut self, at: u64) {
-        self.attempt(|it| {
+        self.try_change(|it| {
             it.fault_events.retain(|event| event.at <= at);
             it.end = it.end.min(at + 1);
         });
@@ -113,11 +117,11 @@ impl Search {
         let (mut low, mut high) = (0, self.best.fault_events.len());
         while low < high {
             let middle = usize::midpoint(low, high);
-            let is_enough = self.attempt(|it| {
+            let still_fails = self.try_change(|it| {
                 it.end = it.fault_events.get(middle).map_or(it.end, |event| event.at);
                 it.fault_events.truncate(middle);
             });
-            if is_enough {
+            if still_fails {
                 high = middle;
             } else {
                 low = middle + 1;
@@ -131,28 +135,28 @@ impl Search {
         kinds.sort();
         kinds.dedup();
         for kind in kinds {
-            self.attempt(|it| it.fault_events.retain(|event| event.kind != kind));
+            self.try_change(|it| it.fault_events.retain(|event| event.kind != kind));
         }
     }
 
     /// Tries the simplest value of most settings, such as no failpoints, 3 members and one client.
     fn drop_settings(&mut self) {
-        self.attempt(|it| it.plan.failpoints.clear());
+        self.try_change(|it| it.plan.failpoints.clear());
         for index in (0..self.best.plan.failpoints.len()).rev() {
-            self.attempt(|it| {
+            self.try_change(|it| {
                 it.plan.failpoints.remove(index);
             });
         }
-        self.attempt(|it| it.plan.kills_voters = false);
-        self.attempt(|it| it.plan.tears_blocks = false);
-        self.attempt(|it| it.plan.checksums = false);
-        self.attempt(|it| it.plan.snapshot_pause = 0);
-        self.attempt(|it| it.plan.listed_member_count = None);
-        self.attempt(|it| it.plan.receiver_window = RECEIVER_WINDOWS[0]);
-        self.attempt(|it| it.plan.client_hosts = 1);
-        self.attempt(|it| it.plan.clients = 1);
-        self.attempt(|it| it.plan.members = 3);
-        self.attempt(|it| it.plan.rate = 8);
+        self.try_change(|it| it.plan.kills_voters = false);
+        self.try_change(|it| it.plan.tears_blocks = false);
+        self.try_change(|it| it.plan.checksums = false);
+        self.try_change(|it| it.plan.snapshot_interval_ms = 0);
+        self.try_change(|it| it.plan.listed_member_count = None);
+        self.try_change(|it| it.plan.receiver_window = RECEIVER_WINDOWS[0]);
+        self.try_change(|it| it.plan.client_hosts = 1);
+        self.try_change(|it| it.plan.clients = 1);
+        self.try_change(|it| it.plan.members = 3);
+        self.try_change(|it| it.plan.rate = 8);
     }
 
     /// Removes faults in chunks: halves, quarters and so on, then single ones.
@@ -162,7 +166,7 @@ impl Search {
             let mut begin = 0;
             while begin < self.best.fault_events.len() {
                 let end = (begin + length).min(self.best.fault_events.len());
-                if !self.attempt(|it| drop(it.fault_events.drain(begin..end))) {
+                if !self.try_change(|it| drop(it.fault_events.drain(begin..end))) {
                     begin = end;
                 }
             }

@@ -20,7 +20,7 @@ use super::joins::JoinCounter;
 use super::oracle::Oracle;
 use super::plan::Plan;
 use super::second_service::SecondService;
-use super::service::HashChain;
+use super::service::HashChainService;
 use crate::lock;
 
 /// Directory of every driver on its host.
@@ -49,7 +49,7 @@ pub(super) struct CoreView {
     /// Append position: the end of the log that the member has recorded.
     pub(super) append: i64,
     /// Whether the member lost a part of its log and has not recovered that part.
-    pub(super) is_lossy: bool,
+    pub(super) has_lost_entries: bool,
     pub(super) counters: Counters,
 }
 
@@ -63,7 +63,7 @@ impl Default for CoreView {
             term: -1,
             commit: 0,
             append: 0,
-            is_lossy: false,
+            has_lost_entries: false,
             counters: Counters::default(),
         }
     }
@@ -71,7 +71,7 @@ impl Default for CoreView {
 
 impl CoreView {
     /// Whether no election is under way: the member leads, follows, or has halted.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_election_closed(&self) -> bool {
         self.election == ElectionState::Closed
     }
 }
@@ -108,7 +108,7 @@ impl Agent for ObservedModule {
                 term: core.leadership_term_id().0,
                 commit: core.commit_position().0,
                 append: core.append_position().0,
-                is_lossy: core.loss().is_some(),
+                has_lost_entries: core.loss().is_some(),
                 counters: core.counters(),
             };
         }
@@ -165,7 +165,7 @@ pub(super) fn launch(
     ];
     for id in 0..plan.services {
         let service: Box<dyn ClusteredService> = match id {
-            0 => Box::new(HashChain::new(member, Arc::clone(&oracle))),
+            0 => Box::new(HashChainService::new(member, Arc::clone(&oracle))),
             _ => Box::new(SecondService::new(member, Arc::clone(&oracle))),
         };
         let container = Container::launch(service_config(id), client_config(), service, ports, now);

@@ -39,10 +39,10 @@ where
 
     /// Does one pass and returns the next stage. After an error the stage stays `Done`.
     fn step(&mut self, now: Now) -> Result<Stage, String> {
-        let text = |error: &dyn std::error::Error| error.to_string();
+        let to_text = |error: &dyn std::error::Error| error.to_string();
         match std::mem::replace(&mut self.stage, Stage::Done) {
             Stage::Connecting(mut connecting) => {
-                let Some(client) = connecting.poll(now).map_err(|it| text(&it))? else {
+                let Some(client) = connecting.poll(now).map_err(|it| to_text(&it))? else {
                     return Ok(Stage::Connecting(connecting));
                 };
                 let config = archive_client::Config {
@@ -52,17 +52,20 @@ where
                 };
                 let credentials = Box::new(NoCredentials);
                 let archive = ArchiveClient::connect(config, credentials, &client.handle(), now);
-                Ok(Stage::ConnectingArchive(Box::new((client, archive.map_err(|it| text(&it))?))))
+                Ok(Stage::ConnectingArchive(Box::new((
+                    client,
+                    archive.map_err(|it| to_text(&it))?,
+                ))))
             }
             Stage::ConnectingArchive(mut clients) => {
-                let _ = clients.0.do_work(now).map_err(|it| text(&it))?;
-                let archive = clients.1.poll(now).map_err(|it| text(&it))?;
+                let _ = clients.0.do_work(now).map_err(|it| to_text(&it))?;
+                let archive = clients.1.poll(now).map_err(|it| to_text(&it))?;
                 let Some(archive) = archive else { return Ok(Stage::ConnectingArchive(clients)) };
                 Ok(Stage::Requesting(Box::new((clients.0, archive))))
             }
             Stage::Requesting(mut clients) => {
-                let _ = clients.0.do_work(now).map_err(|it| text(&it))?;
-                let _ = clients.1.poll(now).map_err(|it| text(&it))?;
+                let _ = clients.0.do_work(now).map_err(|it| to_text(&it))?;
+                let _ = clients.1.poll(now).map_err(|it| to_text(&it))?;
                 let Some(answer) = (self.operation)(&clients.0.handle(), &mut clients.1) else {
                     return Ok(Stage::Requesting(clients));
                 };
@@ -87,7 +90,7 @@ where
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         match self.step(now) {
             Ok(stage) => self.stage = stage,
-            Err(what) => *lock(&self.answer) = Some(Err(what)),
+            Err(error) => *lock(&self.answer) = Some(Err(error)),
         }
         Ok(Work::NONE.due(now.mono + runtime::Nanos::from_millis(1)))
     }

@@ -147,17 +147,17 @@ impl Oracle {
     }
 
     /// Records a violation. The run then fails, unless it is hostile.
-    pub(super) fn fail(&mut self, what: String) {
-        self.violations.push(what);
+    pub(super) fn fail(&mut self, violation: String) {
+        self.violations.push(violation);
     }
 
     /// Adds a line to the history, with the time in milliseconds.
-    pub(super) fn log(&mut self, what: impl std::fmt::Display) {
+    pub(super) fn log(&mut self, line: impl std::fmt::Display) {
         if self.history.len() >= HISTORY_LENGTH_MAX {
             self.history.pop_front();
         }
         let micros = self.now.0 / 1_000;
-        self.history.push_back(format!("{:>6}.{:03} {what}", micros / 1_000, micros % 1_000));
+        self.history.push_back(format!("{:>6}.{:03} {line}", micros / 1_000, micros % 1_000));
     }
 
     /// Number of log events that at least one member has applied.
@@ -206,17 +206,17 @@ impl Oracle {
     pub(super) fn on_started(&mut self, member: usize, count: u64, hash: u64) {
         // The last event before the snapshot; `None` without a snapshot.
         let last = as_index(count).checked_sub(1).and_then(|index| self.events.get(index)).copied();
-        let known = last.map(|applied| applied.hash);
-        if count > 0 && known != Some(hash) {
+        let expected = last.map(|applied| applied.hash);
+        if count > 0 && expected != Some(hash) {
             self.fail(format!(
                 "I-15: member {member} starts from a snapshot of {count} events with state hash \
-                 {hash:x}, expected {known:x?}"
+                 {hash:x}, expected {expected:x?}"
             ));
         }
         self.totals.snapshot_restarts += u64::from(count > 0);
         let position = last.map_or(0, |applied| applied.position);
         self.members[member] = Progress { count, hash, position, has_started: true };
-        self.log(format_args!("service of {member} starts at {position} after {count} events"));
+        self.log(format_args!("member {member}: service starts at {position}, event {count}"));
     }
 
     /// Called when a member's main service has applied event number `count`. Checks that all
@@ -231,17 +231,18 @@ impl Oracle {
     ) {
         let progress = &mut self.members[member];
         if count != progress.count + 1 {
-            let known = progress.count;
-            self.fail(format!("member {member} applies event {count} after event {known}"));
+            let previous = progress.count;
+            self.fail(format!("member {member} applies event {count} after event {previous}"));
         }
         let progress = &mut self.members[member];
         let AppliedEvent { position, hash, .. } = applied;
         *progress = Progress { count, hash, position, has_started: true };
         match self.events.get(as_index(count) - 1) {
-            Some(known) if *known == applied => self.totals.applied_again += 1,
-            Some(known) => {
-                let violation =
-                    format!("I-19: event {count} of member {member} is {applied:?}, not {known:?}");
+            Some(expected) if *expected == applied => self.totals.applied_again += 1,
+            Some(expected) => {
+                let violation = format!(
+                    "I-19: event {count} of member {member} is {applied:?}, not {expected:?}"
+                );
                 self.fail(violation);
             }
             None if count == self.event_count() + 1 => self.on_first_applied(applied, content),
@@ -254,7 +255,7 @@ impl Oracle {
             let is_ordered = applied.position > last.position && applied.time >= last.time;
             if !is_ordered {
                 let violation =
-                    format!("I-6: position stays or falls, or time falls: {last:?}, {applied:?}");
+                    format!("I-6: position or time is out of order: {last:?}, then {applied:?}");
                 self.fail(violation);
             }
         }
@@ -264,7 +265,7 @@ impl Oracle {
                     self.executed_messages.insert(self.event_count() + 1, id);
                     None
                 }
-                Err(what) => Some(what),
+                Err(violation) => Some(violation),
             },
             Event::Timer { id, was_set } => {
                 self.totals.timers += 1;
@@ -289,12 +290,12 @@ impl Oracle {
             }
         };
         self.violations.extend(violation);
-        self.mix(applied.hash);
+        self.add_to_hash(applied.hash);
         self.totals.applied += 1;
         self.events.push(applied);
     }
 
-    fn mix(&mut self, value: u64) {
+    fn add_to_hash(&mut self, value: u64) {
         self.hash = (self.hash ^ value).wrapping_mul(0x0100_0000_01b3).rotate_left(23);
     }
 
@@ -309,7 +310,7 @@ impl Oracle {
     pub(super) fn on_answered(&mut self, id: i64, number: i64, is_fresh: bool, answer: &[u8]) {
         self.totals.acknowledged += 1;
         self.fresh_answers += u64::from(is_fresh);
-        self.mix(id.cast_unsigned() ^ number.cast_unsigned());
+        self.add_to_hash(id.cast_unsigned() ^ number.cast_unsigned());
         let (&[count, hash, ..], _) = answer.as_chunks::<8>() else {
             return self.fail(format!("client {id}: answer to {number} is too short: {answer:?}"));
         };
@@ -325,7 +326,9 @@ impl Oracle {
             Some(applied) if is_for_message && applied.hash == hash => {
                 if applied.position > self.committed {
                     let committed = self.committed;
-                    self.fail(format!("I-9: answer for {applied:?}, committed is {committed}"));
+                    self.fail(format!(
+                        "I-9: {applied:?} was answered, but the commit position is {committed}"
+                    ));
                 }
             }
             _ => self.fail(format!(
@@ -348,11 +351,11 @@ impl Oracle {
     /// same state at this log position.
     pub(super) fn on_snapshot_written(&mut self, member: usize, position: i64, hash: u64) {
         self.snapshots_written += 1;
-        let known = *self.snapshots.entry(position).or_insert(hash);
-        if known != hash {
+        let expected = *self.snapshots.entry(position).or_insert(hash);
+        if expected != hash {
             self.fail(format!(
                 "I-15: member {member} saves state {hash:x} at {position}, another member saved \
-                 {known:x}"
+                 {expected:x}"
             ));
         }
     }
@@ -360,11 +363,11 @@ impl Oracle {
     /// Records the state hash of a member's second service at a log position. Other members must
     /// have the same state there.
     pub(super) fn on_second_service_applied(&mut self, member: usize, position: i64, hash: u64) {
-        let known = *self.second_service_hashes.entry(position).or_insert(hash);
-        if known != hash {
+        let expected = *self.second_service_hashes.entry(position).or_insert(hash);
+        if expected != hash {
             self.fail(format!(
                 "I-19: the second service of member {member} has state {hash:x} at {position}, \
-                 another member has {known:x}"
+                 another member has {expected:x}"
             ));
         }
     }
@@ -379,7 +382,7 @@ impl Oracle {
     pub(super) fn check_end(&mut self, clients: usize) {
         if self.open_sessions.len() > clients {
             let sessions = self.open_sessions.len();
-            self.fail(format!("I-18: {sessions} sessions of {clients} clients"));
+            self.fail(format!("I-18: {sessions} open sessions, but only {clients} clients"));
         }
         self.violations.extend(self.clients.find_lost_messages());
     }

@@ -40,21 +40,22 @@ macro_rules! named {
 }
 
 named! {
-    /// A kind of fault, or of an ordinary event such as the restart of a client.
+    /// A kind of fault, or of an ordinary event such as the restart of a client. The string after
+    /// each variant is its name in scenario files.
     FaultKind {
         /// Not a fault: ends the cuts, clogs, flaps and size limits of links.
         HealLinks: "mend",
         /// Loss, bursts of loss, duplicates, reordering and delay are drawn anew for all links.
-        Links: "links",
+        LossAndDelay: "links",
         /// On all links, copies of some datagrams arrive up to a minute later.
-        Late: "late",
+        LateDatagrams: "late",
         /// On all links, some datagrams lose their ends.
-        Truncate: "truncate",
+        TruncateDatagrams: "truncate",
         /// A link drops long datagrams.
-        Mtu: "mtu",
+        LimitMtu: "mtu",
         /// On all links, some datagrams arrive with flipped bits that no checksum finds. This fault
         /// occurs only in hostile runs, which skip most checks: see `Plan::is_hostile`.
-        Corrupt: "corrupt",
+        CorruptDatagrams: "corrupt",
         /// A link is cut in one direction.
         Cut: "cut",
         /// Some members are separated from all other hosts.
@@ -68,7 +69,7 @@ named! {
         /// A link holds back all datagrams for a while.
         Clog: "clog",
         /// The links of a member are clogged one by one and open in another order.
-        Swizzle: "swizzle",
+        ClogInTurn: "swizzle",
         /// A link alternates between down and up.
         Flap: "flap",
         /// A member is killed.
@@ -85,7 +86,7 @@ named! {
         Freeze: "freeze",
         /// One agent of a member is paused: driver, archive, consensus module or service. If the
         /// agents share one thread, all of them are paused.
-        Starve: "starve",
+        PauseAgent: "starve",
         /// A member's disk is full.
         FullDisk: "full-disk",
         /// Syncs fail.
@@ -101,24 +102,24 @@ named! {
         /// No read, write, sync or background job of a disk completes for a while.
         StalledDisk: "stalled-disk",
         /// Syncs do nothing, and then the power is cut.
-        LyingDisk: "lying-disk",
+        IgnoredSyncs: "lying-disk",
         /// A bit is flipped in a file.
         CorruptFile: "rot",
         /// A read returns a flipped bit.
         CorruptRead: "rot-read",
         /// A write goes to the wrong place.
-        Misdirect: "misdirect",
+        MisdirectedWrite: "misdirect",
         /// A member loses all its files.
         Wipe: "wipe",
         /// The first fault of this kind on a member only copies the member's files. Each later one
         /// brings this old copy back.
-        Restore: "restore",
+        RestoreBackup: "restore",
         /// A second process is started on the directories of a running member.
         SecondProcess: "twice",
         /// A wall clock is shifted.
-        Clock: "clock",
+        ShiftClock: "clock",
         /// The clocks of a member run fast or slow.
-        Drift: "drift",
+        ClockDrift: "drift",
         /// A client is killed, and another one starts.
         KillClient: "kill-client",
         /// A member gets an empty disk, even if another member is down or lacks committed entries.
@@ -128,7 +129,7 @@ named! {
         /// to messages of clients and services, answers to clients, and snapshot records.
         MessageLengths: "message-lengths",
         /// For a while, clients and services also send messages above the limit.
-        TooLong: "too-long-message",
+        OversizedMessages: "too-long-message",
         /// A client process is killed with messages in flight and restarts under its name.
         RestartClient: "restart-client",
         /// A client process is paused for longer than the session timeout.
@@ -161,7 +162,7 @@ impl FaultKind {
     pub const USER_EVENTS: &[Self] = &[
         Self::ReplaceDisk,
         Self::MessageLengths,
-        Self::TooLong,
+        Self::OversizedMessages,
         Self::RestartClient,
         Self::PauseClient,
         Self::FailSnapshot,
@@ -215,7 +216,7 @@ pub struct Plan {
     /// Whether members are sometimes killed right after they voted.
     pub(super) kills_voters: bool,
     /// Mean time between two snapshots in milliseconds; 0: no snapshots.
-    pub(super) snapshot_pause: u64,
+    pub(super) snapshot_interval_ms: u64,
     /// The options of members for automatic snapshots and for purges.
     pub(super) snapshots: SnapshotConfig,
     /// The enabled failpoints, each with its chance of firing in thousandths.
@@ -261,7 +262,7 @@ impl Plan {
             // Only checksums detect a torn block.
             tears_blocks: checksums && rng.chance(0.7),
             kills_voters: rng.chance(0.6),
-            snapshot_pause: 2_000 + rng.below(12_000),
+            snapshot_interval_ms: 2_000 + rng.below(12_000),
             snapshots: SnapshotConfig::default(),
             failpoints,
             joins: false,
@@ -281,9 +282,9 @@ impl Plan {
         self.checksums && self.sync != SyncLevel::None
     }
 
-    /// Draws the kinds of faults of a run, each with a chance of one half. [`FaultKind::Corrupt`]
-    /// is one of them in every hostile run and in no other. User events and
-    /// [`FaultKind::HealLinks`] are scheduled separately.
+    /// Draws the kinds of faults of a run, each with a chance of one half.
+    /// [`FaultKind::CorruptDatagrams`] is one of them in every hostile run and in no other. User
+    /// events and [`FaultKind::HealLinks`] are scheduled separately.
     pub(super) fn draw_fault_kinds(&self, rng: &mut Rng) -> Vec<FaultKind> {
         let candidates =
             FaultKind::ALL.iter().copied().filter(|it| !FaultKind::USER_EVENTS.contains(it));
@@ -295,14 +296,14 @@ impl Plan {
             // Without syncs an archive loses data that it has acknowledged.
             FaultKind::PowerCut => self.sync != SyncLevel::None,
             // Corruption is only found with checksums and a write-ahead log.
-            FaultKind::CorruptFile | FaultKind::CorruptRead | FaultKind::Misdirect => {
+            FaultKind::CorruptFile | FaultKind::CorruptRead | FaultKind::MisdirectedWrite => {
                 self.has_wal()
             }
-            FaultKind::Corrupt => false,
+            FaultKind::CorruptDatagrams => false,
             _ => true,
         });
         if self.is_hostile {
-            kinds.push(FaultKind::Corrupt);
+            kinds.push(FaultKind::CorruptDatagrams);
         }
         kinds
     }

@@ -12,13 +12,13 @@ use super::client_process::{ClientIds, ClientProcess};
 use super::memory_faults::MemoryFaults;
 use super::node::{self, DRIVER_DIRECTORY};
 use super::plan::Plan;
-use super::retention::PurgeRecord;
+use super::retention::PurgeHistory;
 use super::simulation::SimulationRun;
 use super::{Failure, FaultKind};
 use crate::lock;
 
 /// Longest time that a member may continue after [`FAILED_SYNCS_MAX`] syncs have failed.
-const END_BOUND: Nanos = Nanos::from_secs(1);
+const EXIT_DELAY_MAX: Nanos = Nanos::from_secs(1);
 /// Number of failed syncs after which a member must end. A member may continue after fewer
 /// failures, because these may concern a file that the member does not need yet.
 const FAILED_SYNCS_MAX: u64 = 3;
@@ -29,7 +29,7 @@ const SNAPSHOT_TIME_MAX: Nanos = Nanos::from_secs(3);
 /// to start is started again after this time.
 const LONG_PAUSE: Nanos = Nanos::from_secs(3);
 /// Time after which the last heartbeat in a mark file has expired, even with a clock that drifts.
-const MARK_EXPIRY: Nanos = Nanos::from_secs(11);
+const MARK_FILE_EXPIRY: Nanos = Nanos::from_secs(11);
 
 /// A member of the cluster, over all its restarts.
 pub(super) struct Member {
@@ -46,7 +46,7 @@ pub(super) struct Member {
     /// A fault since its last start that allows the process to end by itself.
     pub(super) fault_since_start: Option<FaultKind>,
     /// How many disk operations had failed when the present disk fault, or the process, began.
-    pub(super) failed_before: u64,
+    pub(super) failed_operations_before: u64,
     /// How many elections the member had entered before the present disk fault.
     pub(super) elections_before: u64,
     /// When the test first saw [`FAILED_SYNCS_MAX`] failed syncs of the present process.
@@ -54,21 +54,21 @@ pub(super) struct Member {
     /// A copy of the disk from the time at which syncs began to do nothing; `None` while syncs
     /// work.
     pub(super) last_synced: Option<Image>,
-    /// An old copy of its files, which [`FaultKind::Restore`] brings back.
+    /// An old copy of its files, which [`FaultKind::RestoreBackup`] brings back.
     pub(super) backup: Option<Image>,
     /// Whether a hand-written scenario allows the process to end by itself.
-    pub(super) may_end: bool,
+    pub(super) may_exit: bool,
     pub(super) start_count: u64,
     /// Whether a bit of a mark file was flipped since the last start. The file may then no longer
     /// identify its owner, so the next start may be refused until the last heartbeat has expired.
-    pub(super) has_corrupt_mark: bool,
+    pub(super) has_corrupt_mark_file: bool,
     /// Set when the disk of the member is replaced or loses data, and when the member joins the
     /// list of members. Cleared when all members have every committed entry again.
     pub(super) has_lost_disk: bool,
     /// The options with which it starts, if they differ from the plan of the run.
     pub(super) options: Option<Plan>,
     pub(super) memory_faults: MemoryFaults,
-    pub(super) purges: PurgeRecord,
+    pub(super) purges: PurgeHistory,
 }
 
 /// Why a member refuses to start.
@@ -84,18 +84,18 @@ impl Member {
             observer,
             disk_fault: None,
             fault_since_start: None,
-            failed_before: 0,
+            failed_operations_before: 0,
             elections_before: 0,
             sync_failed_at: None,
             last_synced: None,
             backup: None,
-            may_end: false,
+            may_exit: false,
             start_count: 0,
-            has_corrupt_mark: false,
+            has_corrupt_mark_file: false,
             has_lost_disk: false,
             options: None,
             memory_faults: MemoryFaults::default(),
-            purges: PurgeRecord::default(),
+            purges: PurgeHistory::default(),
         }
     }
 
@@ -121,18 +121,18 @@ pub(super) struct ClientSlot {
     /// connected.
     pub(super) ids: Arc<Mutex<Option<ClientIds>>>,
     /// The client name that the next process uses again; `None`: a new name.
-    pub(super) kept_name: Option<i64>,
+    pub(super) reused_name: Option<i64>,
 }
 
 impl ClientSlot {
     pub(super) fn new(host: usize) -> Self {
-        Self { id: None, start_at: Nanos(0), host, ids: Arc::default(), kept_name: None }
+        Self { id: None, start_at: Nanos(0), host, ids: Arc::default(), reused_name: None }
     }
 }
 
 impl SimulationRun {
     /// Starts all members and clients that are down and due to start.
-    pub(super) fn start_due(&mut self) -> Result<(), Failure> {
+    pub(super) fn start_due_processes(&mut self) -> Result<(), Failure> {
         let now = self.world.elapsed();
         for member in 0..self.members.len() {
             if self.members[member].id.is_none() && self.members[member].start_at <= now {
@@ -143,9 +143,9 @@ impl SimulationRun {
             if slot.id.is_none() && slot.start_at <= now {
                 let host = self.plan.members + slot.host;
                 let (plan, shared) = (&self.plan, (self.oracle.clone(), slot.ids.clone()));
-                let kept = slot.kept_name.take();
+                let reused_name = slot.reused_name.take();
                 let id = self.world.spawn(self.client_hosts[slot.host], |ports| {
-                    vec![Box::new(ClientProcess::new(plan, host, shared, kept, ports))]
+                    vec![Box::new(ClientProcess::new(plan, host, shared, reused_name, ports))]
                 });
                 slot.id = Some(id);
             }
@@ -155,18 +155,18 @@ impl SimulationRun {
 
     fn start_member(&mut self, member: usize) -> Result<(), Failure> {
         self.repair(member);
-        let has_corrupt_mark = std::mem::take(&mut self.members[member].has_corrupt_mark);
+        let has_corrupt_mark_file = std::mem::take(&mut self.members[member].has_corrupt_mark_file);
         match self.try_start(member) {
             Err(_) if self.plan.is_hostile => {
                 self.members[member].start_at = self.world.elapsed() + LONG_PAUSE;
                 Ok(())
             }
-            Err(Refusal(what)) if has_corrupt_mark && what.contains("active") => {
-                self.members[member].start_at = self.world.elapsed() + MARK_EXPIRY;
+            Err(Refusal(reason)) if has_corrupt_mark_file && reason.contains("active") => {
+                self.members[member].start_at = self.world.elapsed() + MARK_FILE_EXPIRY;
                 Ok(())
             }
-            Err(Refusal(what)) => {
-                Err(self.failure(format!("member {member} does not start: {what}")))
+            Err(Refusal(reason)) => {
+                Err(self.failure(format!("member {member} does not start: {reason}")))
             }
             Ok(()) => Ok(()),
         }
@@ -201,19 +201,19 @@ impl SimulationRun {
             }
         });
         self.members[member].start_count += 1;
-        if let Some(what) = refusal {
+        if let Some(reason) = refusal {
             self.world.kill(id);
             self.checker.on_ended(member);
-            return Err(Refusal(what));
+            return Err(Refusal(reason));
         }
         self.log(format_args!("member {member} starts as {id:?}"));
         self.checker.on_started(member, self.world.elapsed());
-        let failed_before = self.world.disk_faults(host).failed();
+        let failed_operations_before = self.world.disk_faults(host).failed();
         let state = &mut self.members[member];
         state.id = Some(id);
         state.memory_faults = MemoryFaults::default();
-        (state.fault_since_start, state.sync_failed_at, state.failed_before) =
-            (None, None, failed_before);
+        (state.fault_since_start, state.sync_failed_at, state.failed_operations_before) =
+            (None, None, failed_operations_before);
         Ok(())
     }
 
@@ -236,16 +236,16 @@ impl SimulationRun {
         (0..self.members.len()).for_each(|it| self.end_member(it, 1_500, rng, World::kill));
     }
 
-    /// Ends a member's process and schedules its restart, after at most `longest` milliseconds.
+    /// Ends a member's process and schedules its restart, after at most `down_time_max_ms`.
     /// Does nothing if the member is down.
     pub(super) fn end_member(
         &mut self,
         member: usize,
-        longest: u64,
+        down_time_max_ms: u64,
         rng: &mut Rng,
         end: fn(&mut World, ProcessId),
     ) {
-        let span = Nanos::from_millis(rng.below(longest + 1).cast_signed());
+        let span = Nanos::from_millis(rng.below(down_time_max_ms + 1).cast_signed());
         let Some(id) = self.members[member].id.take() else { return };
         self.checker.on_ended(member);
         end(&mut self.world, id);
@@ -253,17 +253,17 @@ impl SimulationRun {
         self.log(format_args!("member {member} ends, next start in {} ms", span.as_millis()));
     }
 
-    /// Cuts the power of a member's host and schedules its restart, after at most `longest`
-    /// milliseconds.
+    /// Cuts the power of a member's host and schedules its restart, after at most
+    /// `down_time_max_ms`.
     ///
     /// If the disk ignored syncs, it loses everything that was written meanwhile, but only if the
     /// other members can restore this data (see `can_lose_disk`). Otherwise the disk keeps it.
     ///
     /// If the disk may be corrupt, the process is only killed. The checksums that distinguish
     /// corruption from a torn write are not synced with each block, so a power cut could lose them.
-    pub(super) fn cut_power(&mut self, member: usize, longest: u64, rng: &mut Rng) {
+    pub(super) fn cut_power(&mut self, member: usize, down_time_max_ms: u64, rng: &mut Rng) {
         if self.checker.is_corrupt(member) {
-            self.end_member(member, longest, rng, World::kill);
+            self.end_member(member, down_time_max_ms, rng, World::kill);
             return;
         }
         let is_recoverable = self.can_lose_disk(member);
@@ -274,10 +274,10 @@ impl SimulationRun {
             self.world.make_disk_durable(host);
         }
         // The power cut itself ends the process.
-        self.end_member(member, longest, rng, |_, _| {});
+        self.end_member(member, down_time_max_ms, rng, |_, _| {});
         self.world.power_cut(host);
         if let Some(last_synced) = last_synced.filter(|_| is_recoverable) {
-            self.count_fault(FaultKind::LyingDisk);
+            self.count_fault(FaultKind::IgnoredSyncs);
             self.restore_files(member, &last_synced);
         }
         self.reopen_disk(member);
@@ -311,16 +311,16 @@ impl SimulationRun {
         let views = self.checker.views();
         let term = views.iter().map(|view| view.term).max().unwrap_or_default();
         let others = || (0..views.len()).filter(|it| *it != member);
-        let is_whole = |other: usize| {
+        let is_up_to_date = |other: usize| {
             let (state, view) = (&self.members[other], &views[other]);
             state.id.is_some()
                 && state.last_synced.is_none()
                 && !self.checker.is_corrupt(other)
-                && view.is_settled()
+                && view.is_election_closed()
                 && view.term == term
                 && view.append >= committed
         };
-        others().all(is_whole) && others().any(|other| views[other].is_leading)
+        others().all(is_up_to_date) && others().any(|other| views[other].is_leading)
     }
 
     /// Restarts processes that ended by themselves, and ends disk faults whose time is over.
@@ -328,7 +328,7 @@ impl SimulationRun {
     /// # Errors
     /// A process ended by itself without a fault that explains it, or a member continues although
     /// syncs have failed or its shared memory was removed.
-    pub(super) fn remove_dead(&mut self) -> Result<(), Failure> {
+    pub(super) fn handle_exits_and_expired_faults(&mut self) -> Result<(), Failure> {
         // The label seeds these choices. Rewording it would change the run of every seed.
         let mut rng = self.world.rng(&format!("burial at {}", self.world.elapsed().0));
         for member in 0..self.members.len() {
@@ -337,13 +337,13 @@ impl SimulationRun {
             };
             if let Some((name, halt)) = self.world.halts(id).first() {
                 self.log(format_args!("member {member}: {name}: {halt}"));
-                let is_excused = fault_since_start.is_some()
-                    || self.members[member].may_end
+                let is_explained = fault_since_start.is_some()
+                    || self.members[member].may_exit
                     || self.checker.is_corrupt(member);
-                if !is_excused && !self.plan.is_hostile {
+                if !is_explained && !self.plan.is_hostile {
                     return Err(self.failure(format!("member {member}: {name}: {halt}")));
                 }
-                self.count_end(fault_since_start);
+                self.count_exit(fault_since_start);
                 self.end_member(member, 2_000, &mut rng, World::kill);
                 continue;
             }
@@ -353,7 +353,7 @@ impl SimulationRun {
             match self.members[member].disk_fault {
                 Some((kind, until)) if until <= now => {
                     // The effect of a disk that ignores syncs shows only when the power is cut.
-                    if kind == FaultKind::LyingDisk && self.can_lose_disk(member) {
+                    if kind == FaultKind::IgnoredSyncs && self.can_lose_disk(member) {
                         self.cut_power(member, 2_000, &mut rng);
                     }
                     self.repair(member);
@@ -373,12 +373,12 @@ impl SimulationRun {
         Ok(())
     }
 
-    fn count_end(&self, fault: Option<FaultKind>) {
+    fn count_exit(&self, fault: Option<FaultKind>) {
         let totals = &mut lock(&self.oracle).totals;
         match fault {
-            Some(FaultKind::FullDisk) => totals.full_disk_ends += 1,
-            Some(FaultKind::FailedSync) => totals.failed_sync_ends += 1,
-            _ => totals.other_ends += 1,
+            Some(FaultKind::FullDisk) => totals.full_disk_exits += 1,
+            Some(FaultKind::FailedSync) => totals.failed_sync_exits += 1,
+            _ => totals.other_exits += 1,
         }
     }
 
@@ -387,7 +387,7 @@ impl SimulationRun {
     fn check_failed_sync(&mut self, member: usize) -> Result<(), Failure> {
         let now = self.world.elapsed();
         let state = &mut self.members[member];
-        let failed = self.world.disk_faults(state.host).failed() - state.failed_before;
+        let failed = self.world.disk_faults(state.host).failed() - state.failed_operations_before;
         if state.fault_since_start != Some(FaultKind::FailedSync) || failed < FAILED_SYNCS_MAX {
             return Ok(());
         }
@@ -399,7 +399,8 @@ impl SimulationRun {
         // election, or soon after the request for a snapshot.
         let is_allowed =
             elections != state.elections_before || at < self.last_snapshot + SNAPSHOT_TIME_MAX;
-        if now > at.max(state.paused_until) + END_BOUND && !is_allowed && !self.plan.is_hostile {
+        if now > at.max(state.paused_until) + EXIT_DELAY_MAX && !is_allowed && !self.plan.is_hostile
+        {
             let violation = format!("I-11: member {member} still runs after {failed} failed syncs");
             return Err(self.failure(violation));
         }

@@ -16,9 +16,9 @@ use super::frames::{ALIGNMENT, normalise};
 use super::node::{ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY};
 
 /// The service id of the consensus module in `recording.log`.
-const MODULE: i32 = -1;
+const MODULE_SERVICE_ID: i32 = -1;
 
-fn content(ports: &Ports, path: &Path) -> Option<Vec<u8>> {
+fn read_file(ports: &Ports, path: &Path) -> Option<Vec<u8>> {
     let file = ports.files.open(path).ok()?;
     let mut bytes = vec![0; usize::try_from(file.length().ok()?).ok()?];
     read_exact_at(&*file, &mut bytes, 0).ok()?;
@@ -39,7 +39,8 @@ struct CatalogEntry {
 /// every recording that `recording.log` names exists. The recording of the log must not end before
 /// the base position of any leadership term, and the recordings of snapshots must have stopped.
 pub(super) fn check_catalog(ports: &Ports) -> Result<(), String> {
-    let Some(bytes) = content(ports, &Path::new(ARCHIVE_DIRECTORY).join(catalog::FILE_NAME)) else {
+    let Some(bytes) = read_file(ports, &Path::new(ARCHIVE_DIRECTORY).join(catalog::FILE_NAME))
+    else {
         return Ok(());
     };
     let header = CatalogHeader::decode(&bytes).map_err(|error| error.to_string())?;
@@ -76,10 +77,12 @@ fn check_entries(bytes: &[u8], recordings: &BTreeMap<i64, CatalogEntry>) -> Resu
             return Err(format!("the catalog has no recording for {entry:?}"));
         };
         let is_term = entry.kind == EntryKind::Term;
-        let needed = if is_term { entry.term_base_log_position } else { 0 };
-        let is_long_enough = recording.stop.is_none_or(|stop| stop >= needed);
+        let stop_min = if is_term { entry.term_base_log_position } else { 0 };
+        let is_long_enough = recording.stop.is_none_or(|stop| stop >= stop_min);
         if !is_long_enough || !is_term && recording.stop.is_none() {
-            return Err(format!("{entry:?} does not fit {recording:?}"));
+            return Err(format!(
+                "the recording of {entry:?} is too short or active: {recording:?}"
+            ));
         }
     }
     Ok(())
@@ -92,13 +95,14 @@ fn valid_entries(bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
 }
 
 fn recording_log(ports: &Ports) -> Vec<u8> {
-    content(ports, &Path::new(CLUSTER_DIRECTORY).join("recording.log")).unwrap_or_default()
+    read_file(ports, &Path::new(CLUSTER_DIRECTORY).join("recording.log")).unwrap_or_default()
 }
 
 /// Position of the newest valid snapshot of the consensus module; 0 if there is none.
 pub(super) fn newest_snapshot(ports: &Ports) -> i64 {
     let bytes = recording_log(ports);
-    let is_module = |it: &Entry<'_>| it.kind == EntryKind::Snapshot && it.service_id == MODULE;
+    let is_module =
+        |it: &Entry<'_>| it.kind == EntryKind::Snapshot && it.service_id == MODULE_SERVICE_ID;
     valid_entries(&bytes).filter(is_module).map(|entry| entry.log_position).max().unwrap_or(0)
 }
 
@@ -113,7 +117,7 @@ pub(super) fn log_recording(ports: &Ports) -> Option<i64> {
 /// Start position of the log in the catalog; `None` if the member has no log.
 pub(super) fn log_start(ports: &Ports) -> Option<i64> {
     let id = log_recording(ports)?;
-    let bytes = content(ports, &Path::new(ARCHIVE_DIRECTORY).join(catalog::FILE_NAME))?;
+    let bytes = read_file(ports, &Path::new(ARCHIVE_DIRECTORY).join(catalog::FILE_NAME))?;
     let mut at = catalog::HEADER_LENGTH;
     loop {
         let Frame { descriptor, length, .. } = Frame::decode(bytes.get(at..)?).ok()??;
@@ -128,12 +132,13 @@ pub(super) fn log_start(ports: &Ports) -> Option<i64> {
 /// frame headers that depend on the recorded stream are zero, so that members can be compared.
 pub(super) fn module_snapshots(ports: &Ports) -> Vec<(i64, Vec<u8>)> {
     let entries = recording_log(ports);
-    let is_module = |it: &Entry<'_>| it.kind == EntryKind::Snapshot && it.service_id == MODULE;
+    let is_module =
+        |it: &Entry<'_>| it.kind == EntryKind::Snapshot && it.service_id == MODULE_SERVICE_ID;
     let mut snapshots = Vec::new();
     for entry in valid_entries(&entries).filter(is_module) {
         let path = Path::new(ARCHIVE_DIRECTORY).join(file_name(entry.recording_id, 0));
-        if let Some(bytes) = content(ports, &path) {
-            snapshots.push((entry.log_position, comparable(bytes)));
+        if let Some(bytes) = read_file(ports, &path) {
+            snapshots.push((entry.log_position, make_comparable(bytes)));
         }
     }
     snapshots
@@ -142,7 +147,7 @@ pub(super) fn module_snapshots(ports: &Ports) -> Vec<(i64, Vec<u8>)> {
 /// Makes the first segment of a snapshot comparable: cuts off the part after the last frame, and
 /// zeroes the fields that depend on the stream. The term id in the frame headers is one of them,
 /// because a stream begins with a random term id.
-fn comparable(mut bytes: Vec<u8>) -> Vec<u8> {
+fn make_comparable(mut bytes: Vec<u8>) -> Vec<u8> {
     let mut end = 0;
     while let Some(header) = bytes.get(end..end + DATA_HEADER_LENGTH) {
         let length = i32::from_le_bytes([header[0], header[1], header[2], header[3]]);

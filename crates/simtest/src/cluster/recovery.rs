@@ -54,7 +54,7 @@ impl RecoveryTimes {
             return;
         }
         self.recovery_time.get_or_insert(now - self.faults_end);
-        if self.is_led(views) {
+        if self.has_leader_with_quorum(views) {
             self.leaderless_since = None;
             return;
         }
@@ -65,7 +65,7 @@ impl RecoveryTimes {
     /// Whether a leader has completed its election and more than half of the members, itself
     /// included, are in its term. An old leader that has not noticed the loss of its followers does
     /// not count.
-    fn is_led(&self, views: impl Iterator<Item = CoreView> + Clone) -> bool {
+    fn has_leader_with_quorum(&self, views: impl Iterator<Item = CoreView> + Clone) -> bool {
         // In the states from `LeaderLogReplication` on, a member has a leader or is the leader.
         let is_in_term = |view: &CoreView, term| {
             view.term == term && view.election >= ElectionState::LeaderLogReplication

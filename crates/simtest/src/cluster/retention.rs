@@ -36,7 +36,7 @@ pub(super) fn draw(seed: u64) -> SnapshotConfig {
 
 /// What the test has seen of a member's snapshots and of the start of its log.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct PurgeRecord {
+pub(super) struct PurgeHistory {
     /// The position of the newest snapshot that the member has ever had.
     snapshot_max: i64,
     /// The member's start count and election count at the last check, and where its log began.
@@ -62,21 +62,24 @@ impl SimulationRun {
         }
         let mut maxima: Vec<i64> = self.members.iter().map(|it| it.purges.snapshot_max).collect();
         maxima.sort_unstable_by(|left, right| right.cmp(left));
-        let covered = maxima[self.plan.listed_member_count() / 2];
+        let quorum_snapshot = maxima[self.plan.listed_member_count() / 2];
         for (member, view) in self.checker.views().into_iter().enumerate() {
             let period = (self.members[member].start_count, view.counters.elections);
-            let is_checked = view.is_settled() && !self.checker.is_corrupt(member);
+            let is_checked = view.is_election_closed() && !self.checker.is_corrupt(member);
             let start = is_checked.then(|| records::log_start(&disks[member])).flatten();
             let last = &mut self.members[member].purges.last;
             let earlier = std::mem::replace(last, start.map(|start| (period, start)));
             let (Some(start), Some((earlier_period, earlier_start))) = (start, earlier) else {
                 continue;
             };
-            let own = newest[member];
-            if period == earlier_period && start > earlier_start && start > own.min(covered) {
+            let own_snapshot = newest[member];
+            if period == earlier_period
+                && start > earlier_start
+                && start > own_snapshot.min(quorum_snapshot)
+            {
                 lock(&self.oracle).fail(format!(
                     "I-30: member {member} has purged its log up to {start}, but its own snapshot \
-                     is at {own}, and those of a quorum cover {covered}"
+                     is at {own_snapshot}, and those of a quorum reach {quorum_snapshot}"
                 ));
             }
         }

@@ -64,7 +64,7 @@ impl Scenario {
     /// user event is scheduled in one run of three.
     #[must_use]
     pub fn draw_with(seed: u64, requested: &[FaultKind]) -> Self {
-        let mut scenario = Self::draw_environment(seed);
+        let mut scenario = Self::draw_settings_and_faults(seed);
         scenario.plan.snapshots = retention::draw(seed);
         scenario.plan.joins = scenario.plan.snapshots.keep > 0;
         for kind in FaultKind::USER_EVENTS {
@@ -87,7 +87,7 @@ impl Scenario {
     }
 
     /// Draws settings and faults, without user events.
-    fn draw_environment(seed: u64) -> Self {
+    fn draw_settings_and_faults(seed: u64) -> Self {
         let mut rng = Rng::new(seed, "plan");
         let plan = Plan::draw(&mut rng);
         let kinds = plan.draw_fault_kinds(&mut rng);
@@ -109,7 +109,7 @@ impl Scenario {
     /// after a vote, the member list names all members, no datagram arrives with flipped bits, and
     /// members neither take snapshots by themselves nor purge.
     #[must_use]
-    pub fn calm(seed: u64) -> Self {
+    pub fn without_faults(seed: u64) -> Self {
         let mut scenario = Self::draw(seed);
         scenario.fault_events.clear();
         scenario.plan.kills_voters = false;
@@ -131,9 +131,9 @@ impl Scenario {
         Nanos::from_millis(self.end.cast_signed())
     }
 
-    /// The settings of a seed, with an empty schedule. Unlike [`Scenario::calm`], this resets only
-    /// the options for snapshots and joins. The text of a scenario omits snapshot options that have
-    /// their default values, so parsing must begin with the defaults.
+    /// The settings of a seed, with an empty schedule. Unlike [`Scenario::without_faults`], this
+    /// resets only the options for snapshots and joins. The text of a scenario omits snapshot
+    /// options that have their default values, so parsing must begin with the defaults.
     fn with_empty_schedule(seed: u64) -> Self {
         let mut scenario = Self::draw(seed);
         (scenario.plan.snapshots, scenario.plan.joins) = (SnapshotConfig::default(), false);
@@ -172,7 +172,7 @@ impl Scenario {
                 plan.log_channel_overrides.push((member, words.next()?.to_string()));
             }
             "receiver-window" => plan.receiver_window = value.parse().ok()?,
-            "snapshots" => plan.snapshot_pause = value.parse().ok()?,
+            "snapshots" => plan.snapshot_interval_ms = value.parse().ok()?,
             "snapshot-option" => plan.snapshots.set(value, words.next()?).ok()?,
             "points" if value == "none" => plan.failpoints.clear(),
             "point" => {
@@ -208,10 +208,10 @@ impl fmt::Display for Scenario {
             None => writeln!(f, "listed all")?,
         }
         writeln!(f, "clients {}\nrate {}\nsync {sync}", plan.clients, plan.rate)?;
-        let word = |it: bool| if it { "yes" } else { "no" };
-        writeln!(f, "checksums {}\ntears {}", word(plan.checksums), word(plan.tears_blocks))?;
-        writeln!(f, "voters {}\nhostile {}", word(plan.kills_voters), word(plan.is_hostile))?;
-        writeln!(f, "services {}\njoins {}", plan.services, word(plan.joins))?;
+        let yes_no = |it: bool| if it { "yes" } else { "no" };
+        writeln!(f, "checksums {}\ntears {}", yes_no(plan.checksums), yes_no(plan.tears_blocks))?;
+        writeln!(f, "voters {}\nhostile {}", yes_no(plan.kills_voters), yes_no(plan.is_hostile))?;
+        writeln!(f, "services {}\njoins {}", plan.services, yes_no(plan.joins))?;
         for (member, channel) in &plan.log_channel_overrides {
             writeln!(f, "log-channel-of {member} {channel}")?;
         }
@@ -221,7 +221,7 @@ impl fmt::Display for Scenario {
             writeln!(f, "snapshot-option {name} {text}")?;
         }
         // When the text is read, `points none` removes the failpoints that the seed has drawn.
-        writeln!(f, "snapshots {}\npoints none", plan.snapshot_pause)?;
+        writeln!(f, "snapshots {}\npoints none", plan.snapshot_interval_ms)?;
         for (point, chance) in &plan.failpoints {
             writeln!(f, "point {chance} {}", point.name())?;
         }
@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scenario_is_read_as_it_was_written() {
+    fn a_scenario_is_unchanged_after_formatting_and_parsing() {
         for seed in 0..50 {
             let scenario = Scenario::draw(seed);
             assert_eq!(scenario.to_string().parse(), Ok(scenario));
@@ -296,7 +296,7 @@ mod tests {
     /// A shortened scenario must reproduce its failure. So its text contains its own settings, even
     /// if the seed would draw others.
     #[test]
-    fn settings_that_are_not_those_of_the_seed_are_written() {
+    fn settings_that_differ_from_those_of_the_seed_are_written() {
         let lines = "services 2\nlog-channel-of 1 aeron:udp?term-length=128k\nlisted all";
         for seed in 0..50 {
             let scenario: Scenario = format!("seed {seed}\n{lines}").parse().unwrap();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_line_is_named() {
+    fn the_error_contains_the_invalid_line_and_its_number() {
         for line in ["at 5 nothing 3", "sync maybe", "at 5 kill", "members 2", "seed 5 6"] {
             let error = format!("seed 4\n\n# this\n{line}").parse::<Scenario>().unwrap_err();
             assert_eq!(error, ScenarioError { line: 4, text: line.to_owned() });

@@ -27,7 +27,7 @@ const DEDUPLICATION_LIMITS: DeduplicationLimits = DeduplicationLimits { window: 
 const TIMER_BURST_DELAY_MS: i64 = 2_000;
 
 /// The main service of one member.
-pub(super) struct HashChain {
+pub(super) struct HashChainService {
     member: usize,
     oracle: Arc<Mutex<Oracle>>,
     state: State,
@@ -37,7 +37,7 @@ pub(super) struct HashChain {
     timers_left: usize,
     /// At a start: number of filler records that are still to be read from the snapshot. These
     /// records only make a snapshot longer.
-    records_left: u64,
+    filler_records_left: u64,
     /// Records of the present snapshot that are still to be written, in reverse order; `None`
     /// between snapshots.
     ///
@@ -116,7 +116,7 @@ impl State {
         Some(self.timers.len() - before)
     }
 
-    fn mix(&mut self, value: u64) {
+    fn add_to_hash(&mut self, value: u64) {
         let mixed = (self.hash ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.hash = mixed ^ (mixed >> 29);
     }
@@ -127,7 +127,7 @@ impl State {
     }
 }
 
-impl HashChain {
+impl HashChainService {
     pub(super) fn new(member: usize, oracle: Arc<Mutex<Oracle>>) -> Self {
         Self {
             member,
@@ -136,7 +136,7 @@ impl HashChain {
             deduplication: Deduplication::new(DEDUPLICATION_LIMITS),
             gauge: None,
             timers_left: 0,
-            records_left: 0,
+            filler_records_left: 0,
             records_to_write: None,
             is_restored: false,
         }
@@ -154,17 +154,17 @@ impl HashChain {
             Event::Opened { session } => [4, session, 0],
             Event::Closed { session } => [5, session, 0],
         };
-        words.into_iter().for_each(|word| state.mix(word.cast_unsigned()));
-        state.mix(cluster.position().0.cast_unsigned());
-        state.mix(cluster.time().cast_unsigned());
+        words.into_iter().for_each(|word| state.add_to_hash(word.cast_unsigned()));
+        state.add_to_hash(cluster.position().0.cast_unsigned());
+        state.add_to_hash(cluster.time().cast_unsigned());
         content.chunks(8).for_each(|part| {
-            state.mix(part.iter().fold(0, |word, &byte| (word << 8) | u64::from(byte)));
+            state.add_to_hash(part.iter().fold(0, |word, &byte| (word << 8) | u64::from(byte)));
         });
-        cluster.sessions().iter().for_each(|session| state.mix(session.0.cast_unsigned()));
-        state.mix(self.deduplication.state_hash());
+        cluster.sessions().iter().for_each(|session| state.add_to_hash(session.0.cast_unsigned()));
+        state.add_to_hash(self.deduplication.state_hash());
         // A scenario can make the state of this member differ, to show that the test notices.
         if lock(&self.oracle).service_faults.diverges(self.member, state.count) {
-            state.mix(self.member as u64);
+            state.add_to_hash(self.member as u64);
         }
         let applied = AppliedEvent {
             event,
@@ -212,10 +212,10 @@ impl HashChain {
 
     /// At some events, sends two messages that exceed the maximum length: one to the service
     /// itself, and one as an answer to a client. Both must be refused without any other effect.
-    fn send_too_long(&self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
+    fn send_oversized_messages(&self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
         let mut oracle = lock(&self.oracle);
         let now = oracle.now;
-        if !oracle.contents.is_too_long_due(self.state.count, now) {
+        if !oracle.contents.is_oversized_message_due(self.state.count, now) {
             return;
         }
         drop(oracle);
@@ -245,23 +245,23 @@ impl HashChain {
         let mut records = self.state.encode();
         let mut oracle = lock(&self.oracle);
         let (count, now) = (self.state.count, oracle.now);
-        // The record with the highest index is written first, because `records_left` counts down
-        // when the records are read.
-        let fillers = (0..oracle.contents.record_count(count, now)).rev();
-        records.extend(fillers.map(|index| oracle.contents.record(count, index, now)));
+        // The record with the highest index is written first, because `filler_records_left` counts
+        // down when the records are read.
+        let fillers = (0..oracle.contents.filler_record_count(count, now)).rev();
+        records.extend(fillers.map(|index| oracle.contents.filler_record(count, index, now)));
         records.extend(self.deduplication.records());
         records.reverse();
         records
     }
 
     /// Reports a violation to the oracle and ends the service.
-    fn fail(&self, cluster: &mut Cluster<'_>, what: &str) {
-        lock(&self.oracle).fail(format!("member {}: {what}", self.member));
-        cluster.fail(what);
+    fn fail(&self, cluster: &mut Cluster<'_>, violation: &str) {
+        lock(&self.oracle).fail(format!("member {}: {violation}", self.member));
+        cluster.fail(violation);
     }
 }
 
-impl ClusteredService for HashChain {
+impl ClusteredService for HashChainService {
     /// Reads the records in the order in which they were written: state, timers, filler records,
     /// deduplication.
     fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, message: &[u8]) {
@@ -273,11 +273,12 @@ impl ClusteredService for HashChain {
             }
             return;
         }
-        if self.records_left > 0 {
-            self.records_left -= 1;
+        if self.filler_records_left > 0 {
+            self.filler_records_left -= 1;
             let mut oracle = lock(&self.oracle);
             let now = oracle.now;
-            let expected = oracle.contents.record(self.state.count, self.records_left, now);
+            let expected =
+                oracle.contents.filler_record(self.state.count, self.filler_records_left, now);
             drop(oracle);
             if message != expected {
                 self.fail(cluster, "I-14: a record of the snapshot is damaged");
@@ -296,7 +297,8 @@ impl ClusteredService for HashChain {
                 (self.state, self.timers_left) = (state, timers);
                 let mut oracle = lock(&self.oracle);
                 let now = oracle.now;
-                self.records_left = oracle.contents.record_count(self.state.count, now);
+                self.filler_records_left =
+                    oracle.contents.filler_record_count(self.state.count, now);
             }
             None => self.fail(cluster, "the snapshot does not begin with the state"),
         }
@@ -340,7 +342,7 @@ impl ClusteredService for HashChain {
                 let event = Event::Message { client: header.client, number: header.number };
                 self.run_commands(cluster, payload);
                 self.apply(cluster, event, payload);
-                self.send_too_long(cluster, session);
+                self.send_oversized_messages(cluster, session);
                 let answer = lock(&self.oracle).answer(self.state.count, self.state.hash);
                 let answer = self.deduplication.answer(header, &answer);
                 let _ = cluster.send(session, answer);
@@ -435,7 +437,7 @@ mod tests {
     fn two_members_that_apply_one_log_agree() {
         let oracle = oracle();
         let mut members =
-            [0, 1].map(|member| TestCluster::new(HashChain::new(member, oracle.clone())));
+            [0, 1].map(|member| TestCluster::new(HashChainService::new(member, oracle.clone())));
         for member in &mut members {
             member.open(1);
             for number in 1..=40 {
@@ -456,13 +458,13 @@ mod tests {
     }
 
     #[test]
-    fn a_member_restored_from_a_snapshot_has_the_state_of_the_others() {
+    fn a_member_restored_from_a_snapshot_has_the_same_state_as_the_writer() {
         let oracle = oracle();
-        let mut first = TestCluster::new(HashChain::new(0, oracle.clone()));
+        let mut first = TestCluster::new(HashChainService::new(0, oracle.clone()));
         first.open(1);
         (1..=40).for_each(|number| first.message(1, &request(&oracle, number)));
         let snapshot = first.snapshot();
-        let chain = HashChain::new(1, oracle.clone());
+        let chain = HashChainService::new(1, oracle.clone());
         let mut second = TestCluster::restore(chain, &snapshot, first.position());
         let members = lock(&oracle).members.clone();
         assert_eq!(members[0], members[1]);
@@ -476,7 +478,7 @@ mod tests {
     fn a_member_that_misses_a_message_is_detected() {
         let oracle = oracle();
         let mut members =
-            [0, 1].map(|member| TestCluster::new(HashChain::new(member, oracle.clone())));
+            [0, 1].map(|member| TestCluster::new(HashChainService::new(member, oracle.clone())));
         members.iter_mut().for_each(|member| member.open(1));
         (1..=3).for_each(|number| members[0].message(1, &request(&oracle, number)));
         members[1].message(1, &request(&oracle, 1));

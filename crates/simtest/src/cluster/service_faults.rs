@@ -17,7 +17,7 @@ struct FaultTrigger {
 }
 
 impl FaultTrigger {
-    fn of(members: &[usize], from: u64) -> Self {
+    fn new(members: &[usize], from: u64) -> Self {
         Self { event: None, from, members: members.to_vec() }
     }
 
@@ -69,19 +69,19 @@ impl ServiceFaults {
     /// Makes the main services of these members fail at the first client message after at least
     /// `from` events. An empty list ends the failure.
     pub(super) fn poison(&mut self, members: &[usize], from: u64) {
-        self.poison = FaultTrigger::of(members, from);
+        self.poison = FaultTrigger::new(members, from);
     }
 
     /// Makes the state of a member's main service differ from that of the other members, from its
     /// next event on.
     pub(super) fn diverge(&mut self, member: usize) {
-        self.divergence = FaultTrigger::of(&[member], 0);
+        self.divergence = FaultTrigger::new(&[member], 0);
     }
 
     /// Makes the main services of all members schedule `timers` timers with the same deadline, at
     /// the first client message after at least `from` events.
     pub(super) fn schedule_timer_burst(&mut self, member_count: usize, timers: u64, from: u64) {
-        self.timer_burst = FaultTrigger::of(&(0..member_count).collect::<Vec<_>>(), from);
+        self.timer_burst = FaultTrigger::new(&(0..member_count).collect::<Vec<_>>(), from);
         self.burst_length = timers;
     }
 

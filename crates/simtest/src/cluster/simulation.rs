@@ -31,12 +31,12 @@ use crate::{counters, lock};
 const FRESH_ANSWERS_MIN: u64 = 100;
 /// How long the cluster may keep sessions of dead clients: the session timeout of 5 s, and 2 s to
 /// close the sessions.
-const SESSION_SPAN: Nanos = Nanos::from_secs(7);
+const SESSION_EXPIRY_TIME: Nanos = Nanos::from_secs(7);
 /// Longest time until a driver has released the resources of clients that ended. Several timeouts
 /// of 10 s and more follow one another, such as those of clients, unfinished messages and images.
-const RELEASE_SPAN: Nanos = Nanos::from_secs(40);
+const RELEASE_TIME_MAX: Nanos = Nanos::from_secs(40);
 /// Interval at which the test checks whether these resources are released.
-const RELEASE_STEP: Nanos = Nanos::from_secs(4);
+const RELEASE_CHECK_INTERVAL: Nanos = Nanos::from_secs(4);
 /// The type of the counter with which an operator requests a snapshot from the leader.
 const CONTROL_TOGGLE: CounterTypeId = CounterTypeId(202);
 
@@ -159,7 +159,7 @@ impl SimulationRun {
         while self.world.elapsed() < end {
             let slice = Nanos::from_millis(5 + slices.below(60).cast_signed());
             self.run(slice)?;
-            self.note_member_baseline();
+            self.record_member_baseline();
             self.update_lost_disks();
             self.kill_voters();
             self.stop_closing_members(false);
@@ -167,7 +167,7 @@ impl SimulationRun {
             if let Some(event) = events.next_if(|event| is_due(event.at)) {
                 self.inject(event)?;
             }
-            self.snapshot_when_due();
+            self.request_snapshot_if_due();
         }
         Ok(())
     }
@@ -178,13 +178,13 @@ impl SimulationRun {
         self.world.set_links(self.links);
     }
 
-    /// Waits until `count` more messages are answered, for at most `bound`.
-    pub(super) fn await_answers(&mut self, count: u64, bound: Nanos) -> Result<(), Failure> {
+    /// Waits until `count` more messages are answered, for at most `timeout`.
+    pub(super) fn await_answers(&mut self, count: u64, timeout: Nanos) -> Result<(), Failure> {
         let target_count = lock(&self.oracle).totals.acknowledged + count;
-        let end = self.world.elapsed() + bound;
+        let end = self.world.elapsed() + timeout;
         while lock(&self.oracle).totals.acknowledged < target_count {
             if self.world.elapsed() >= end {
-                let violation = format!("I-20: too few answers in {} ms", bound.as_millis());
+                let violation = format!("I-20: too few answers in {} ms", timeout.as_millis());
                 return Err(self.failure(violation));
             }
             self.run(Nanos::from_millis(20))?;
@@ -192,15 +192,15 @@ impl SimulationRun {
         Ok(())
     }
 
-    /// Ends all faults. Then waits, for at most `bound`, until all messages are answered and all
+    /// Ends all faults. Then waits, for at most `timeout`, until all messages are answered and all
     /// members have committed and applied the whole log. Returns without an error after that time
     /// if the run is hostile.
-    pub(super) fn heal(&mut self, bound: Nanos) -> Result<(), Failure> {
+    pub(super) fn heal(&mut self, timeout: Nanos) -> Result<(), Failure> {
         self.log("faults end");
         self.world.heal();
         self.observe_votes();
         self.align_clocks();
-        self.list_all_members();
+        self.restore_full_member_list();
         self.stop_closing_members(true);
         for member in 0..self.members.len() {
             self.repair(member);
@@ -211,7 +211,7 @@ impl SimulationRun {
         // With an empty list of members, no service fails at a message any more.
         lock(&self.oracle).service_faults.poison(&[], 0);
         lock(&self.oracle).service_faults.end_snapshot_faults();
-        lock(&self.oracle).contents.too_long_until = Nanos(0);
+        lock(&self.oracle).contents.oversized_messages_until = Nanos(0);
         let began = self.world.elapsed();
         // Pauses cannot be ended early, so the recovery time is measured from the end of the last
         // one.
@@ -221,7 +221,7 @@ impl SimulationRun {
             if lock(&self.oracle).fresh_answers >= FRESH_ANSWERS_MIN {
                 lock(&self.oracle).phase = Phase::Draining;
             }
-            let mut reasons = self.unhealed();
+            let mut reasons = self.describe_missing_recovery();
             let corrupt = self.checker.update_corrupt_members(self.world.elapsed());
             if !corrupt.is_empty() && !self.plan.is_hostile {
                 reasons = format!("{reasons} corrupt disks: {corrupt:?}");
@@ -236,17 +236,17 @@ impl SimulationRun {
             if reasons.is_empty() {
                 return Ok(());
             }
-            let is_over = waited >= bound;
-            if self.plan.is_hostile && is_over {
+            let has_timed_out = waited >= timeout;
+            if self.plan.is_hostile && has_timed_out {
                 return Ok(());
             }
-            if is_over {
+            if has_timed_out {
                 let violation =
                     format!("I-20: {} ms after healing: {}", waited.as_millis(), reasons);
                 return Err(self.failure(violation));
             }
             self.run(Nanos::from_millis(20))?;
-            self.snapshot_when_due();
+            self.request_snapshot_if_due();
         }
     }
 
@@ -255,7 +255,7 @@ impl SimulationRun {
     /// is only closed.
     pub(super) fn finish(mut self, span: Nanos) -> Result<Outcome, Failure> {
         let terms = self.checker.terms();
-        let end = span.max(self.world.elapsed() + SESSION_SPAN);
+        let end = span.max(self.world.elapsed() + SESSION_EXPIRY_TIME);
         while self.world.elapsed() < end && !self.plan.is_hostile {
             self.run(Nanos::from_millis(200))?;
         }
@@ -267,7 +267,7 @@ impl SimulationRun {
             let clients = self.clients.len();
             lock(&self.oracle).check_end(clients);
             self.check()?;
-            let reasons = self.unhealed();
+            let reasons = self.describe_missing_recovery();
             if !reasons.is_empty() {
                 return Err(self.failure(format!("I-20: at the end: {reasons}")));
             }
@@ -311,9 +311,9 @@ impl SimulationRun {
     }
 
     /// Sets `member_baseline` when all members have completed an election for the first time.
-    fn note_member_baseline(&mut self) {
-        let is_in_service = |view: &CoreView| view.is_settled();
-        if self.member_baseline.is_some() || !self.checker.views().iter().all(is_in_service) {
+    fn record_member_baseline(&mut self) {
+        let is_active = |view: &CoreView| view.is_election_closed();
+        if self.member_baseline.is_some() || !self.checker.views().iter().all(is_active) {
             return;
         }
         let mut maxima = DriverResources::default();
@@ -334,7 +334,7 @@ impl SimulationRun {
         let has_retention = self.plan.snapshots != SnapshotConfig::default();
         let allowance = if has_retention { RETENTION_GROWTH } else { 0 };
         (0..self.members.len()).find_map(|member| {
-            let leak = baseline.growth_in(&self.member_resources(member), allowance)?;
+            let leak = baseline.find_member_leak(&self.member_resources(member), allowance)?;
             Some(format!("member {member}: {leak}"))
         })
     }
@@ -343,8 +343,8 @@ impl SimulationRun {
     /// clients. Returns `None` if there is no such host.
     fn find_client_leak(&self) -> Option<String> {
         (0..self.client_hosts.len()).find_map(|index| {
-            let leak =
-                self.client_baselines[index].excess_in(&self.client_host_resources(index))?;
+            let leak = self.client_baselines[index]
+                .find_client_leak(&self.client_host_resources(index))?;
             Some(format!("client host {index} keeps {leak}"))
         })
     }
@@ -365,16 +365,16 @@ impl SimulationRun {
         }
         // Copies of datagrams arrive up to `late_span` late. A copy of a setup frame can create an
         // image of a stream that has ended. This image must time out too.
-        let end = self.world.elapsed() + LinkFaults::default().late_span + RELEASE_SPAN;
+        let end = self.world.elapsed() + LinkFaults::default().late_span + RELEASE_TIME_MAX;
         // A driver keeps a closed publication while a connected receiver has not consumed all data.
         // After a hostile run this can last forever, so such a run skips the check.
         while !self.plan.is_hostile {
-            self.world.run_for(RELEASE_STEP);
-            let Some(what) = self.find_member_leak().or_else(|| self.find_client_leak()) else {
+            self.world.run_for(RELEASE_CHECK_INTERVAL);
+            let Some(leak) = self.find_member_leak().or_else(|| self.find_client_leak()) else {
                 break;
             };
             if self.world.elapsed() >= end {
-                return Err(self.failure(format!("I-24: the driver of {what}")));
+                return Err(self.failure(format!("I-24: resource leak: the driver of {leak}")));
             }
         }
         for id in self.members.iter_mut().filter_map(|member| member.id.take()).collect::<Vec<_>>()
@@ -386,20 +386,22 @@ impl SimulationRun {
     }
 
     /// Describes what is not yet healed; empty if nothing is missing.
-    fn unhealed(&self) -> String {
+    fn describe_missing_recovery(&self) -> String {
         let oracle = lock(&self.oracle);
         let views = self.checker.views();
         let mut reasons = Vec::new();
-        let count = |on: &dyn Fn(&CoreView) -> bool| views.iter().filter(|view| on(view)).count();
+        let count = |condition: &dyn Fn(&CoreView) -> bool| {
+            views.iter().filter(|view| condition(view)).count()
+        };
         let leading = count(&|view| view.is_leading);
         if leading != 1 {
-            reasons.push(format!("{leading} members lead"));
+            reasons.push(format!("{leading} members are leaders"));
         }
-        if count(&CoreView::is_settled) < views.len() {
+        if count(&CoreView::is_election_closed) < views.len() {
             reasons.push("an election is under way".to_string());
         }
         if oracle.fresh_answers < FRESH_ANSWERS_MIN {
-            reasons.push(format!("only {} fresh messages answered", oracle.fresh_answers));
+            reasons.push(format!("only {} new messages answered", oracle.fresh_answers));
         }
         if oracle.unanswered() > 0 {
             reasons.push(format!("{} messages unanswered", oracle.unanswered()));
@@ -410,7 +412,7 @@ impl SimulationRun {
         }
         let committed: Vec<_> = views.iter().map(|view| view.commit).collect();
         if committed.iter().any(|&commit| commit != oracle.committed) {
-            reasons.push(format!("commit positions {committed:?}"));
+            reasons.push(format!("commit positions {committed:?}, expected {}", oracle.committed));
         }
         let applied: Vec<_> = oracle.members.iter().map(|member| member.count).collect();
         if applied.iter().any(|&applied| applied != oracle.event_count()) {
@@ -419,10 +421,10 @@ impl SimulationRun {
         reasons.join(", ")
     }
 
-    pub(super) fn failure(&self, what: String) -> Failure {
+    pub(super) fn failure(&self, description: String) -> Failure {
         let history = lock(&self.oracle).history.iter().cloned().collect();
         let seed = self.scenario.seed;
-        Failure { seed, at: self.world.elapsed(), what, history }
+        Failure { seed, at: self.world.elapsed(), description, history }
     }
 
     /// Returns the first violation. In a hostile run, the only violation is a file that grows
@@ -442,17 +444,17 @@ impl SimulationRun {
             return Ok(());
         }
         let violation = lock(&self.oracle).violations.first().cloned();
-        violation.map_or(Ok(()), |what| Err(self.failure(what)))
+        violation.map_or(Ok(()), |violation| Err(self.failure(violation)))
     }
 
     /// Adds a line to the history.
-    pub(super) fn log(&self, what: impl std::fmt::Display) {
-        lock(&self.oracle).log(what);
+    pub(super) fn log(&self, line: impl std::fmt::Display) {
+        lock(&self.oracle).log(line);
     }
 
     /// Starts the processes that are due, runs the world for `span` and checks it after each step.
     pub(super) fn run(&mut self, span: Nanos) -> Result<(), Failure> {
-        self.start_due()?;
+        self.start_due_processes()?;
         let Self { world, checker, oracle, .. } = self;
         let is_hostile = self.plan.is_hostile;
         let hosts: Vec<_> = self.members.iter().map(|member| member.host).collect();
@@ -464,11 +466,11 @@ impl SimulationRun {
             !is_correct && !is_hostile
         };
         let _ = world.run_until(has_failed, span);
-        self.note_snapshot_faults();
+        self.record_snapshot_faults();
         self.checker.check(self.world.elapsed());
         self.check_purges();
         self.check()?;
-        self.remove_dead()
+        self.handle_exits_and_expired_faults()
     }
 
     /// Installs a network filter that reads the votes in all datagrams. Call this again after
@@ -493,8 +495,10 @@ impl SimulationRun {
                     Vec::new()
                 }
             });
-            if let Some(what) = refusal {
-                return Err(self.failure(format!("driver of clients: {what}")));
+            if let Some(reason) = refusal {
+                return Err(
+                    self.failure(format!("the driver of a client host does not start: {reason}"))
+                );
             }
             self.client_observers.push(self.world.spawn_observer(host));
             self.client_baselines.push(self.client_host_resources(self.client_baselines.len()));
@@ -503,11 +507,11 @@ impl SimulationRun {
     }
 
     /// Requests a snapshot if the next one is due.
-    pub(super) fn snapshot_when_due(&mut self) {
-        if self.world.elapsed() < self.next_snapshot || self.plan.snapshot_pause == 0 {
+    pub(super) fn request_snapshot_if_due(&mut self) {
+        if self.world.elapsed() < self.next_snapshot || self.plan.snapshot_interval_ms == 0 {
             return;
         }
-        let pause = 100 + self.snapshot_rng.below(2 * self.plan.snapshot_pause);
+        let pause = 100 + self.snapshot_rng.below(2 * self.plan.snapshot_interval_ms);
         self.next_snapshot = self.world.elapsed() + Nanos::from_millis(pause.cast_signed());
         self.request_snapshot();
     }

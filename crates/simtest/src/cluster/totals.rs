@@ -12,11 +12,11 @@ totals! {
     /// Log events, each counted when the first member applied it.
     applied: "log events applied",
     /// Log events that were applied by further members, or again after a restart.
-    applied_again: "log events applied by further members or again",
+    applied_again: "log events applied again (other members, restarts)",
     /// Timers that fired.
     timers: "timers fired",
     /// Timers that fired although the service had cancelled or moved them.
-    late_timers: "timers fired though cancelled or moved",
+    late_timers: "timers fired after being cancelled or moved",
     /// Messages that the service sent to itself.
     service_messages: "service messages",
     /// Committed bytes of the log. Each counts once, not once per member.
@@ -26,7 +26,7 @@ totals! {
     /// Transfers of leadership that an operator requested.
     requested_transfers: "transfers of leadership on request",
     /// Transfers of leadership by a leader that was shutting down.
-    closing_transfers: "transfers of leadership before an orderly end",
+    shutdown_transfers: "transfers of leadership before a shutdown",
     /// Elections that members entered.
     elections: "elections entered",
     /// Votes of members, including those of candidates for themselves.
@@ -38,9 +38,9 @@ totals! {
     /// How often a follower began to catch up by a replay from its leader.
     catchups: "catch-ups",
     /// How often a member lost a part of its log.
-    losses: "losses of a part of a log",
+    losses: "partial log losses",
     /// How often a member recovered the whole lost part of its log.
-    regains: "logs recovered after a loss",
+    recovered_losses: "logs recovered after a loss",
     /// Snapshots that members recorded.
     snapshots: "snapshots",
     /// Snapshots that one follower took while the other members took none.
@@ -62,11 +62,11 @@ totals! {
     /// Members killed just after they voted.
     vote_kills: "members killed after a vote",
     /// Members that ended because of a full disk.
-    full_disk_ends: "members ended by a full disk",
+    full_disk_exits: "members ended by a full disk",
     /// Members that ended because of failed syncs.
-    failed_sync_ends: "members ended by a failed sync",
+    failed_sync_exits: "members ended by a failed sync",
     /// Members that ended because of any other fault.
-    other_ends: "members ended by other faults",
+    other_exits: "members ended by other faults",
     /// Sessions that clients lost and reopened.
     sessions_lost: "sessions lost",
     /// Datagrams that were sent.
@@ -86,17 +86,17 @@ totals! {
     /// Datagrams with flipped bits.
     corrupted: "corrupted",
     /// Datagrams dropped because of their length.
-    oversized: "dropped for their length",
+    oversized: "dropped as too long",
     /// Datagrams held back by clogged links.
     clogged: "clogged",
     /// Datagrams dropped by flapping links.
     flapped: "dropped by flapping links",
     /// Datagrams that drivers of clients counted as invalid.
-    invalid: "found to be invalid",
+    invalid: "counted as invalid",
     /// How often all links got a delay that differs from that of a quiet network.
     delays: "links delayed",
     /// Datagrams dropped by cut links.
     cut: "dropped by cut links",
     /// Leaders that were separated from all other members.
-    leader_partitions: "leaders cut off",
+    leader_partitions: "leaders isolated",
 }

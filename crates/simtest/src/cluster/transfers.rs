@@ -44,18 +44,18 @@ impl Transfers {
 impl Oracle {
     /// Counts and checks the hand-overs of a member. Call this after each pass of its module.
     pub(super) fn observe_transfers(&mut self, member: usize, core: &Consensus) {
-        let Some(known) = self.transfers.0.get_mut(&member) else { return };
-        if known.count < core.transfer_count() {
-            known.count = core.transfer_count();
-            known.handed_over_at = Some(core.commit_position().0);
-            self.totals.requested_transfers += u64::from(!known.is_closing);
-            self.totals.closing_transfers += u64::from(known.is_closing);
+        let Some(transfers) = self.transfers.0.get_mut(&member) else { return };
+        if transfers.count < core.transfer_count() {
+            transfers.count = core.transfer_count();
+            transfers.handed_over_at = Some(core.commit_position().0);
+            self.totals.requested_transfers += u64::from(!transfers.is_closing);
+            self.totals.shutdown_transfers += u64::from(transfers.is_closing);
         }
         // The final end of the recording is known only when the member has stopped recording the
         // log, which it does in the election state `Init`.
         let has_left_log = core.election_state() != ElectionState::Init;
         let end = core.append_position().0;
-        if let Some(commit) = known.handed_over_at.take_if(|_| has_left_log)
+        if let Some(commit) = transfers.handed_over_at.take_if(|_| has_left_log)
             && end > commit
         {
             self.fail(format!(
@@ -71,8 +71,8 @@ impl SimulationRun {
     /// which may be down or the leader itself.
     pub(super) fn request_transfer(&mut self, rng: &mut Rng) {
         let Some(leader) = self.checker.leader() else { return };
-        let named = i32::try_from(draw_index(rng, self.members.len())).ok().map(MemberId);
-        let request = encode_request(named.filter(|_| rng.chance(0.5))).unwrap_or_default();
+        let successor = i32::try_from(draw_index(rng, self.members.len())).ok().map(MemberId);
+        let request = encode_request(successor.filter(|_| rng.chance(0.5))).unwrap_or_default();
         let ports = self.world.ports(self.members[leader].observer);
         let Ok(counters) = counters::open(&ports, DRIVER_DIRECTORY) else { return };
         let control = counters.records().find(|record| record.type_id == CONTROL_TYPE);
@@ -86,25 +86,26 @@ impl SimulationRun {
     }
 
     /// Asks a member, usually the leader, to prepare its shutdown, as SIGTERM does.
-    pub(super) fn begin_closing(&mut self, member: usize, rng: &mut Rng) {
+    pub(super) fn begin_shutdown(&mut self, member: usize, rng: &mut Rng) {
         let member = self.checker.leader().filter(|_| rng.chance(0.5)).unwrap_or(member);
         if self.members[member].id.is_none() {
             return;
         }
-        if let Some(known) = lock(&self.oracle).transfers.0.get_mut(&member) {
-            known.is_closing = true;
-            known.close_handle.prepare();
+        if let Some(transfers) = lock(&self.oracle).transfers.0.get_mut(&member) {
+            transfers.is_closing = true;
+            transfers.close_handle.prepare();
         }
         self.world.wake(self.members[member].host);
         self.count_fault(FaultKind::Sigterm);
     }
 
-    /// Stops the members that have prepared their shutdown. `is_final` is true when faults end:
-    /// then this also stops the members that are still preparing.
-    pub(super) fn stop_closing_members(&mut self, is_final: bool) {
+    /// Stops the members that have prepared their shutdown. `have_faults_ended` is true when faults
+    /// end: then this also stops the members that are still preparing.
+    pub(super) fn stop_closing_members(&mut self, have_faults_ended: bool) {
         for member in 0..self.members.len() {
-            let is_due =
-                |it: &MemberTransfers| it.close_handle.is_prepared() || it.is_closing && is_final;
+            let is_due = |it: &MemberTransfers| {
+                it.close_handle.is_prepared() || it.is_closing && have_faults_ended
+            };
             let is_due = lock(&self.oracle).transfers.0.get(&member).is_some_and(is_due);
             if is_due && self.members[member].id.is_some() {
                 let mut rng = self.world.rng(&format!("closed at {}", self.world.elapsed().0));

@@ -10,7 +10,7 @@ use runtime::Nanos;
 use runtime::random::Rng;
 use sim::{HostId, Image, World};
 
-use super::faults::draw_span;
+use super::faults::draw_duration;
 use super::plan::{FaultKind, Plan, draw_index};
 use super::service_faults::SnapshotFault;
 use super::simulation::SimulationRun;
@@ -20,7 +20,7 @@ use crate::lock;
 /// members that keep their disks; these stay down for up to twice this time.
 const DOWN_TIME_MAX_MS: u64 = 3_000;
 /// Duration of a disk fault that makes a snapshot fail.
-const SNAPSHOT_FAULT_SPAN: Nanos = Nanos::from_millis(800);
+const SNAPSHOT_FAULT_DURATION: Nanos = Nanos::from_millis(800);
 
 impl SimulationRun {
     /// First step: kills a follower for a while. Second step: restarts a member, usually another
@@ -47,15 +47,14 @@ impl SimulationRun {
         let now = self.world.elapsed();
         let replaced = self.members.iter().filter(|it| it.has_lost_disk).count();
         let is_any_corrupt = !self.checker.update_corrupt_members(now).is_empty();
-        // A lying disk is one that ignores syncs. A member has `last_synced` only while its disk
-        // does so.
-        let has_lying_disk = self.members.iter().any(|it| it.last_synced.is_some());
+        // A member has `last_synced` only while its disk ignores syncs.
+        let any_disk_ignores_syncs = self.members.iter().any(|it| it.last_synced.is_some());
         let was_replaced = self.members[member].has_lost_disk;
         let has_unlisted_member = self.plan.listed_member_count() < self.members.len();
         if has_unlisted_member
             || replaced + 1 >= self.plan.quorum()
             || is_any_corrupt
-            || has_lying_disk
+            || any_disk_ignores_syncs
             || was_replaced
         {
             return;
@@ -74,11 +73,12 @@ impl SimulationRun {
     /// that all members have every committed entry, and that the leader is neither member 0 nor
     /// member 1.
     pub(super) fn update_lost_disks(&mut self) {
-        let is_one_lost = self.members.iter().any(|member| member.has_lost_disk);
+        let is_any_lost = self.members.iter().any(|member| member.has_lost_disk);
         // `can_lose_disk` checks all members except the given one, so two calls check every member.
         // Each call also requires that the given member is not the leader.
-        let is_whole = |simulation: &Self| (0..2).all(|member| simulation.can_lose_disk(member));
-        if is_one_lost && is_whole(self) {
+        let are_all_up_to_date =
+            |simulation: &Self| (0..2).all(|member| simulation.can_lose_disk(member));
+        if is_any_lost && are_all_up_to_date(self) {
             self.members.iter_mut().for_each(|member| member.has_lost_disk = false);
         }
     }
@@ -91,7 +91,7 @@ impl SimulationRun {
                 let mut members = BTreeSet::from([member]);
                 members.extend((0..self.members.len()).filter(|_| rng.chance(0.3)));
                 let mut oracle = lock(&self.oracle);
-                oracle.contents.long_snapshots_until = oracle.now + draw_span(rng, 500, 6_000);
+                oracle.contents.long_snapshots_until = oracle.now + draw_duration(rng, 500, 6_000);
                 for member in members {
                     let fault = SnapshotFault::ALL[draw_index(rng, SnapshotFault::ALL.len())];
                     oracle.service_faults.fail_snapshot(member, fault);
@@ -143,7 +143,7 @@ impl SimulationRun {
             _ if before == all => all - 1,
             _ => all,
         };
-        self.list_members(Some(after));
+        self.set_member_list(Some(after));
         for member in 0..before.max(after) {
             self.end_member(member, DOWN_TIME_MAX_MS, rng, World::stop);
             let state = &mut self.members[member];
@@ -151,7 +151,7 @@ impl SimulationRun {
                 state.start_at = Nanos::MAX;
             } else if member >= before {
                 // A new member has to copy the log, like one that has lost its disk.
-                state.start_at = self.world.elapsed() + draw_span(rng, 0, DOWN_TIME_MAX_MS);
+                state.start_at = self.world.elapsed() + draw_duration(rng, 0, DOWN_TIME_MAX_MS);
                 state.has_lost_disk = true;
             }
         }
@@ -160,9 +160,9 @@ impl SimulationRun {
     }
 
     /// Puts all members into the list when faults end. Restarts them if the list changes.
-    pub(super) fn list_all_members(&mut self) {
+    pub(super) fn restore_full_member_list(&mut self) {
         if self.plan.listed_member_count() < self.members.len() {
-            self.list_members(None);
+            self.set_member_list(None);
             let mut rng = self.world.rng("all members are listed");
             let members = 0..self.members.len();
             members.for_each(|member| self.end_member(member, 0, &mut rng, World::stop));
@@ -171,7 +171,7 @@ impl SimulationRun {
 
     /// Sets the list of members for all later starts: the first `listed` members, or all members
     /// for `None`. Changes the plan of the run, and the options of each member that has its own.
-    fn list_members(&mut self, listed: Option<usize>) {
+    fn set_member_list(&mut self, listed: Option<usize>) {
         let options = self.members.iter_mut().filter_map(|member| member.options.as_mut());
         std::iter::once(&mut self.plan)
             .chain(options)
@@ -197,7 +197,7 @@ impl SimulationRun {
 
     /// Counts the snapshot failures that have occurred. Also records each failure as a fault of its
     /// member, because the failure may end the member's process.
-    pub(super) fn note_snapshot_faults(&mut self) {
+    pub(super) fn record_snapshot_faults(&mut self) {
         let failed = std::mem::take(&mut lock(&self.oracle).service_faults.failed_snapshots);
         for (member, fault) in failed {
             self.count_fault(FaultKind::FailSnapshot);
@@ -209,13 +209,13 @@ impl SimulationRun {
                     FaultKind::FailSnapshot
                 }
             };
-            let until = self.world.elapsed() + SNAPSHOT_FAULT_SPAN;
+            let until = self.world.elapsed() + SNAPSHOT_FAULT_DURATION;
             let state = &mut self.members[member];
             state.fault_since_start = Some(kind);
-            // At `until`, `remove_dead` repairs the disk, and ends faults of the shared memory. If
-            // only the service has failed, the disk needs no repair. The entry is stored anyway:
-            // without it, faults of the shared memory would last longer, and the runs of some seeds
-            // would change.
+            // At `until`, `handle_exits_and_expired_faults` repairs the disk, and ends faults of
+            // the shared memory. If only the service has failed, the disk needs no repair. The
+            // entry is stored anyway: without it, faults of the shared memory would last longer,
+            // and the runs of some seeds would change.
             state.disk_fault.get_or_insert((kind, until));
         }
     }
@@ -228,8 +228,8 @@ impl SimulationRun {
         let Some(id) = slot.id.take() else { return };
         self.world.kill(id);
         lock(&self.oracle).on_client_killed(client.process);
-        slot.kept_name = Some(client.name);
-        slot.start_at = self.world.elapsed() + draw_span(rng, 0, 50);
+        slot.reused_name = Some(client.name);
+        slot.start_at = self.world.elapsed() + draw_duration(rng, 0, 50);
         self.count_fault(FaultKind::RestartClient);
     }
 
@@ -237,18 +237,18 @@ impl SimulationRun {
     pub(super) fn pause_client(&mut self, rng: &mut Rng) {
         let index = draw_index(rng, self.clients.len());
         let Some(id) = self.clients[index].id else { return };
-        self.world.pause(id, draw_span(rng, 5_200, 14_000));
+        self.world.pause(id, draw_duration(rng, 5_200, 14_000));
         self.count_fault(FaultKind::PauseClient);
     }
 
     /// Changes the lengths of messages for a while. With `MessageLengths`, messages have any length
     /// up to the limit. With the other kind, some messages exceed the limit.
     pub(super) fn change_lengths(&mut self, kind: FaultKind, rng: &mut Rng) {
-        let until = self.world.elapsed() + draw_span(rng, 300, 3_000);
+        let until = self.world.elapsed() + draw_duration(rng, 300, 3_000);
         let mut oracle = lock(&self.oracle);
         match kind {
             FaultKind::MessageLengths => oracle.contents.any_length_until = until,
-            _ => oracle.contents.too_long_until = until,
+            _ => oracle.contents.oversized_messages_until = until,
         }
         drop(oracle);
         self.count_fault(kind);

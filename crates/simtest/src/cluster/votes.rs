@@ -9,7 +9,7 @@ use wire::frame::{DATA_HEADER_LENGTH, FrameType, STREAM_ID_OFFSET, TYPE_OFFSET};
 use super::frames::ALIGNMENT;
 
 /// The stream id of consensus messages between members.
-const STREAM: i32 = 108;
+const CONSENSUS_STREAM_ID: i32 = 108;
 
 /// All votes of a run.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Votes {
             };
             let kind = u16::from_le_bytes([header[TYPE_OFFSET], header[TYPE_OFFSET + 1]]);
             let length = usize::try_from(word(0)).unwrap_or(0);
-            if kind != FrameType::DATA.0 || word(STREAM_ID_OFFSET) != STREAM {
+            if kind != FrameType::DATA.0 || word(STREAM_ID_OFFSET) != CONSENSUS_STREAM_ID {
                 return;
             }
             let Some(message) = rest.get(DATA_HEADER_LENGTH..length) else { return };
@@ -68,10 +68,10 @@ impl Votes {
     }
 
     fn on_vote(&mut self, member: i32, term: i64, candidate: i32) {
-        if let Some(&known) = self.candidates.get(&(member, term)) {
-            if known != candidate {
+        if let Some(&earlier) = self.candidates.get(&(member, term)) {
+            if earlier != candidate {
                 self.violations.push(format!(
-                    "I-12: member {member} voted for {known} and {candidate} in term {term}"
+                    "I-12: member {member} voted for {earlier} and {candidate} in term {term}"
                 ));
             }
             return;
@@ -125,14 +125,14 @@ mod tests {
     }
 
     #[test]
-    fn votes_from_before_a_disk_loss_no_longer_bind_a_member() {
+    fn a_member_may_vote_differently_after_it_lost_its_disk() {
         let mut votes = Votes::default();
         votes.on_datagram(&datagram(&[(1, 5, 0), (1, 11, 1), (2, 11, 2)]));
         votes.forget(1);
         votes.on_datagram(&datagram(&[(1, 5, 2), (1, 11, 0)]));
         assert!(votes.violations.is_empty(), "{:?}", votes.violations);
         votes.on_datagram(&datagram(&[(1, 11, 1), (2, 11, 0)]));
-        assert_eq!(votes.violations.len(), 2, "later votes and votes of others still bind");
+        assert_eq!(votes.violations.len(), 2, "later votes and other members are still checked");
     }
 
     #[test]

@@ -59,7 +59,10 @@ fn open(seed: u64, ports: &Ports, now: Now) -> Result<(Directory, Outcome), Stri
         Err(DirectoryError::Mark(MarkFileError::Active { .. })) => {
             let directory = open(later(now, Nanos::from_secs(11)));
             let directory = directory.map_err(|error| error.to_string())?;
-            Ok((directory, Outcome::Refused("its mark file looks active".to_string())))
+            Ok((
+                directory,
+                Outcome::Refused("the heartbeat in its mark file has not expired".to_string()),
+            ))
         }
         Err(error) => Err(error.to_string()),
     }
@@ -81,7 +84,7 @@ struct Run {
     journal: sim::Journal,
     persister: Persister,
     /// Mark file and lock of the directory, which the process holds as long as it runs.
-    _held: (MarkFile, Box<dyn FileLock>),
+    _mark_file_and_lock: (MarkFile, Box<dyn FileLock>),
     /// The state before the first record, then the state after each record.
     states: Vec<RecoveredState>,
     /// Number of marks in the journal: two for each record.
@@ -98,8 +101,8 @@ impl Run {
         let (directory, _) = open(seed, &ports, world.now(host)).map_err(CheckFailure::in_run)?;
         let states = vec![read_state(&directory)];
         let (persister, mark_file, lock) = directory.into_parts(&ports);
-        let _held = (mark_file, lock);
-        Ok(Self { seed, world, host, journal, persister, _held, states, marks: 0 })
+        let _mark_file_and_lock = (mark_file, lock);
+        Ok(Self { seed, world, host, journal, persister, _mark_file_and_lock, states, marks: 0 })
     }
 
     /// Writes a record durably, with a mark in the journal before and after it.
@@ -159,10 +162,10 @@ fn check_state(
     if recovered.candidate_term != before.candidate_term
         && recovered.candidate_term != after.candidate_term
     {
-        return Err(format!("candidate term{}", details()));
+        return Err(format!("wrong candidate term{}", details()));
     }
     if recovered.snapshot != before.snapshot && recovered.snapshot != after.snapshot {
-        return Err(format!("snapshot{}", details()));
+        return Err(format!("wrong snapshot{}", details()));
     }
     for term in &recovered.terms {
         if !before.terms.contains(term) && !after.terms.contains(term) {
@@ -301,7 +304,7 @@ pub(super) fn mark_files(seed: u64) -> Result<RecordedRun, CheckFailure> {
         }
         if process_number == 0 {
             drop(directory);
-            make_old_version(&ports).map_err(CheckFailure::in_run)?;
+            convert_to_old_format(&ports).map_err(CheckFailure::in_run)?;
             journal.mark(1);
         } else if process_number % 2 == 0 {
             archive.mark_file.terminate();
@@ -316,7 +319,7 @@ pub(super) fn mark_files(seed: u64) -> Result<RecordedRun, CheckFailure> {
         let vote = directory.node_state.candidate_term().0;
         // Mark 1 was set once the old vote was in the mark file.
         if vote != OLD_VOTE && mark > 0 {
-            return Err(format!("the vote is {vote}, it was {OLD_VOTE}"));
+            return Err(format!("the candidate term is {vote}, expected {OLD_VOTE}"));
         }
         Ok(outcome.max(cluster_outcome))
     };
@@ -325,7 +328,7 @@ pub(super) fn mark_files(seed: u64) -> Result<RecordedRun, CheckFailure> {
 
 /// Changes the cluster directory to what an old release of Aeron would have left: the vote is in
 /// the mark file, and there is no `node-state.dat`.
-fn make_old_version(ports: &Ports) -> std::io::Result<()> {
+fn convert_to_old_format(ports: &Ports) -> std::io::Result<()> {
     let directory = Path::new(DIRECTORY);
     let mark = ports.files.open(&directory.join(MARK_FILE_NAME))?;
     let mut bytes = vec![0; ERROR_LOG_OFFSET];

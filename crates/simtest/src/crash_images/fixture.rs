@@ -21,10 +21,10 @@ pub(super) const STREAM: StreamId = StreamId(1_001);
 /// The channel of that stream.
 pub(super) const IPC: &str = "aeron:ipc?term-length=64k";
 /// Length of a segment file, in bytes.
-pub(super) const SEGMENT: i64 = 64 << 10;
+pub(super) const SEGMENT_LENGTH: i64 = 64 << 10;
 
 /// The driver's directory.
-const AERON: &str = "/dev/shm/aeron";
+const DRIVER_DIRECTORY: &str = "/dev/shm/aeron";
 
 /// Longest virtual time that [`Fixture::wait_for`] waits.
 const WAIT_TIME_MAX: Nanos = Nanos::from_secs(60);
@@ -48,7 +48,7 @@ pub(super) struct Fixture<Fact> {
 pub(super) fn config(has_checksums: bool) -> archive::Config {
     let mut config = archive::Config::default();
     config.storage.directory = PathBuf::from(DIRECTORY);
-    config.storage.segment_file_length = SEGMENT as i32;
+    config.storage.segment_file_length = SEGMENT_LENGTH as i32;
     config.storage.file_io_max_length = 64 << 10;
     config.storage.catalog_capacity = 4 << 10;
     config.storage.file_sync_level = archive::config::SyncLevel::Data;
@@ -66,31 +66,32 @@ impl<Fact> Fixture<Fact> {
         let mut world = World::new(seed);
         let host = world.add_host("host", &[IpAddr::from([10, 0, 0, 1])]);
         let journal = world.watch(host, Path::new(DIRECTORY));
-        let mut driver = driver::Config::at(AERON);
+        let mut driver = driver::Config::at(DRIVER_DIRECTORY);
         driver.buffers.counters_values_length = 256 << 10;
         driver.terms.term_length = 64 << 10;
         driver.terms.ipc_term_length = 64 << 10;
         let now = world.now(host);
-        let mut failed = None;
+        let mut launch_error = None;
         world.spawn(host, |ports| match driver::launch(driver, ports, now) {
             Ok(agents) => vec![agents.conductor, agents.sender, agents.receiver],
             Err(error) => {
-                failed = Some(error.to_string());
+                launch_error = Some(error.to_string());
                 Vec::new()
             }
         });
-        let aeron = client::Config { directory: PathBuf::from(AERON), ..Default::default() };
+        let aeron =
+            client::Config { directory: PathBuf::from(DRIVER_DIRECTORY), ..Default::default() };
         world.spawn(host, |ports| {
             let authenticator = Box::new(archive::AllowAll);
             match archive::launch(config.clone(), aeron.clone(), authenticator, ports, now) {
                 Ok(archive) => vec![Box::new(archive)],
                 Err(error) => {
-                    failed = Some(error.to_string());
+                    launch_error = Some(error.to_string());
                     Vec::new()
                 }
             }
         });
-        if let Some(error) = failed {
+        if let Some(error) = launch_error {
             return Err(CheckFailure::in_run(error));
         }
         // The process of the clients. It has no agents, because `step` runs the clients.
@@ -132,7 +133,7 @@ impl<Fact> Fixture<Fact> {
     }
 
     /// Adds a fact, and sets a mark in the journal to record when the fact became known.
-    pub(super) fn note(&mut self, fact: Fact) {
+    pub(super) fn record_fact(&mut self, fact: Fact) {
         self.facts.push(fact);
         self.journal.mark(self.facts.len());
     }
@@ -157,13 +158,13 @@ impl<Fact> Fixture<Fact> {
 
     pub(super) fn wait_for(
         &mut self,
-        what: &str,
+        awaited: &str,
         mut condition: impl FnMut(&mut Self) -> Result<bool, CheckFailure>,
     ) -> Result<(), CheckFailure> {
         let end = self.world.elapsed() + WAIT_TIME_MAX;
         while !condition(self)? {
             if self.world.elapsed() >= end {
-                return Err(CheckFailure::in_run(format!("timed out waiting for {what}")));
+                return Err(CheckFailure::in_run(format!("timed out waiting for {awaited}")));
             }
             self.step()?;
         }
@@ -253,9 +254,9 @@ impl<Fact> Fixture<Fact> {
     pub(super) fn recorded(&self, recording_id: i64) -> Option<i64> {
         let mut records = self.client.counters().records();
         // The key of the counter begins with the id of the recording.
-        let is_of = |key: &[u8]| key[..8] == recording_id.to_le_bytes();
+        let is_for_recording = |key: &[u8]| key[..8] == recording_id.to_le_bytes();
         let position_type = CounterTypeId(100);
-        let counter = records.find(|it| it.type_id == position_type && is_of(&it.key));
+        let counter = records.find(|it| it.type_id == position_type && is_for_recording(&it.key));
         counter.map(|record| record.value)
     }
 

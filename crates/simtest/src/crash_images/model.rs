@@ -114,7 +114,8 @@ impl Model {
         let expected = self.expected(fact_count);
         for recording in directory.catalog.iter_from(0) {
             let matching = expected.iter().find(|it| it.id == recording.id && it.may_exist);
-            let expected = matching.ok_or_else(|| format!("unexpected: {recording:?}"))?;
+            let expected =
+                matching.ok_or_else(|| format!("unexpected recording: {recording:?}"))?;
             self.check(expected, recording, fact_count, &*ports.files)
                 .map_err(|cause| format!("{cause}\n    {expected:?}\n    {recording:?}"))?;
         }
@@ -175,7 +176,7 @@ impl Model {
         let matches_content = |known: &KnownContent| {
             let skipped = usize::try_from(start - known.start).unwrap_or(usize::MAX);
             let count = usize::try_from(compared_end - start).unwrap_or(0);
-            let end = self.kept_length(known, fact_count);
+            let end = self.length_after_truncations(known, fact_count);
             let known_bytes = known.bytes[..end].get(skipped..).unwrap_or(&[]);
             known.id == recording.id
                 && known_bytes.len() >= bytes.len()
@@ -190,15 +191,15 @@ impl Model {
 
 impl Model {
     /// Number of bytes of this content that remain after the later acknowledged truncations.
-    fn kept_length(&self, known: &KnownContent, fact_count: usize) -> usize {
+    fn length_after_truncations(&self, known: &KnownContent, fact_count: usize) -> usize {
         let facts = self.facts.get(known.fact_count..fact_count).unwrap_or(&[]);
-        let cuts = facts.iter().filter_map(|fact| match fact {
+        let truncations = facts.iter().filter_map(|fact| match fact {
             Fact::Acknowledged(Change::Truncate { id, to }) if *id == known.id => {
                 Some(*to - known.start)
             }
             _ => None,
         });
-        let lengths = cuts.map(|cut| usize::try_from(cut).unwrap_or(0));
+        let lengths = truncations.map(|length| usize::try_from(length).unwrap_or(0));
         lengths.min().unwrap_or(usize::MAX).min(known.bytes.len())
     }
 }
@@ -240,34 +241,34 @@ impl ExpectedRecording {
     }
 
     /// Applies a change to the allowed states. The previous state stays allowed until the change is
-    /// acknowledged (`is_done`).
-    fn apply_change(&mut self, change: &Change, is_done: bool) {
+    /// acknowledged.
+    fn apply_change(&mut self, change: &Change, is_acknowledged: bool) {
         let own_id = self.id;
         match change {
             Change::Extend { id } if *id == own_id => {
                 // The recording is active again, so it may end at any later position.
                 self.stops = vec![(self.acknowledged, i64::MAX)];
             }
-            Change::Truncate { id, to } if *id == own_id => match is_done {
+            Change::Truncate { id, to } if *id == own_id => match is_acknowledged {
                 true => self.set_stop_range(*to, *to),
                 false => self.allow_stop_at(*to),
             },
-            Change::MoveStart { id, at } if *id == own_id => match is_done {
+            Change::MoveStart { id, at } if *id == own_id => match is_acknowledged {
                 true => self.starts = vec![*at],
                 false => self.starts.push(*at),
             },
             Change::Purge { id } if *id == own_id => {
-                (self.must_exist, self.may_exist) = (false, !is_done);
+                (self.must_exist, self.may_exist) = (false, !is_acknowledged);
             }
-            Change::Channel { id, text } if *id == own_id => match is_done {
+            Change::Channel { id, text } if *id == own_id => match is_acknowledged {
                 true => self.channels = vec![text.clone()],
                 false => self.channels.push(text.clone()),
             },
-            Change::Migrate { first, stop, .. } if *first == own_id => match is_done {
+            Change::Migrate { first, stop, .. } if *first == own_id => match is_acknowledged {
                 true => self.set_stop_range(*stop, *stop),
                 false => self.allow_stop_at(*stop),
             },
-            Change::Migrate { second, join, .. } if *second == own_id => match is_done {
+            Change::Migrate { second, join, .. } if *second == own_id => match is_acknowledged {
                 true => self.set_stop_range(*join, *join),
                 false => self.allow_stop_at(*join),
             },
@@ -300,7 +301,10 @@ pub(super) fn open(
             let now = later(now, Nanos::from_secs(11));
             let directory = Directory::open(ports, &config, aeron, now);
             let directory = directory.map_err(|error| error.to_string())?;
-            Ok((directory, Outcome::Refused("its mark file looks active".to_string())))
+            Ok((
+                directory,
+                Outcome::Refused("the heartbeat in its mark file has not expired".to_string()),
+            ))
         }
         Err(error) => Err(error.to_string()),
     }

@@ -1,7 +1,7 @@
 //! The protocols that change recordings. The module [`crash_images`](super) explains protocols.
 //!
-//! Each protocol runs an archive and a driver. It notes each requested change, and what the archive
-//! reports about its recordings, as a [`Fact`].
+//! Each protocol runs an archive and a driver. It stores each requested change, and what the
+//! archive reports about its recordings, as a [`Fact`].
 
 use std::rc::Rc;
 
@@ -10,7 +10,7 @@ use archive_client::{ArchiveClient, FromAnswer, RecordingSignal, Request, Source
 use client::ExclusivePublication;
 use wire::position::{Position, StreamId};
 
-use super::fixture::{self, DIRECTORY, Fixture, IPC, SEGMENT, STREAM};
+use super::fixture::{self, DIRECTORY, Fixture, IPC, SEGMENT_LENGTH, STREAM};
 use super::model::{Change, Fact, KnownContent, Model, content};
 use super::{CheckFailure, RecordedRun};
 
@@ -43,12 +43,12 @@ impl Run {
         let stream = StreamId(STREAM.0 + i32::from(channel.contains("alias=other")));
         let (publication, id) = self.fixture.record(channel, stream)?;
         self.started.push((id, start, channel.to_string()));
-        self.fixture.note(Fact::Exists { id });
+        self.fixture.record_fact(Fact::Exists { id });
         Ok((publication, id))
     }
 
-    /// Publishes 7 messages in each round, and notes how much is recorded. In every third round,
-    /// waits until everything is recorded.
+    /// Publishes 7 messages in each round, and adds the recorded position as a fact. In every third
+    /// round, waits until everything is recorded.
     fn publish(
         &mut self,
         publication: &mut ExclusivePublication,
@@ -61,29 +61,29 @@ impl Run {
                 self.fixture.await_recorded(id, position)?;
             }
             if let Some(position) = self.fixture.recorded(id) {
-                self.fixture.note(Fact::Recorded { id, position });
+                self.fixture.record_fact(Fact::Recorded { id, position });
             }
         }
         Ok(())
     }
 
-    /// Closes a publication, which ends its recording. Keeps the content of the recording, so that
+    /// Closes a publication, which ends its recording. Saves the content of the recording, so that
     /// the crash images can be compared with it. Returns the stop position.
     fn end(&mut self, publication: ExclusivePublication, id: i64) -> Result<i64, CheckFailure> {
         let position = self.fixture.end_publication(publication)?;
-        self.fixture.note(Fact::Stopped { id, position });
-        self.keep_content(id)?;
+        self.fixture.record_fact(Fact::Stopped { id, position });
+        self.save_content(id)?;
         Ok(position)
     }
 
-    /// Keeps the content of a stopped recording.
-    fn keep_content(&mut self, id: i64) -> Result<(), CheckFailure> {
+    /// Saves the content of a stopped recording.
+    fn save_content(&mut self, id: i64) -> Result<(), CheckFailure> {
         let stop = self.recording(id)?.stop_position;
-        self.keep_content_until(id, stop)
+        self.save_content_until(id, stop)
     }
 
-    /// Keeps the content of a recording, which may be active, up to the position `stop`.
-    fn keep_content_until(&mut self, id: i64, stop: i64) -> Result<(), CheckFailure> {
+    /// Saves the content of a recording, which may be active, up to the position `stop`.
+    fn save_content_until(&mut self, id: i64, stop: i64) -> Result<(), CheckFailure> {
         let recording = Recording { stop_position: stop, ..self.recording(id)? };
         let (files, path) = (&*self.fixture.ports().files, &self.config.storage.directory);
         let bytes = Rc::new(content(&recording, files, path).map_err(CheckFailure::in_run)?);
@@ -135,7 +135,7 @@ impl Run {
 
     /// Extends a stopped recording with a new stream. Returns the new stop position.
     fn extend(&mut self, id: i64, rounds: u32) -> Result<i64, CheckFailure> {
-        self.fixture.note(Fact::Requested(Change::Extend { id }));
+        self.fixture.record_fact(Fact::Requested(Change::Extend { id }));
         let mut publication = self.fixture.publication(&self.continuation_channel(id)?, STREAM)?;
         let local = SourceLocation::Local;
         self.fixture.request(|it| it.extend_recording(id, IPC, STREAM, local, false))?;
@@ -149,9 +149,9 @@ impl Run {
     /// Truncates a recording to a position, and waits until the segments after it are deleted.
     fn truncate(&mut self, id: i64, to: i64) -> Result<(), CheckFailure> {
         let change = Change::Truncate { id, to };
-        self.fixture.note(Fact::Requested(change.clone()));
+        self.fixture.record_fact(Fact::Requested(change.clone()));
         self.fixture.request(|it| it.truncate_recording(id, Position(to)))?;
-        self.fixture.note(Fact::Acknowledged(change));
+        self.fixture.record_fact(Fact::Acknowledged(change));
         self.fixture.await_signal(RecordingSignal::Delete).map(drop)
     }
 
@@ -163,16 +163,16 @@ impl Run {
         send_request: impl FnOnce(&mut ArchiveClient) -> Request<A>,
     ) -> Result<(), CheckFailure> {
         let change = Change::MoveStart { id, at };
-        self.fixture.note(Fact::Requested(change.clone()));
+        self.fixture.record_fact(Fact::Requested(change.clone()));
         self.fixture.request(send_request)?;
-        self.fixture.note(Fact::Acknowledged(change));
+        self.fixture.record_fact(Fact::Acknowledged(change));
         Ok(())
     }
 
     /// Waits until the segments below a position are deleted.
     fn await_deletion(&mut self, id: i64, below: i64) -> Result<(), CheckFailure> {
         self.fixture.await_signal(RecordingSignal::Delete)?;
-        self.fixture.note(Fact::Deleted { id, below });
+        self.fixture.record_fact(Fact::Deleted { id, below });
         Ok(())
     }
 
@@ -194,7 +194,7 @@ pub(super) fn create(seed: u64) -> Result<RecordedRun, CheckFailure> {
 }
 
 /// Two recordings at once, which are still active at the end of the run.
-pub(super) fn live(seed: u64) -> Result<RecordedRun, CheckFailure> {
+pub(super) fn live_write(seed: u64) -> Result<RecordedRun, CheckFailure> {
     let mut run = Run::new(seed)?;
     let (mut first_publication, first) = run.record(IPC, 0)?;
     let (mut second_publication, second) = run.record(&format!("{IPC}|alias=other"), 0)?;
@@ -206,8 +206,8 @@ pub(super) fn live(seed: u64) -> Result<RecordedRun, CheckFailure> {
         run.fixture.await_recorded(id, publication.position())?;
         // The crash images are compared with this content. An image may contain only a part of it.
         let position = publication.position().0;
-        run.keep_content_until(id, position)?;
-        run.fixture.note(Fact::Recorded { id, position });
+        run.save_content_until(id, position)?;
+        run.fixture.record_fact(Fact::Recorded { id, position });
     }
     // The events end here, before the publications are closed.
     Ok(run.into_recorded_run())
@@ -234,7 +234,7 @@ pub(super) fn truncate(seed: u64) -> Result<RecordedRun, CheckFailure> {
     run.fixture.request(|it| it.stop_recording(IPC, STREAM))?;
     run.truncate(id, frame)?;
     run.extend(id, 8)?;
-    run.truncate(id, SEGMENT)?;
+    run.truncate(id, SEGMENT_LENGTH)?;
     run.extend(id, 3)?;
     run.truncate(id, 0)?;
     Ok(run.into_recorded_run())
@@ -244,16 +244,16 @@ pub(super) fn truncate(seed: u64) -> Result<RecordedRun, CheckFailure> {
 pub(super) fn purge(seed: u64) -> Result<RecordedRun, CheckFailure> {
     let mut run = Run::new(seed)?;
     let (id, _) = run.record_and_stop(16)?;
-    for at in [SEGMENT, 2 * SEGMENT] {
+    for at in [SEGMENT_LENGTH, 2 * SEGMENT_LENGTH] {
         let change = Change::MoveStart { id, at };
-        run.fixture.note(Fact::Requested(change.clone()));
+        run.fixture.record_fact(Fact::Requested(change.clone()));
         run.fixture.request(|it| it.purge_segments(id, Position(at)))?;
-        run.fixture.note(Fact::Acknowledged(change));
+        run.fixture.record_fact(Fact::Acknowledged(change));
         run.await_deletion(id, at)?;
     }
-    run.fixture.note(Fact::Requested(Change::Purge { id }));
+    run.fixture.record_fact(Fact::Requested(Change::Purge { id }));
     run.fixture.request(|it| it.purge_recording(id))?;
-    run.fixture.note(Fact::Acknowledged(Change::Purge { id }));
+    run.fixture.record_fact(Fact::Acknowledged(Change::Purge { id }));
     run.await_deletion(id, i64::MAX)?;
     run.record_and_stop(1)?;
     Ok(run.into_recorded_run())
@@ -263,7 +263,7 @@ pub(super) fn purge(seed: u64) -> Result<RecordedRun, CheckFailure> {
 pub(super) fn detach(seed: u64) -> Result<RecordedRun, CheckFailure> {
     let mut run = Run::new(seed)?;
     let (id, _) = run.record_and_stop(24)?;
-    for at in [SEGMENT, 2 * SEGMENT] {
+    for at in [SEGMENT_LENGTH, 2 * SEGMENT_LENGTH] {
         run.move_start(id, at, |it| it.detach_segments(id, Position(at)))?;
         run.fixture.request(|it| it.delete_detached_segments(id))?;
         run.await_deletion(id, at)?;
@@ -275,7 +275,7 @@ pub(super) fn detach(seed: u64) -> Result<RecordedRun, CheckFailure> {
 pub(super) fn attach(seed: u64) -> Result<RecordedRun, CheckFailure> {
     let mut run = Run::new(seed)?;
     let (id, _) = run.record_and_stop(24)?;
-    for at in [SEGMENT, 2 * SEGMENT] {
+    for at in [SEGMENT_LENGTH, 2 * SEGMENT_LENGTH] {
         run.move_start(id, at, |it| it.detach_segments(id, Position(at)))?;
         run.move_start(id, 0, |it| it.attach_segments(id))?;
     }
@@ -287,14 +287,14 @@ pub(super) fn attach(seed: u64) -> Result<RecordedRun, CheckFailure> {
 pub(super) fn migrate(seed: u64) -> Result<RecordedRun, CheckFailure> {
     let mut run = Run::new(seed)?;
     let (first, _) = run.record_and_stop(8)?;
-    let join = SEGMENT;
+    let join = SEGMENT_LENGTH;
     run.truncate(first, join)?;
     let channel = run.continuation_channel(first)?;
     let (mut publication, second) = run.record(&channel, join)?;
     run.publish(&mut publication, second, 8)?;
     let stop = run.end(publication, second)?;
     let change = Change::Migrate { first, second, join, stop };
-    run.fixture.note(Fact::Requested(change.clone()));
+    run.fixture.record_fact(Fact::Requested(change.clone()));
     // The content of the first recording after the migration: its own data up to `join`, then all
     // data of the second recording. The last two known contents are those of the two recordings.
     let first_index = run.known_contents.len() - 2;
@@ -308,14 +308,14 @@ pub(super) fn migrate(seed: u64) -> Result<RecordedRun, CheckFailure> {
         fact_count,
     });
     run.fixture.request(|it| it.migrate_segments(second, first))?;
-    run.fixture.note(Fact::Acknowledged(change));
+    run.fixture.record_fact(Fact::Acknowledged(change));
     run.await_deletion(second, i64::MAX)?;
     Ok(run.into_recorded_run())
 }
 
 /// More recordings than fit into the new catalog, which therefore grows. Some recordings get longer
 /// channels later.
-pub(super) fn growth(seed: u64) -> Result<RecordedRun, CheckFailure> {
+pub(super) fn catalog_growth(seed: u64) -> Result<RecordedRun, CheckFailure> {
     let mut run = Run::new(seed)?;
     for number in 0..16 {
         let alias = "x".repeat(100 + 17 * number);
@@ -329,9 +329,9 @@ pub(super) fn growth(seed: u64) -> Result<RecordedRun, CheckFailure> {
             let id = id - 2;
             let text = format!("{IPC}|alias={}", "y".repeat(400 + number));
             let change = Change::Channel { id, text: text.clone() };
-            run.fixture.note(Fact::Requested(change.clone()));
+            run.fixture.record_fact(Fact::Requested(change.clone()));
             run.fixture.request(|it| it.update_channel(id, &text))?;
-            run.fixture.note(Fact::Acknowledged(change));
+            run.fixture.record_fact(Fact::Acknowledged(change));
         }
     }
     Ok(run.into_recorded_run())

@@ -80,18 +80,18 @@ impl Run {
         let host = world.add_host("host", &[IpAddr::from([10, 0, 0, 1])]);
         let journal = world.watch(host, Path::new(ROOT));
         let (now, client_config) = (world.now(host), config.client.clone());
-        let mut failed = None;
+        let mut launch_error = None;
         let node = world.spawn(host, |ports| {
             let services = vec![Box::new(EchoService::default()) as _];
             match node::launch(config, services, Box::new(AcceptAll), ports, now) {
                 Ok(agents) => vec![Box::new(agents.together())],
                 Err(error) => {
-                    failed = Some(error.to_string());
+                    launch_error = Some(error.to_string());
                     Vec::new()
                 }
             }
         });
-        if let Some(error) = failed {
+        if let Some(error) = launch_error {
             return Err(CheckFailure::in_run(error));
         }
         let process = world.spawn(host, |_| Vec::new());
@@ -100,10 +100,10 @@ impl Run {
         Ok(Self { world, host, node, ports, observer, journal, facts: Vec::new() })
     }
 
-    /// Runs the world until `condition` is true. `what` names the condition in the error text.
+    /// Runs the world until `condition` is true. `awaited` names the condition in the error text.
     fn wait_for(
         &mut self,
-        what: &str,
+        awaited: &str,
         mut condition: impl FnMut(&mut Self) -> Result<bool, CheckFailure>,
     ) -> Result<(), CheckFailure> {
         for _ in 0..WAIT_TIME_MAX_MS {
@@ -115,7 +115,7 @@ impl Run {
                 return Ok(());
             }
         }
-        Err(CheckFailure::in_run(format!("timed out waiting for {what}")))
+        Err(CheckFailure::in_run(format!("timed out waiting for {awaited}")))
     }
 
     /// The value of a counter of the consensus module.
@@ -124,7 +124,7 @@ impl Run {
         records.find(|record| record.type_id == gauge.type_id()).map(|record| record.value)
     }
 
-    /// Sends `count` messages in a new session, waits for all answers, then notes the commit
+    /// Sends `count` messages in a new session, waits for all answers, then records the commit
     /// position.
     fn echo(&mut self, count: usize) -> Result<(), CheckFailure> {
         let client_config = config().map_err(CheckFailure::in_run)?.client;
@@ -153,7 +153,7 @@ impl Run {
             });
             Ok(answered == count)
         })?;
-        self.note_fact(None)
+        self.record_fact(None)
     }
 
     /// The files of the node, without shared memory.
@@ -165,9 +165,9 @@ impl Run {
         Image { directories, files, modified }
     }
 
-    /// Notes the commit position and the newest snapshot, and sets a mark in the journal. `None`
+    /// Records the commit position and the newest snapshot, and sets a mark in the journal. `None`
     /// means that there is no newer snapshot than in the last fact.
-    fn note_fact(&mut self, snapshot: Option<Snapshot>) -> Result<(), CheckFailure> {
+    fn record_fact(&mut self, snapshot: Option<Snapshot>) -> Result<(), CheckFailure> {
         let committed = self.gauge(Gauge::CommitPosition).unwrap_or(0);
         let snapshot = snapshot.or_else(|| self.facts.last().and_then(|it| it.snapshot.clone()));
         self.facts.push(Fact { committed, snapshot });
@@ -197,7 +197,7 @@ impl Run {
             newest = run.read_newest_snapshot()?.filter(|it| Some(&it.set) != before.as_ref());
             Ok(newest.is_some())
         })?;
-        self.note_fact(newest)
+        self.record_fact(newest)
     }
 
     /// Reads the newest snapshot from the files. Returns `None` if there is no snapshot, or if one
@@ -250,7 +250,7 @@ fn connect(
 pub(crate) struct EndedNode {
     pub(crate) image: Image,
     /// The files as they were after the first snapshot.
-    pub(crate) older: Image,
+    pub(crate) old_image: Image,
     /// When the process ended.
     pub(crate) now: Now,
 }
@@ -260,7 +260,7 @@ pub(crate) fn run_node(seed: u64, is_killed: bool) -> Result<EndedNode, CheckFai
     let mut run = Run::new(seed)?;
     run.echo(20)?;
     run.take_snapshot(1)?;
-    let older = run.image();
+    let old_image = run.image();
     run.echo(90)?;
     run.take_snapshot(2)?;
     run.echo(3)?;
@@ -269,7 +269,7 @@ pub(crate) fn run_node(seed: u64, is_killed: bool) -> Result<EndedNode, CheckFai
     } else {
         run.world.stop(run.node);
     }
-    Ok(EndedNode { image: run.image(), older, now: run.world.now(run.host) })
+    Ok(EndedNode { image: run.image(), old_image, now: run.world.now(run.host) })
 }
 
 /// Opens the directories of archive and consensus module as the node does at its start.
@@ -336,8 +336,8 @@ fn check_image(
     // in progress when the process ended.
     let in_progress = facts.get(fact_count).and_then(|fact| fact.snapshot.as_ref());
     let last = fact.and_then(|fact| fact.snapshot.as_ref());
-    let is_of = |it: &&Snapshot| Some(&it.set) == newest.as_ref();
-    let snapshot = [last, in_progress].into_iter().flatten().find(is_of);
+    let is_newest = |it: &&Snapshot| Some(&it.set) == newest.as_ref();
+    let snapshot = [last, in_progress].into_iter().flatten().find(is_newest);
     if snapshot.is_none() && (newest.is_some() || last.is_some()) {
         return Err(format!(
             "found snapshot {newest:?}, the last reported one was {:?}",

@@ -103,7 +103,7 @@ fn exchange(
     rng: &mut Rng,
 ) -> Option<Damage> {
     let path_text = path.display();
-    let old = node.older.files.get(path).filter(|old| ***old != *bytes);
+    let old = node.old_image.files.get(path).filter(|old| ***old != *bytes);
     if let Some(old) = old.filter(|_| rng.chance(0.5)) {
         let files = vec![(path.to_path_buf(), old.to_vec())];
         return Some(Damage {

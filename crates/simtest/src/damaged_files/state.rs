@@ -60,49 +60,54 @@ pub(super) fn open(ports: &Ports, now: Now) -> Result<ReadState, String> {
 }
 
 impl DurableState {
-    /// Whether all of this state is also in `whole`: recordings may be missing or shorter,
+    /// Whether all of this state is also in `original`: recordings may be missing or shorter,
     /// everything else must be equal.
-    pub(super) fn is_part_of(&self, whole: &Self) -> bool {
-        let is_known = |(id, recording): (&i64, &Recording)| {
-            whole.recordings.get(id).is_some_and(|known| {
-                // `recording` may end before `known` does. All other fields must be equal.
-                let stop_position = recording.stop_position.min(known.stop_position);
-                *recording == Recording { stop_position, ..known.clone() }
+    pub(super) fn is_part_of(&self, original: &Self) -> bool {
+        let matches_original = |(id, recording): (&i64, &Recording)| {
+            original.recordings.get(id).is_some_and(|expected| {
+                // `recording` may end before `expected` does. All other fields must be equal.
+                let stop_position = recording.stop_position.min(expected.stop_position);
+                *recording == Recording { stop_position, ..expected.clone() }
             })
         };
         let is_prefix = |(id, content): (&i64, &Vec<u8>)| {
-            whole.contents.get(id).is_some_and(|known| known.starts_with(content))
+            original.contents.get(id).is_some_and(|expected| expected.starts_with(content))
         };
-        self.recordings.iter().all(is_known)
+        self.recordings.iter().all(matches_original)
             && self.contents.iter().all(is_prefix)
             && (self.log_recording_id, &self.terms, &self.snapshots, self.candidate_term)
-                == (whole.log_recording_id, &whole.terms, &whole.snapshots, whole.candidate_term)
+                == (
+                    original.log_recording_id,
+                    &original.terms,
+                    &original.snapshots,
+                    original.candidate_term,
+                )
     }
 
-    /// Describes how this state differs from `whole`.
-    pub(super) fn difference(&self, whole: &Self) -> String {
+    /// Describes how this state differs from `original`.
+    pub(super) fn difference(&self, original: &Self) -> String {
         let mut differences = Vec::new();
-        if self.recordings != whole.recordings {
+        if self.recordings != original.recordings {
             differences.push(format!("catalog {:?}", self.recordings));
         }
         for (id, content) in &self.contents {
-            let known = whole.contents.get(id).map_or(&[][..], |it| it);
-            if content != known {
-                let at = content.iter().zip(known).position(|(one, other)| one != other);
+            let expected = original.contents.get(id).map_or(&[][..], |it| it);
+            if content != expected {
+                let at = content.iter().zip(expected).position(|(one, other)| one != other);
                 differences.push(format!(
                     "recording {id}: {} bytes instead of {}, first wrong byte {at:?}",
                     content.len(),
-                    known.len()
+                    expected.len()
                 ));
             }
         }
-        if self.log_recording_id != whole.log_recording_id {
+        if self.log_recording_id != original.log_recording_id {
             differences.push(format!("log in recording {}", self.log_recording_id));
         }
-        if self.terms != whole.terms || self.snapshots != whole.snapshots {
+        if self.terms != original.terms || self.snapshots != original.snapshots {
             differences.push(format!("terms {:?}, snapshots {:?}", self.terms, self.snapshots));
         }
-        if self.candidate_term != whole.candidate_term {
+        if self.candidate_term != original.candidate_term {
             differences.push(format!("candidate term {}", self.candidate_term));
         }
         differences.join("; ")

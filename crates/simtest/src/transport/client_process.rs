@@ -72,7 +72,7 @@ impl ClientProcess {
     /// One pass. Returns `None` if the client has failed, for example because it lost its driver.
     fn step(&mut self, client: &mut Client, ledger: &mut Ledger, now: Now) -> Option<Work> {
         let Ok(mut work) = client.do_work(now) else {
-            ledger.totals.client_ends += 1;
+            ledger.totals.client_failures += 1;
             return None;
         };
         for publisher in &mut self.publishers {

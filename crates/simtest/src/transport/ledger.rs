@@ -43,7 +43,7 @@ struct Entry {
 pub(super) struct Ledger {
     seed: u64,
     /// Whether received messages must equal the published ones. False if datagrams are corrupted.
-    is_exact: bool,
+    compares_messages: bool,
     /// Number of the last message.
     last_number: u64,
     /// The messages of each stream, by the position at which they begin.
@@ -73,10 +73,10 @@ pub(super) struct Reader {
 }
 
 impl Ledger {
-    pub(super) fn new(seed: u64, is_exact: bool) -> Self {
+    pub(super) fn new(seed: u64, compares_messages: bool) -> Self {
         Self {
             seed,
-            is_exact,
+            compares_messages,
             last_number: 0,
             streams: BTreeMap::new(),
             fresh_published: BTreeMap::new(),
@@ -115,9 +115,9 @@ impl Ledger {
         let is_fresh = self.phase == Phase::Recovery;
         let begin = end - framed_length(length, payload_max);
         let entries = self.streams.entry(key).or_default();
-        let before = entries.range(..end).next_back().map_or(0, |(_, entry)| entry.end);
-        if begin < before || entries.range(begin..end).next().is_some() {
-            self.violations.push(format!("stream {key:?}: two messages from {begin} to {end}"));
+        let previous_end = entries.range(..end).next_back().map_or(0, |(_, entry)| entry.end);
+        if begin < previous_end || entries.range(begin..end).next().is_some() {
+            self.violations.push(format!("stream {key:?}: messages overlap in {begin}..{end}"));
         }
         entries.insert(begin, Entry { end, number, length, is_fresh });
         if is_fresh {
@@ -132,7 +132,7 @@ impl Ledger {
         self.totals.empty += u64::from(payload.is_empty());
         self.hash = (self.hash ^ end.cast_unsigned() ^ ((payload.len() as u64) << 40))
             .wrapping_mul(0x0100_0000_01b3);
-        if !self.is_exact {
+        if !self.compares_messages {
             return;
         }
         match self.check(reader, end, payload) {
@@ -142,11 +142,11 @@ impl Ledger {
                     self.fresh_received.insert((reader.slot, reader.key));
                 }
             }
-            Err(what) => {
+            Err(difference) => {
                 let Reader { key, slot, position } = *reader;
                 self.violations.push(format!(
                     "subscriber {slot} of stream {key:?} at {position} got {} bytes up to {end}: \
-                     {what}",
+                     {difference}",
                     payload.len()
                 ));
                 reader.position = end;

@@ -88,40 +88,40 @@ impl Plan {
     }
 
     /// Draws the publishers and subscribers of a route, and assigns them to clients. All publishers
-    /// are on the host `home`. A route over UDP can have a spy on this host, in addition to the
+    /// are on the host `source`. A route over UDP can have a spy on this host, in addition to the
     /// subscribers of its kind.
     fn draw_route(&mut self, rng: &mut Rng, route: usize) {
         let kind = ROUTE_KINDS[draw_index(rng, ROUTE_KINDS.len())];
-        let home = draw_index(rng, self.hosts);
+        let source = draw_index(rng, self.hosts);
         let port = 20_000 + 100 * route;
         let window = [8, 16][draw_index(rng, 2)];
         let mtu = ["", "|mtu=4096"][draw_index(rng, 2)];
         let log_parameters = format!("term-length=64k{mtu}");
-        let remote = (home + 1 + draw_index(rng, self.hosts - 1)) % self.hosts;
+        let remote = (source + 1 + draw_index(rng, self.hosts - 1)) % self.hosts;
         let address = |host: usize, port: usize| format!("10.0.0.{}:{port}", host + 1);
-        let udp = |rest: String| format!("aeron:udp?{rest}");
-        let manual_control = format!("control={}|control-mode=manual", address(home, port));
+        let udp = |query: String| format!("aeron:udp?{query}");
+        let manual_control = format!("control={}|control-mode=manual", address(source, port));
         let manual_channel = udp(format!("{manual_control}|fc=min|{log_parameters}"));
         let mut destinations = Vec::new();
         // Per subscriber: host, channel, destinations.
         let mut subscribers = Vec::new();
-        let listeners = 1 + draw_index(rng, 3);
+        let count = 1 + draw_index(rng, 3); // Subscribers for IPC and unicast.
         let publication = match kind {
             RouteKind::Ipc => {
-                subscribers.extend((0..listeners).map(|_| (home, "aeron:ipc".to_string(), vec![])));
+                subscribers.extend((0..count).map(|_| (source, "aeron:ipc".to_string(), vec![])));
                 format!("aeron:ipc?{log_parameters}")
             }
             RouteKind::Unicast => {
                 let channel = udp(format!("endpoint={}|rcv-wnd={window}k", address(remote, port)));
-                subscribers.extend((0..listeners).map(|_| (remote, channel.clone(), vec![])));
+                subscribers.extend((0..count).map(|_| (remote, channel.clone(), vec![])));
                 udp(format!("endpoint={}|{log_parameters}", address(remote, port)))
             }
             RouteKind::Dynamic => {
-                let control = format!("control={}|control-mode=dynamic", address(home, port));
+                let control = format!("control={}|control-mode=dynamic", address(source, port));
                 for host in 0..self.hosts {
                     let endpoint = address(host, port + 1);
-                    let rest = format!("endpoint={endpoint}|{control}|rcv-wnd={window}k");
-                    subscribers.push((host, udp(rest), vec![]));
+                    let query = format!("endpoint={endpoint}|{control}|rcv-wnd={window}k");
+                    subscribers.push((host, udp(query), vec![]));
                 }
                 udp(format!("{control}|fc=min|{log_parameters}"))
             }
@@ -129,8 +129,8 @@ impl Plan {
                 for host in 0..self.hosts {
                     let endpoint = address(host, port + 1);
                     destinations.push(udp(format!("endpoint={endpoint}")));
-                    let rest = format!("endpoint={endpoint}|rcv-wnd={window}k");
-                    subscribers.push((host, udp(rest), vec![]));
+                    let query = format!("endpoint={endpoint}|rcv-wnd={window}k");
+                    subscribers.push((host, udp(query), vec![]));
                 }
                 manual_channel
             }
@@ -145,7 +145,7 @@ impl Plan {
             }
         };
         if kind != RouteKind::Ipc && rng.chance(0.3) {
-            subscribers.push((home, format!("aeron-spy:{publication}"), vec![]));
+            subscribers.push((source, format!("aeron-spy:{publication}"), vec![]));
         }
         let exclusive = rng.chance(0.5);
         let stream = StreamId(1_000 + i32::try_from(route).unwrap_or_default());
@@ -155,7 +155,7 @@ impl Plan {
             self.publisher_routes.push(route);
             let (channel, destinations) = (publication.clone(), destinations.clone());
             let plan = PublisherPlan { slot, route, stream, channel, destinations, exclusive };
-            self.client_on(rng, home).publishers.push(plan);
+            self.client_on(rng, source).publishers.push(plan);
         }
         for (host, channel, destinations) in subscribers {
             let slot = self.subscriber_count;

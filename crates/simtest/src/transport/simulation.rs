@@ -22,7 +22,7 @@ const FAULTS_DURATION: Nanos = Nanos::from_secs(6);
 
 /// Longest delay of a late copy of a datagram. In this time a stream can fill several term buffers.
 /// So the copy may belong to a term that is no longer in the log buffer.
-const LATE_SPAN: Nanos = Nanos::from_secs(1);
+const LATE_DELAY_MAX: Nanos = Nanos::from_secs(1);
 
 /// A driver or a client that is sometimes killed.
 struct Process {
@@ -85,7 +85,7 @@ impl SimulationRun {
             totals: Totals::default(),
         };
         simulation.inject_bug();
-        simulation.start_due()?;
+        simulation.start_due_processes()?;
         Ok(simulation)
     }
 
@@ -96,29 +96,29 @@ impl SimulationRun {
             self.world.run_for(span);
             self.check()?;
             self.inject_fault();
-            self.start_due()?;
+            self.start_due_processes()?;
         }
         Ok(())
     }
 
     /// Ends the faults of links and starts all killed processes. Then waits until every subscriber
-    /// has received a new message from every publisher of its stream, for at most `bound`. Does not
-    /// wait if the run corrupts datagrams: Aeron's protocol has no checksum, so flipped bits can
-    /// stop a stream.
-    pub(super) fn heal(&mut self, bound: Nanos) -> Result<(), Failure> {
+    /// has received a new message from every publisher of its stream, for at most `timeout`. Does
+    /// not wait if the run corrupts datagrams: Aeron's protocol has no checksum, so flipped bits
+    /// can stop a stream.
+    pub(super) fn heal(&mut self, timeout: Nanos) -> Result<(), Failure> {
         self.world.heal();
         self.inject_bug();
         for process in self.drivers.iter_mut().chain(&mut self.clients) {
             process.start_at = Nanos(0);
         }
-        self.start_due()?;
+        self.start_due_processes()?;
         lock(&self.ledger).phase = Phase::Recovery;
-        let end = self.world.elapsed() + bound;
+        let end = self.world.elapsed() + timeout;
         let mut missing = self.missing_streams();
         while !missing.is_empty() && !self.corrupts_datagrams {
             if self.world.elapsed() >= end {
-                let details = format!("after {} ms: {}", bound.as_millis(), missing.join(", "));
-                return Err(self.failure(Check::Live, details));
+                let details = format!("after {} ms: {}", timeout.as_millis(), missing.join(", "));
+                return Err(self.failure(Check::Liveness, details));
             }
             self.world.run_for(Nanos::from_millis(20));
             self.check()?;
@@ -127,10 +127,10 @@ impl SimulationRun {
         Ok(())
     }
 
-    /// Closes every client, then waits until no resources are left, for at most `bound`.
-    pub(super) fn close(mut self, bound: Nanos) -> Result<Outcome, Failure> {
+    /// Closes every client, then waits until no resources are left, for at most `timeout`.
+    pub(super) fn close(mut self, timeout: Nanos) -> Result<Outcome, Failure> {
         lock(&self.ledger).phase = Phase::Closing;
-        let end = self.world.elapsed() + bound;
+        let end = self.world.elapsed() + timeout;
         loop {
             self.world.run_for(Nanos::from_millis(100));
             self.check()?;
@@ -139,8 +139,8 @@ impl SimulationRun {
                 break;
             }
             if self.world.elapsed() >= end {
-                let details = format!("after {} ms: {}", bound.as_millis(), leaks.join(", "));
-                return Err(self.failure(Check::Clean, details));
+                let details = format!("after {} ms: {}", timeout.as_millis(), leaks.join(", "));
+                return Err(self.failure(Check::NoLeaks, details));
             }
         }
         for host in 0..self.hosts.len() {
@@ -164,20 +164,20 @@ impl SimulationRun {
         Ok(Outcome { totals, trace_hash: self.world.trace_hash() ^ ledger.hash() })
     }
 
-    fn failure(&self, check: Check, what: String) -> Failure {
-        Failure { seed: self.seed, check, what }
+    fn failure(&self, check: Check, description: String) -> Failure {
+        Failure { seed: self.seed, check, description }
     }
 
     /// Fails if the ledger, which compares received with published messages, has found a violation,
     /// or if an agent has ended by itself.
     fn check(&self) -> Result<(), Failure> {
-        if let Some(what) = lock(&self.ledger).violations.first() {
-            return Err(self.failure(Check::Exact, what.clone()));
+        if let Some(violation) = lock(&self.ledger).violations.first() {
+            return Err(self.failure(Check::ExactDelivery, violation.clone()));
         }
         let running = self.drivers.iter().chain(&self.clients).filter_map(|process| process.id);
         for id in running {
             if let Some((name, halt)) = self.world.halts(id).first() {
-                return Err(self.failure(Check::Running, format!("{name}: {halt}")));
+                return Err(self.failure(Check::AgentsRun, format!("{name}: {halt}")));
             }
         }
         Ok(())
@@ -201,7 +201,7 @@ impl SimulationRun {
             for subscriber in subscribers.filter(|it| it.route == route) {
                 if !ledger.has_received_fresh(subscriber.slot, key) {
                     let (slot, channel) = (subscriber.slot, &subscriber.channel);
-                    missing.push(format!("subscriber {slot} on {channel} got nothing of {key:?}"));
+                    missing.push(format!("subscriber {slot} on {channel} got no data of {key:?}"));
                 }
             }
         }
@@ -214,7 +214,7 @@ impl SimulationRun {
         observers
             .flat_map(|(host, observer)| {
                 let leaks = observer.as_ref().map(DriverObserver::leaks).unwrap_or_default();
-                leaks.into_iter().map(move |what| format!("host {host}: {what}"))
+                leaks.into_iter().map(move |leak| format!("host {host}: {leak}"))
             })
             .collect()
     }
@@ -233,7 +233,7 @@ impl SimulationRun {
     }
 
     /// Starts all drivers and clients that are down and due to start.
-    fn start_due(&mut self) -> Result<(), Failure> {
+    fn start_due_processes(&mut self) -> Result<(), Failure> {
         let now = self.world.elapsed();
         for host in 0..self.drivers.len() {
             if self.drivers[host].id.is_none() && self.drivers[host].start_at <= now {
@@ -268,12 +268,15 @@ impl SimulationRun {
                 }
             }
         });
-        if let Some(what) = refusal {
-            return Err(self.failure(Check::Running, format!("driver {host}: {what}")));
+        if let Some(reason) = refusal {
+            return Err(self.failure(
+                Check::AgentsRun,
+                format!("the driver of host {host} does not start: {reason}"),
+            ));
         }
         self.drivers[host].id = Some(id);
         let observer = DriverObserver::new(self.world.ports(self.observer_processes[host]));
-        let observer = observer.map_err(|what| self.failure(Check::Running, what))?;
+        let observer = observer.map_err(|reason| self.failure(Check::AgentsRun, reason))?;
         self.observers[host] = Some(observer);
         Ok(())
     }
@@ -289,19 +292,19 @@ impl SimulationRun {
 
     fn inject_fault(&mut self) {
         let now = self.world.elapsed();
-        let some_host = draw_index(&mut self.rng, self.hosts.len());
+        let random_host = draw_index(&mut self.rng, self.hosts.len());
         match self.rng.below(16) {
             0..=4 => {
                 let faults = draw_link_faults(&mut self.rng, self.corrupts_datagrams);
                 self.world.set_links(faults);
             }
             5 | 6 => {
-                let to = (some_host + 1) % self.hosts.len();
-                self.world.cut(self.hosts[some_host], self.hosts[to]);
+                let to = (random_host + 1) % self.hosts.len();
+                self.world.cut(self.hosts[random_host], self.hosts[to]);
                 self.totals.one_way_cuts += 1;
             }
             7 => {
-                self.world.partition(&[self.hosts[some_host]]);
+                self.world.partition(&[self.hosts[random_host]]);
                 self.totals.partitions += 1;
             }
             8..=10 => self.world.restore_links(),
@@ -327,12 +330,12 @@ impl SimulationRun {
                 }
             }
             _ => {
-                if let Some(id) = self.drivers[some_host].id.take() {
-                    self.add_driver_totals(some_host);
+                if let Some(id) = self.drivers[random_host].id.take() {
+                    self.add_driver_totals(random_host);
                     self.world.kill(id);
                     self.totals.driver_kills += 1;
                     let span = Nanos::from_millis(self.rng.below(800).cast_signed());
-                    self.drivers[some_host].start_at = now + span;
+                    self.drivers[random_host].start_at = now + span;
                 }
             }
         }
@@ -341,15 +344,15 @@ impl SimulationRun {
 
 fn draw_link_faults(rng: &mut Rng, corrupts_datagrams: bool) -> LinkFaults {
     let mut faults = LinkFaults::default();
-    let mut maybe = |most: f64| if rng.chance(0.5) { rng.next_f64() * most } else { 0.0 };
-    faults.loss = maybe(0.2);
-    faults.burst = maybe(0.01);
-    faults.duplicate = maybe(0.1);
-    faults.reorder = maybe(0.2);
-    faults.late = maybe(0.4);
-    faults.late_span = LATE_SPAN;
-    faults.corrupt = if corrupts_datagrams { maybe(0.05) } else { 0.0 };
-    let micros = |rng: &mut Rng, most| Nanos::from_micros(1 + rng.below(most).cast_signed());
+    let mut draw_probability = |max: f64| if rng.chance(0.5) { rng.next_f64() * max } else { 0.0 };
+    faults.loss = draw_probability(0.2);
+    faults.burst = draw_probability(0.01);
+    faults.duplicate = draw_probability(0.1);
+    faults.reorder = draw_probability(0.2);
+    faults.late = draw_probability(0.4);
+    faults.late_span = LATE_DELAY_MAX;
+    faults.corrupt = if corrupts_datagrams { draw_probability(0.05) } else { 0.0 };
+    let micros = |rng: &mut Rng, max| Nanos::from_micros(1 + rng.below(max).cast_signed());
     faults.delay = match rng.below(3) {
         0 => Delay::LOCAL,
         1 => Delay::Uniform { min: Nanos::from_micros(10), max: micros(rng, 5_000) },

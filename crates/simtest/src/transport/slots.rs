@@ -24,7 +24,7 @@ enum PublisherState {
     Idle { until: Nanos },
     AddingShared(Pending<Publication>),
     AddingExclusive(Pending<ExclusivePublication>),
-    Open { output: AnyPublication, destination_requests: Vec<Pending<()>>, next: Nanos },
+    Open { publication: AnyPublication, destination_requests: Vec<Pending<()>>, next: Nanos },
 }
 
 /// A publisher of a client process.
@@ -180,11 +180,11 @@ impl PublisherSlot {
         now: Nanos,
     ) {
         self.state = match answer {
-            Ok(Some(output)) => {
+            Ok(Some(publication)) => {
                 let destinations = self.plan.destinations.iter();
                 let destination_requests =
-                    destinations.map(|it| output.add_destination(it)).collect();
-                PublisherState::Open { output, destination_requests, next: now }
+                    destinations.map(|it| publication.add_destination(it)).collect();
+                PublisherState::Open { publication, destination_requests, next: now }
             }
             // `step` calls this function only with an answer, so `None` does not occur.
             Ok(None) | Err(_) => {
@@ -198,22 +198,23 @@ impl PublisherSlot {
     /// refused. While faults are injected, also drops it at random. Returns how many messages were
     /// published, and when to publish again.
     fn publish(&mut self, ledger: &mut Ledger, rng: &mut Rng, now: Nanos) -> (usize, Nanos) {
-        let PublisherState::Open { output, destination_requests, next } = &mut self.state else {
+        let PublisherState::Open { publication, destination_requests, next } = &mut self.state
+        else {
             return (0, now);
         };
         let is_refused = poll_destination_requests(destination_requests, ledger);
-        let key = (self.plan.route, output.session());
-        let (payload_max, message_max) = output.lengths();
+        let key = (self.plan.route, publication.session());
+        let (payload_max, message_max) = publication.lengths();
         let mut done = 0;
-        let mut is_over = is_refused || ledger.phase == Phase::Faults && rng.chance(0.004);
+        let mut must_close = is_refused || ledger.phase == Phase::Faults && rng.chance(0.004);
         for _ in 0..1 + rng.below(10) {
             let length = draw_length(rng, payload_max, message_max);
             let number = ledger.take_number();
             ledger.fill(number, length, &mut self.content);
-            let mut offered = output.offer(&self.content);
+            let mut offered = publication.offer(&self.content);
             // At the end of a term buffer, the first offer only rotates the log to the next buffer.
             if offered == Err(OfferError::AdminAction) {
-                offered = output.offer(&self.content);
+                offered = publication.offer(&self.content);
             }
             if let Err(error) = &offered {
                 let reason = format!("{error} on {}", self.plan.channel);
@@ -231,7 +232,7 @@ impl PublisherSlot {
                 }
                 Err(OfferError::NotConnected | OfferError::AdminAction) => break,
                 Err(OfferError::Closed) => {
-                    is_over = true;
+                    must_close = true;
                     break;
                 }
                 Err(error) => {
@@ -242,7 +243,7 @@ impl PublisherSlot {
         }
         *next = now + Nanos::from_micros(500 + rng.below(20_000).cast_signed());
         let due = *next;
-        if is_over {
+        if must_close {
             ledger.totals.closes += 1;
             self.state = PublisherState::Idle { until: now + draw_pause(rng) };
         }
@@ -306,26 +307,26 @@ impl SubscriberSlot {
                     self.state = SubscriberState::Idle { until: now + draw_pause(rng) };
                 }
             },
-            SubscriberState::Open(input) => {
-                if poll_destination_requests(&mut input.destination_requests, ledger)
-                    || input.subscription.is_closed()
+            SubscriberState::Open(open) => {
+                if poll_destination_requests(&mut open.destination_requests, ledger)
+                    || open.subscription.is_closed()
                 {
                     self.state = SubscriberState::Idle { until: now + draw_pause(rng) };
                     return (1, now);
                 }
                 if ledger.phase == Phase::Faults {
-                    if now < input.paused_until {
-                        return (0, input.paused_until);
+                    if now < open.paused_until {
+                        return (0, open.paused_until);
                     }
                     if rng.chance(0.0005) {
-                        input.paused_until = now + Nanos::from_millis(rng.below(400).cast_signed());
+                        open.paused_until = now + Nanos::from_millis(rng.below(400).cast_signed());
                     } else if rng.chance(0.0004) {
                         ledger.totals.closes += 1;
                         self.state = SubscriberState::Idle { until: now + draw_pause(rng) };
                         return (1, now);
                     }
                 }
-                return (input.poll(&self.plan, ledger, rng), Nanos::MAX);
+                return (open.poll(&self.plan, ledger, rng), Nanos::MAX);
             }
         }
         (1, now)

@@ -45,7 +45,7 @@ totals! {
     driver_kills: "drivers killed",
     /// Clients that ended with an error, for example because their driver was killed. Their
     /// processes then connect to the driver again.
-    client_ends: "clients ended by an error",
+    client_failures: "clients ended by an error",
     /// Publications and subscriptions that clients closed while they were in use.
     closes: "resources closed in mid-stream",
     /// Requests that the driver refused or did not answer.

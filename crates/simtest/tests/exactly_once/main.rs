@@ -177,7 +177,7 @@ fn a_message_that_is_too_long_uses_up_no_number_once_the_limit_is_known() {
     fixture.submit(&mut first[0]);
     let error = fixture.step(&mut first).unwrap_err();
     assert!(matches!(error, ExactlyOnceError::MessageTooLong { .. }), "{error}");
-    assert_eq!(first[0].client.given_up(), Some(-1));
+    assert_eq!(first[0].client.last_discarded(), Some(-1));
     fixture.finish(&mut first);
     let [first] = first;
     assert!(fixture.kill(first).into_keys().eq([1]));
@@ -201,7 +201,7 @@ fn a_message_that_is_too_long_is_refused_and_the_others_are_answered() {
     let error = (0..10_000).find_map(|_| fixture.step(&mut processes).err()).unwrap();
     let max = processes[0].client.longest_message().unwrap();
     assert_eq!(error, ExactlyOnceError::MessageTooLong { length: 1 << 20, max });
-    assert_eq!(processes[0].client.given_up(), Some(2));
+    assert_eq!(processes[0].client.last_discarded(), Some(2));
     let refused = processes[0].client.try_submit(&long);
     assert_eq!(refused, Err(SubmitError::MessageTooLong { length: 1 << 20, max }));
     fixture.submit(&mut processes[0]);

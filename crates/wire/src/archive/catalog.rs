@@ -35,24 +35,24 @@ pub const STATE_OFFSET: usize = offset(DescriptorHeader::FIELDS, "state");
 pub const CHECKSUM_OFFSET: usize = offset(DescriptorHeader::FIELDS, "checksum");
 /// Offset of the control session id in a frame. The field has the id from the request that last
 /// extended the recording; 0 if there was none.
-pub const CONTROL_SESSION_ID_OFFSET: usize = in_frame("control_session_id");
+pub const CONTROL_SESSION_ID_OFFSET: usize = offset_in_frame("control_session_id");
 /// Offset of the correlation id in a frame. The field has the id from the request that last
 /// extended the recording; 0 if there was none.
-pub const CORRELATION_ID_OFFSET: usize = in_frame("correlation_id");
+pub const CORRELATION_ID_OFFSET: usize = offset_in_frame("correlation_id");
 /// Offset of the recording id in a frame. An archive that lists recordings sends the bytes from
 /// here on unchanged.
-pub const RECORDING_ID_OFFSET: usize = in_frame("recording_id");
+pub const RECORDING_ID_OFFSET: usize = offset_in_frame("recording_id");
 /// Offset of the stop time in a frame.
-pub const STOP_TIMESTAMP_OFFSET: usize = in_frame("stop_timestamp");
+pub const STOP_TIMESTAMP_OFFSET: usize = offset_in_frame("stop_timestamp");
 /// Offset of the start position in a frame.
-pub const START_POSITION_OFFSET: usize = in_frame("start_position");
+pub const START_POSITION_OFFSET: usize = offset_in_frame("start_position");
 /// Offset of the stop position in a frame.
-pub const STOP_POSITION_OFFSET: usize = in_frame("stop_position");
+pub const STOP_POSITION_OFFSET: usize = offset_in_frame("stop_position");
 /// Offset of the session id in a frame.
-pub const SESSION_ID_OFFSET: usize = in_frame("session_id");
+pub const SESSION_ID_OFFSET: usize = offset_in_frame("session_id");
 
 /// Offset of a descriptor's field in its frame.
-const fn in_frame(field: &str) -> usize {
+const fn offset_in_frame(field: &str) -> usize {
     HEADER_LENGTH + offset(RecordingDescriptor::FIELDS, field)
 }
 
@@ -198,8 +198,9 @@ pub fn encode_frame(
 mod tests {
     use super::*;
 
-    /// A catalog with one active recording, written by Aeron's archive. `captured` adds the texts.
-    const CAPTURED: &str = "\
+    /// A catalog with one active recording, written by Aeron's archive. `aeron_catalog` adds the
+    /// texts.
+    const AERON_CATALOG_HEX: &str = "\
         00010300 20000000 01000000 00000000 40000000 00000000 00000000 00000000 \
         e0000000 01000000 00000000 00000000 00000000 00000000 00000000 00000000 \
         00000000 00000000 00000000 00000000 00000000 00000000 900bc104 a2010000 \
@@ -208,25 +209,25 @@ mod tests {
 
     const CHANNEL: &[u8] = b"aeron:ipc?term-length=64k|alias=xyz|mtu=1408";
 
-    fn captured() -> [u8; 288] {
+    fn aeron_catalog() -> [u8; 288] {
         let mut file = [0; 288];
         let mut writer = Writer::new(&mut file);
-        for word in CAPTURED.split_whitespace() {
-            let word = u32::from_str_radix(word, 16).expect("hexadecimal");
-            writer.put(&word.to_be_bytes()).expect("fits");
+        for word in AERON_CATALOG_HEX.split_whitespace() {
+            let word = u32::from_str_radix(word, 16).unwrap();
+            writer.put(&word.to_be_bytes()).unwrap();
         }
         for text in [b"aeron:ipc?alias=xyz", CHANNEL, b"aeron:ipc"] {
-            writer.variable(text).expect("fits");
+            writer.variable(text).unwrap();
         }
         file
     }
 
     #[test]
     fn a_catalog_of_aeron_survives_a_round_trip() {
-        let file = captured();
-        let header = CatalogHeader::decode(&file).expect("whole");
+        let file = aeron_catalog();
+        let header = CatalogHeader::decode(&file).unwrap();
         assert_eq!(header, CatalogHeader::new(SemanticVersion::new(3, 1, 0), 1));
-        let frame = Frame::decode(&file[32..]).expect("whole").expect("a frame");
+        let frame = Frame::decode(&file[32..]).unwrap().unwrap();
         assert_eq!((frame.state, frame.length), (RecordingState::Valid, 256));
         assert_eq!(frame.descriptor.start_position, 69_632);
         assert_eq!(frame.descriptor.stop_position, -1);
@@ -234,18 +235,19 @@ mod tests {
         assert_eq!(frame_length(&frame.descriptor, 64), 256);
 
         let mut written = [0xff; 288];
-        header.encode(&mut written).expect("fits");
-        encode_frame(&frame.descriptor, frame.state, 0, &mut written[32..]).expect("fits");
+        header.encode(&mut written).unwrap();
+        encode_frame(&frame.descriptor, frame.state, 0, &mut written[32..]).unwrap();
         assert_eq!(written, file);
     }
 
     #[test]
     fn fields_changed_in_place_have_the_declared_offsets() {
-        let file = captured();
-        let at = |offset: usize| i64::from_le_bytes(file[32 + offset..][..8].try_into().unwrap());
-        assert_eq!((at(START_POSITION_OFFSET), START_POSITION_OFFSET), (69_632, 72));
-        assert_eq!((at(STOP_POSITION_OFFSET), STOP_POSITION_OFFSET), (-1, 80));
-        assert_eq!((at(STOP_TIMESTAMP_OFFSET), STOP_TIMESTAMP_OFFSET), (-1, 64));
+        let file = aeron_catalog();
+        let i64_at =
+            |offset: usize| i64::from_le_bytes(file[32 + offset..][..8].try_into().unwrap());
+        assert_eq!((i64_at(START_POSITION_OFFSET), START_POSITION_OFFSET), (69_632, 72));
+        assert_eq!((i64_at(STOP_POSITION_OFFSET), STOP_POSITION_OFFSET), (-1, 80));
+        assert_eq!((i64_at(STOP_TIMESTAMP_OFFSET), STOP_TIMESTAMP_OFFSET), (-1, 64));
         assert_eq!((CONTROL_SESSION_ID_OFFSET, CORRELATION_ID_OFFSET), (32, 40));
         assert_eq!((RECORDING_ID_OFFSET, SESSION_ID_OFFSET), (48, 104));
         assert_eq!((LENGTH_OFFSET, STATE_OFFSET, CHECKSUM_OFFSET), (0, 4, 8));
@@ -254,7 +256,7 @@ mod tests {
 
     #[test]
     fn zeros_end_the_catalog_and_truncated_frames_are_errors() {
-        let file = captured();
+        let file = aeron_catalog();
         assert_eq!(Frame::decode(&[0; 32]), Ok(None));
         for length in 0..256 {
             assert!(Frame::decode(&file[32..32 + length]).is_err(), "{length} bytes");
@@ -266,8 +268,8 @@ mod tests {
     }
 
     #[test]
-    fn text_may_not_reach_beyond_its_frame() {
-        let mut file = captured();
+    fn a_text_field_that_extends_beyond_its_frame_is_an_error() {
+        let mut file = aeron_catalog();
         // Reduces the length in the frame header from 224 to 160 bytes. The descriptor needs 164.
         file[32] = 0xa0;
         assert!(Frame::decode(&file[32..]).is_err());
@@ -275,14 +277,14 @@ mod tests {
 
     #[test]
     fn a_frame_that_is_too_short_is_refused() {
-        let file = captured();
-        let frame = Frame::decode(&file[32..]).expect("whole").expect("a frame");
+        let file = aeron_catalog();
+        let frame = Frame::decode(&file[32..]).unwrap().unwrap();
         // The frame needs 196 bytes: 32 for its header and 164 for the descriptor.
         let mut short = [0; 195];
         for length in [0, 31, 195] {
             let target = &mut short[..length];
             assert!(encode_frame(&frame.descriptor, frame.state, 0, target).is_err());
         }
-        encode_frame(&frame.descriptor, frame.state, 0, &mut [0; 196]).expect("fits exactly");
+        encode_frame(&frame.descriptor, frame.state, 0, &mut [0; 196]).unwrap();
     }
 }

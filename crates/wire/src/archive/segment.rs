@@ -40,12 +40,15 @@ impl SegmentFileName {
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         let (recording_id, base_position) = name.strip_suffix(EXTENSION)?.split_once('-')?;
-        Some(Self { recording_id: number(recording_id)?, base_position: number(base_position)? })
+        Some(Self {
+            recording_id: parse_unsigned(recording_id)?,
+            base_position: parse_unsigned(base_position)?,
+        })
     }
 }
 
 /// Parses a number. Unlike `str::parse`, refuses a sign.
-fn number(digits: &str) -> Option<i64> {
+fn parse_unsigned(digits: &str) -> Option<i64> {
     digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
 }
 
@@ -61,8 +64,8 @@ pub const fn segment_base_position(
     segment_length: i32,
 ) -> i64 {
     let term_base = start_position - (start_position & (term_length as i64 - 1));
-    let since_base = position - term_base;
-    term_base + (since_base - (since_base & (segment_length as i64 - 1)))
+    let offset_from_term_base = position - term_base;
+    term_base + (offset_from_term_base - (offset_from_term_base & (segment_length as i64 - 1)))
 }
 
 #[cfg(test)]

@@ -66,11 +66,11 @@ messages! {
 
 /// The 8 bytes of the message header of a session message, read as a little-endian number. The
 /// version in it is 0.
-const SESSION_MESSAGE: u64 = {
+const MESSAGE_HEADER_BITS: u64 = {
     let header = <SessionMessageHeader as Message<'_>>::HEADER;
     header.block_length as u64 | (header.template_id as u64) << 16 | (header.schema_id as u64) << 32
 };
-/// Index of the lowest bit of the version in `SESSION_MESSAGE`.
+/// Index of the lowest bit of the version in `MESSAGE_HEADER_BITS`.
 const VERSION_SHIFT: u32 = 48;
 
 impl SessionMessageHeader {
@@ -87,7 +87,7 @@ impl SessionMessageHeader {
         let [message_header, term, session, timestamp] = words else { return None };
         // The shift removes the version, since all versions of this message have the same block.
         if u64::from_le_bytes(*message_header) << (64 - VERSION_SHIFT)
-            != SESSION_MESSAGE << (64 - VERSION_SHIFT)
+            != MESSAGE_HEADER_BITS << (64 - VERSION_SHIFT)
         {
             return None;
         }
@@ -104,7 +104,7 @@ impl SessionMessageHeader {
     #[must_use]
     pub fn to_bytes(&self) -> [u8; SESSION_HEADER_LENGTH] {
         const VERSION: u64 = <SessionMessageHeader as Message<'_>>::VERSION as u64;
-        let message_header = SESSION_MESSAGE | VERSION << VERSION_SHIFT;
+        let message_header = MESSAGE_HEADER_BITS | VERSION << VERSION_SHIFT;
         let mut bytes = [0; SESSION_HEADER_LENGTH];
         let words = [
             message_header.to_le_bytes(),
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_payload_is_an_eighth_of_a_term_or_16_mib_minus_the_header() {
+    fn the_longest_payload_is_the_longest_message_minus_the_session_header() {
         assert_eq!(payload_length_max(64 << 10), 8_192 - 32);
         assert_eq!(payload_length_max(16 << 20), (2 << 20) - 32);
         assert_eq!(payload_length_max(1 << 30), (16 << 20) - 32);
@@ -142,7 +142,7 @@ mod tests {
         let header =
             SessionMessageHeader { leadership_term_id: 1, cluster_session_id: -2, timestamp: 3 };
         let mut fragment = [7; SESSION_HEADER_LENGTH + 2];
-        header.encode(&mut fragment).expect("fits");
+        header.encode(&mut fragment).unwrap();
         assert_eq!(header.to_bytes()[..], fragment[..SESSION_HEADER_LENGTH]);
         assert_eq!(SessionMessageHeader::split(&fragment), Some((header, &[7, 7][..])));
         assert_eq!(SessionMessageHeader::split(&fragment[..32]), Some((header, &[][..])));
@@ -159,12 +159,12 @@ mod tests {
     }
 
     #[test]
-    fn the_payload_follows_the_block_of_the_sender() {
+    fn the_payload_offset_follows_from_the_block_length_in_the_header() {
         let header =
             SessionMessageHeader { leadership_term_id: 1, cluster_session_id: 2, timestamp: 3 };
         assert_eq!(header.encoded_length(), SESSION_HEADER_LENGTH);
         let mut fragment = [7; SESSION_HEADER_LENGTH + 2];
-        header.encode(&mut fragment).expect("fits");
+        header.encode(&mut fragment).unwrap();
         assert_eq!(SessionMessageHeader::payload(&fragment), [7, 7]);
         // A sender whose block has 25 instead of 24 bytes.
         fragment[0] = 25;

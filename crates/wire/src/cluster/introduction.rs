@@ -3,7 +3,7 @@
 //!
 //! The incarnation is a random number that a member draws when it starts with an empty cluster
 //! directory, as at its first start or after the loss of a disk. A membership is a list of members
-//! with their incarnations (docs/membership.md).
+//! with their incarnations (docs/membership.md). Each entry of this list is called a [`Seat`].
 //!
 //! Members append an introduction to messages of four types: canvass position, vote request, vote
 //! and new leadership term. The introduction begins after the fixed block of the message, so
@@ -108,10 +108,16 @@ impl<'a> Introduction<'a> {
     ///
     /// # Errors
     /// The message header is truncated, or the introduction is too short.
-    pub fn behind(message: &'a [u8]) -> Result<Option<Self>, DecodeError> {
+    pub fn decode_after(message: &'a [u8]) -> Result<Option<Self>, DecodeError> {
         let block_length = MessageHeader::decode(message)?.block_length;
         let rest = message.get(HEADER_LENGTH + usize::from(block_length)..);
         rest.map_or(Ok(None), Self::decode)
+    }
+
+    #[deprecated(note = "use `decode_after`")]
+    #[doc(hidden)]
+    pub fn behind(message: &'a [u8]) -> Result<Option<Self>, DecodeError> {
+        Self::decode_after(message)
     }
 }
 
@@ -146,12 +152,15 @@ mod tests {
         };
         let mut bytes = vec![0; 512];
         let length = request.encode(&mut bytes).unwrap();
-        assert_eq!(Introduction::behind(&bytes[..length]), Ok(None));
+        assert_eq!(Introduction::decode_after(&bytes[..length]), Ok(None));
         let end = length + introduction.encode(&mut bytes[length..]).unwrap();
-        assert_eq!(Introduction::behind(&bytes[..end]), Ok(Some(introduction)));
+        assert_eq!(Introduction::decode_after(&bytes[..end]), Ok(Some(introduction)));
         assert_eq!(RequestVote::decode(&bytes[..end]), Ok(request));
-        for cut in length + PREFIX_LENGTH..end {
-            assert!(Introduction::behind(&bytes[..cut]).is_err(), "{cut}");
+        for truncated_length in length + PREFIX_LENGTH..end {
+            assert!(
+                Introduction::decode_after(&bytes[..truncated_length]).is_err(),
+                "{truncated_length}"
+            );
         }
     }
 }

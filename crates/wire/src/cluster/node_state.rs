@@ -158,11 +158,11 @@ mod tests {
     #[test]
     fn records_of_other_kinds_are_skipped() {
         let mut file = [0; 256];
-        encode(&VOTE, &mut file).expect("fits");
+        encode(&VOTE, &mut file).unwrap();
         // The skipped record has 37 bytes, so the next one begins 40 bytes later.
         file.copy_within(8..64, 48);
-        let mut members = Writer::new(&mut file[8..48]);
-        write_header(&mut members, 303, 16).expect("fits");
+        let mut other_record = Writer::new(&mut file[8..48]);
+        write_header(&mut other_record, 303, 16).unwrap();
         file[16] = 37;
         assert_eq!(find(&file), Ok(StoredVote { offset: 64, candidate: VOTE }));
     }
@@ -170,23 +170,26 @@ mod tests {
     #[test]
     fn a_corrupt_file_is_an_error_and_never_an_endless_loop() {
         let mut file = [0; 128];
-        assert!(find(&file).is_err(), "zeros");
-        let length = encode(&VOTE, &mut file).expect("fits");
-        for short in 0..48 {
-            assert!(find(&file[..short]).is_err(), "{short} bytes of {length}");
+        assert!(find(&file).is_err(), "a file of zeros is invalid");
+        let length = encode(&VOTE, &mut file).unwrap();
+        for truncated_length in 0..48 {
+            assert!(
+                find(&file[..truncated_length]).is_err(),
+                "{truncated_length} bytes of {length}"
+            );
         }
         // Major version 1, schema 113, the template of the footer, and the unknown template 303
         // with a negative length.
         for (at, value) in [(2, 1), (12, 113), (10, 0x30), (10, 0x2f)] {
-            let mut broken = file;
-            broken[at] = value;
-            broken[16..20].copy_from_slice(&if at == 10 { -1_i32 } else { 40 }.to_le_bytes());
-            assert!(find(&broken).is_err(), "byte {at}");
+            let mut corrupt = file;
+            corrupt[at] = value;
+            corrupt[16..20].copy_from_slice(&if at == 10 { -1_i32 } else { 40 }.to_le_bytes());
+            assert!(find(&corrupt).is_err(), "byte {at}");
         }
-        let mut endless = file;
-        endless[10] = 0x2f;
-        endless[16..20].fill(0);
+        let mut zero_length_record = file;
+        zero_length_record[10] = 0x2f;
+        zero_length_record[16..20].fill(0);
         let error = DecodeError::BadValue { field: "record length", value: 0 };
-        assert_eq!(find(&endless), Err(error));
+        assert_eq!(find(&zero_length_record), Err(error));
     }
 }

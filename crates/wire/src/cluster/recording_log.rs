@@ -98,22 +98,22 @@ impl<'a> Entry<'a> {
     /// `Truncated` at a partial entry, which a torn write leaves at the end of the file. `BadValue`
     /// for an archive endpoint with an invalid length.
     pub fn read(reader: &mut Reader<'a>) -> Result<Option<Self>, DecodeError> {
-        let mut ahead = *reader;
-        let entry_bytes = ahead.rest();
-        let block = EntryBlock::read_body(EntryBlock::BLOCK_LENGTH, 0, &mut ahead)?;
+        let mut lookahead = *reader;
+        let entry_bytes = lookahead.rest();
+        let block = EntryBlock::read_body(EntryBlock::BLOCK_LENGTH, 0, &mut lookahead)?;
         let is_removed = block.entry_type == ENTRY_TYPE_REMOVED;
         let code = block.entry_type & !INVALID_FLAG;
         let kind = match code {
             0 => EntryKind::Term,
             1 => EntryKind::Snapshot,
-            2 => EntryKind::StandbySnapshot { archive_endpoint: read_endpoint(&mut ahead)? },
+            2 => EntryKind::StandbySnapshot { archive_endpoint: read_endpoint(&mut lookahead)? },
             _ => EntryKind::Unknown(code),
         };
         // Only the type of an entry shows whether an endpoint follows, and so how long the entry
         // is. Removing an entry overwrites its type. A removed entry is therefore skipped as if it
         // had no endpoint, even if it was a standby snapshot. Aeron 1.51.0 does the same.
-        let used = entry_bytes.len() - ahead.rest().len();
-        reader.take(used.next_multiple_of(ENTRY_ALIGNMENT))?;
+        let unpadded_length = entry_bytes.len() - lookahead.rest().len();
+        reader.take(unpadded_length.next_multiple_of(ENTRY_ALIGNMENT))?;
         let entry = Self {
             recording_id: block.recording_id,
             leadership_term_id: block.leadership_term_id,
@@ -142,13 +142,13 @@ impl<'a> Entry<'a> {
     /// Length of the encoded entry in bytes: a multiple of [`ENTRY_ALIGNMENT`].
     #[must_use]
     pub const fn encoded_length(&self) -> usize {
-        let used = match self.kind {
+        let unpadded_length = match self.kind {
             EntryKind::StandbySnapshot { archive_endpoint } => {
                 BLOCK_LENGTH + 4 + archive_endpoint.len()
             }
             _ => BLOCK_LENGTH,
         };
-        used.next_multiple_of(ENTRY_ALIGNMENT)
+        unpadded_length.next_multiple_of(ENTRY_ALIGNMENT)
     }
 
     /// Writes the entry to the front of `buffer`, and adds zeros up to the next multiple of
@@ -234,8 +234,8 @@ mod tests {
     #[test]
     fn a_removed_entry_is_skipped() {
         let mut buffer = [0; 128];
-        entry(EntryKind::Snapshot).encode(&mut buffer).expect("fits");
-        entry(EntryKind::Term).encode(&mut buffer[64..]).expect("fits");
+        entry(EntryKind::Snapshot).encode(&mut buffer).unwrap();
+        entry(EntryKind::Term).encode(&mut buffer[64..]).unwrap();
         buffer[ENTRY_TYPE_OFFSET..][..4].copy_from_slice(&ENTRY_TYPE_REMOVED.to_le_bytes());
         let mut reader = Reader::new(&buffer);
         assert_eq!(Entry::read(&mut reader), Ok(None));
@@ -246,11 +246,11 @@ mod tests {
     fn a_partial_entry_is_an_error_and_is_not_consumed() {
         let mut buffer = [0; 128];
         let kind = EntryKind::StandbySnapshot { archive_endpoint: b"localhost:8010,etc" };
-        let length = entry(kind).encode(&mut buffer).expect("fits");
-        for short in 0..length {
-            let mut reader = Reader::new(&buffer[..short]);
-            assert!(Entry::read(&mut reader).is_err(), "{short} bytes");
-            assert_eq!(reader.rest().len(), short);
+        let length = entry(kind).encode(&mut buffer).unwrap();
+        for truncated_length in 0..length {
+            let mut reader = Reader::new(&buffer[..truncated_length]);
+            assert!(Entry::read(&mut reader).is_err(), "{truncated_length} bytes");
+            assert_eq!(reader.rest().len(), truncated_length);
         }
     }
 
@@ -260,7 +260,7 @@ mod tests {
         for length in [-1, 4045, i32::MAX] {
             let mut buffer = [0; 8192];
             let kind = EntryKind::StandbySnapshot { archive_endpoint: b"" };
-            entry(kind).encode(&mut buffer).expect("fits");
+            entry(kind).encode(&mut buffer).unwrap();
             // The length of the endpoint follows the fixed part of the entry.
             buffer[48..52].copy_from_slice(&length.to_le_bytes());
             let value = i64::from(length);

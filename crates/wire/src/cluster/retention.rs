@@ -84,7 +84,7 @@ mod tests {
     use crate::message::Message as _;
 
     #[test]
-    fn flags_name_the_follower_and_are_never_those_of_a_standby_snapshot() {
+    fn follower_snapshot_flags_contain_the_member_id_and_differ_from_standby_flags() {
         assert_eq!(follower_snapshot_flags(0), Some(3));
         assert_eq!(follower_snapshot_flags(2), Some(0x203));
         assert_eq!(follower_snapshot_flags(-1), None);

@@ -4,19 +4,19 @@
 use crate::le::bytes_at;
 
 /// Reads a body from its beginning.
-pub(super) struct Body<'a> {
+pub(super) struct BodyReader<'a> {
     bytes: &'a [u8],
-    at: usize,
+    offset: usize,
 }
 
-impl<'a> Body<'a> {
+impl<'a> BodyReader<'a> {
     pub(super) const fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes, at: 0 }
+        Self { bytes, offset: 0 }
     }
 
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let value = bytes_at(self.bytes, self.at)?;
-        self.at += N;
+        let value = bytes_at(self.bytes, self.offset)?;
+        self.offset += N;
         Some(value)
     }
 
@@ -42,14 +42,14 @@ impl<'a> Body<'a> {
     }
 
     pub(super) const fn is_at_end(&self) -> bool {
-        self.at == self.bytes.len()
+        self.offset == self.bytes.len()
     }
 
     /// Reads a length and that many bytes.
     pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(self.i32()?).ok()?;
-        let bytes = self.bytes.get(self.at..)?.get(..length)?;
-        self.at += length;
+        let bytes = self.bytes.get(self.offset..)?.get(..length)?;
+        self.offset += length;
         Some(bytes)
     }
 
@@ -71,43 +71,43 @@ impl<'a> Body<'a> {
 
     /// Skips to the next multiple of four bytes from the beginning of the body.
     pub(super) const fn align(&mut self) {
-        self.at = self.at.next_multiple_of(4);
+        self.offset = self.offset.next_multiple_of(4);
     }
 }
 
 /// The output of an encoder: a buffer, or nothing while only the length is computed.
-pub(super) struct Target<'a> {
+pub(super) struct BodyWriter<'a> {
     bytes: Option<&'a mut [u8]>,
-    at: usize,
+    offset: usize,
     has_overflowed: bool,
 }
 
-impl<'a> Target<'a> {
+impl<'a> BodyWriter<'a> {
     /// Computes the length without writing.
     pub(super) const fn measure() -> Self {
-        Self { bytes: None, at: 0, has_overflowed: false }
+        Self { bytes: None, offset: 0, has_overflowed: false }
     }
 
     pub(super) const fn new(bytes: &'a mut [u8]) -> Self {
-        Self { bytes: Some(bytes), at: 0, has_overflowed: false }
+        Self { bytes: Some(bytes), offset: 0, has_overflowed: false }
     }
 
     /// Number of bytes written or measured. `None` if they did not all fit, or if the length of a
     /// text exceeds `i32::MAX`.
     pub(super) const fn finish(self) -> Option<usize> {
-        if self.has_overflowed { None } else { Some(self.at) }
+        if self.has_overflowed { None } else { Some(self.offset) }
     }
 
     /// Writes `value` without a length in front of it.
     pub(super) fn raw(&mut self, value: &[u8]) {
-        let end = self.at + value.len();
+        let end = self.offset + value.len();
         if let Some(bytes) = &mut self.bytes {
-            match bytes.get_mut(self.at..end) {
-                Some(place) => place.copy_from_slice(value),
+            match bytes.get_mut(self.offset..end) {
+                Some(range) => range.copy_from_slice(value),
                 None => self.has_overflowed = true,
             }
         }
-        self.at = end;
+        self.offset = end;
     }
 
     pub(super) fn i16(&mut self, value: i16) {
@@ -137,7 +137,7 @@ impl<'a> Target<'a> {
 
     /// Writes zeros up to the next multiple of four.
     pub(super) fn align(&mut self) {
-        let filler = self.at.next_multiple_of(4) - self.at;
-        self.raw(&[0; 3][..filler]);
+        let padding = self.offset.next_multiple_of(4) - self.offset;
+        self.raw(&[0; 3][..padding]);
     }
 }

@@ -4,7 +4,7 @@
 //! 0 client id i64 | 8 correlation id i64 | 16 fields of the request ...
 //! ```
 
-use super::body::{Body, Target};
+use super::body::{BodyReader, BodyWriter};
 use super::{ClientId, ControlError, CorrelationId};
 use crate::counters::CounterTypeId;
 use crate::position::{Position, StreamId};
@@ -181,10 +181,10 @@ impl<'a> Command<'a> {
             return Err(ControlError::UnknownType(type_id));
         }
         let malformed = ControlError::Malformed { type_id, length: body.len() };
-        Self::fields(type_id, &mut Body::new(body)).ok_or(malformed)
+        Self::decode_fields(type_id, &mut BodyReader::new(body)).ok_or(malformed)
     }
 
-    fn fields(type_id: i32, body: &mut Body<'a>) -> Option<Self> {
+    fn decode_fields(type_id: i32, body: &mut BodyReader<'a>) -> Option<Self> {
         let (client_id, correlation_id) = (ClientId(body.i64()?), CorrelationId(body.i64()?));
         let request = match type_id {
             CLIENT_KEEPALIVE => Request::ClientKeepalive,
@@ -238,7 +238,7 @@ impl<'a> Command<'a> {
     /// the format.
     #[must_use]
     pub fn encoded_length(&self) -> usize {
-        let mut target = Target::measure();
+        let mut target = BodyWriter::measure();
         self.write(&mut target);
         target.finish().unwrap_or(usize::MAX)
     }
@@ -246,12 +246,12 @@ impl<'a> Command<'a> {
     /// Writes the body and returns its length; `None` if `target` is too short.
     #[must_use]
     pub fn encode(&self, target: &mut [u8]) -> Option<usize> {
-        let mut target = Target::new(target);
+        let mut target = BodyWriter::new(target);
         self.write(&mut target);
         target.finish()
     }
 
-    fn write(&self, target: &mut Target<'_>) {
+    fn write(&self, target: &mut BodyWriter<'_>) {
         target.i64(self.client_id.0);
         target.i64(self.correlation_id.0);
         match self.request {
@@ -301,7 +301,7 @@ impl<'a> Command<'a> {
     }
 }
 
-fn put_counter(target: &mut Target<'_>, type_id: CounterTypeId, key: &[u8], label: &str) {
+fn put_counter(target: &mut BodyWriter<'_>, type_id: CounterTypeId, key: &[u8], label: &str) {
     target.i32(type_id.0);
     target.bytes(key);
     target.align();
@@ -309,7 +309,7 @@ fn put_counter(target: &mut Target<'_>, type_id: CounterTypeId, key: &[u8], labe
 }
 
 /// Reads a request that adds a publication or subscription.
-fn read_add_request<'a>(type_id: i32, body: &mut Body<'a>) -> Option<Request<'a>> {
+fn read_add_request<'a>(type_id: i32, body: &mut BodyReader<'a>) -> Option<Request<'a>> {
     if type_id == ADD_SUBSCRIPTION {
         // Clients always send the registration id -1 here.
         body.i64()?;
@@ -324,7 +324,7 @@ fn read_add_request<'a>(type_id: i32, body: &mut Body<'a>) -> Option<Request<'a>
 }
 
 /// Reads a request that adds or removes a counter.
-fn read_counter_request<'a>(type_id: i32, body: &mut Body<'a>) -> Option<Request<'a>> {
+fn read_counter_request<'a>(type_id: i32, body: &mut BodyReader<'a>) -> Option<Request<'a>> {
     if type_id == REMOVE_COUNTER {
         return Some(Request::RemoveCounter { registration_id: CorrelationId(body.i64()?) });
     }
@@ -341,7 +341,10 @@ fn read_counter_request<'a>(type_id: i32, body: &mut Body<'a>) -> Option<Request
 }
 
 /// Reads a request that begins with the registration id of a publication or subscription.
-fn read_request_with_registration_id<'a>(type_id: i32, body: &mut Body<'a>) -> Option<Request<'a>> {
+fn read_request_with_registration_id<'a>(
+    type_id: i32,
+    body: &mut BodyReader<'a>,
+) -> Option<Request<'a>> {
     let registration_id = CorrelationId(body.i64()?);
     Some(match type_id {
         REMOVE_PUBLICATION => {

@@ -1,7 +1,7 @@
 //! Events of a driver to its clients (docs/ipc.md). Every client receives all events. It ignores
 //! events with ids that it does not know, because they are for other clients.
 
-use super::body::{Body, Target};
+use super::body::{BodyReader, BodyWriter};
 use super::{ClientId, ControlError, CorrelationId, ErrorCode};
 use crate::counters::CounterId;
 use crate::position::{SessionId, StreamId};
@@ -224,10 +224,10 @@ impl<'a> Event<'a> {
             return Err(ControlError::UnknownType(type_id));
         }
         let malformed = ControlError::Malformed { type_id, length: body.len() };
-        Self::fields(type_id, &mut Body::new(body)).ok_or(malformed)
+        Self::decode_fields(type_id, &mut BodyReader::new(body)).ok_or(malformed)
     }
 
-    fn fields(type_id: i32, body: &mut Body<'a>) -> Option<Self> {
+    fn decode_fields(type_id: i32, body: &mut BodyReader<'a>) -> Option<Self> {
         // All events begin with an id.
         let id = body.i64()?;
         let correlation_id = CorrelationId(id);
@@ -237,10 +237,10 @@ impl<'a> Event<'a> {
                 code: ErrorCode(body.i32()?),
                 text: body.text_lossy()?,
             },
-            AVAILABLE_IMAGE => Self::AvailableImage(AvailableImage::fields(id, body)?),
-            PUBLICATION_READY => Self::PublicationReady(PublicationReady::fields(id, body)?),
+            AVAILABLE_IMAGE => Self::AvailableImage(AvailableImage::decode_fields(id, body)?),
+            PUBLICATION_READY => Self::PublicationReady(PublicationReady::decode_fields(id, body)?),
             EXCLUSIVE_PUBLICATION_READY => {
-                Self::ExclusivePublicationReady(PublicationReady::fields(id, body)?)
+                Self::ExclusivePublicationReady(PublicationReady::decode_fields(id, body)?)
             }
             OPERATION_SUCCESS => Self::OperationSucceeded { correlation_id },
             UNAVAILABLE_IMAGE => Self::UnavailableImage {
@@ -250,7 +250,7 @@ impl<'a> Event<'a> {
                 channel: body.text_lossy()?,
             },
             CLIENT_TIMEOUT => Self::ClientTimedOut { client_id: ClientId(id) },
-            PUBLICATION_ERROR => Self::PublicationError(PublicationError::fields(id, body)?),
+            PUBLICATION_ERROR => Self::PublicationError(PublicationError::decode_fields(id, body)?),
             NEXT_AVAILABLE_SESSION_ID => {
                 let session_id = SessionId(body.i32()?);
                 Self::NextAvailableSessionId { correlation_id, session_id }
@@ -297,7 +297,7 @@ impl<'a> Event<'a> {
     /// the format.
     #[must_use]
     pub fn encoded_length(&self) -> usize {
-        let mut target = Target::measure();
+        let mut target = BodyWriter::measure();
         self.write(&mut target);
         target.finish().unwrap_or(usize::MAX)
     }
@@ -305,12 +305,12 @@ impl<'a> Event<'a> {
     /// Writes the body and returns its length; `None` if `target` is too short.
     #[must_use]
     pub fn encode(&self, target: &mut [u8]) -> Option<usize> {
-        let mut target = Target::new(target);
+        let mut target = BodyWriter::new(target);
         self.write(&mut target);
         target.finish()
     }
 
-    fn write(&self, target: &mut Target<'_>) {
+    fn write(&self, target: &mut BodyWriter<'_>) {
         match self {
             Self::Error { offending, code, text } => {
                 target.i64(offending.0);
@@ -346,7 +346,7 @@ impl<'a> Event<'a> {
 }
 
 impl<'a> AvailableImage<'a> {
-    fn fields(id: i64, body: &mut Body<'a>) -> Option<Self> {
+    fn decode_fields(id: i64, body: &mut BodyReader<'a>) -> Option<Self> {
         let session_id = SessionId(body.i32()?);
         let stream_id = StreamId(body.i32()?);
         let subscription = CorrelationId(body.i64()?);
@@ -364,7 +364,7 @@ impl<'a> AvailableImage<'a> {
         })
     }
 
-    fn write(&self, target: &mut Target<'_>) {
+    fn write(&self, target: &mut BodyWriter<'_>) {
         target.i64(self.image.0);
         target.i32(self.session_id.0);
         target.i32(self.stream_id.0);
@@ -377,7 +377,7 @@ impl<'a> AvailableImage<'a> {
 }
 
 impl<'a> PublicationReady<'a> {
-    fn fields(id: i64, body: &mut Body<'a>) -> Option<Self> {
+    fn decode_fields(id: i64, body: &mut BodyReader<'a>) -> Option<Self> {
         Some(Self {
             correlation_id: CorrelationId(id),
             registration_id: CorrelationId(body.i64()?),
@@ -389,7 +389,7 @@ impl<'a> PublicationReady<'a> {
         })
     }
 
-    fn write(&self, target: &mut Target<'_>) {
+    fn write(&self, target: &mut BodyWriter<'_>) {
         target.i64(self.correlation_id.0);
         target.i64(self.registration_id.0);
         target.i32(self.session_id.0);
@@ -401,7 +401,7 @@ impl<'a> PublicationReady<'a> {
 }
 
 impl<'a> PublicationError<'a> {
-    fn fields(id: i64, body: &mut Body<'a>) -> Option<Self> {
+    fn decode_fields(id: i64, body: &mut BodyReader<'a>) -> Option<Self> {
         Some(Self {
             registration_id: CorrelationId(id),
             destination: CorrelationId(body.i64()?),
@@ -415,7 +415,7 @@ impl<'a> PublicationError<'a> {
         })
     }
 
-    fn write(&self, target: &mut Target<'_>) {
+    fn write(&self, target: &mut BodyWriter<'_>) {
         target.i64(self.registration_id.0);
         target.i64(self.destination.0);
         target.i32(self.session_id.0);

@@ -52,14 +52,14 @@ fn truncated_commands_are_malformed_unless_only_removal_flags_are_missing() {
     for request in requests() {
         let mut bytes = [0; 256];
         let type_id = command(request).type_id();
-        let whole = command(request).encode(&mut bytes).unwrap();
-        for length in 0..whole {
+        let full_length = command(request).encode(&mut bytes).unwrap();
+        for length in 0..full_length {
             let decoded = Command::decode(type_id, &bytes[..length]);
             // The flags of this command begin after three ids of 8 bytes.
             if matches!(request, Request::RemovePublication { .. }) && length == 24 {
                 let registration_id = CorrelationId(77);
-                let plain = Request::RemovePublication { registration_id, revoke: false };
-                assert_eq!(decoded, Ok(command(plain)));
+                let without_flags = Request::RemovePublication { registration_id, revoke: false };
+                assert_eq!(decoded, Ok(command(without_flags)));
             } else {
                 assert_eq!(decoded, Err(ControlError::Malformed { type_id, length }));
             }

@@ -53,17 +53,17 @@ impl Key {
     /// the text itself after the length. The key ends with the text.
     fn put_text(&mut self, length_offset: usize, text: &str) {
         let at = length_offset + 4;
-        let cut = cut_text(text, KEY_LENGTH_MAX - at);
+        let truncated = truncate_text(text, KEY_LENGTH_MAX - at);
         // At most `KEY_LENGTH_MAX`, so the conversion cannot fail.
-        let length = i32::try_from(cut.len()).unwrap_or(0);
+        let length = i32::try_from(truncated.len()).unwrap_or(0);
         put(&mut self.bytes, length_offset, length.to_le_bytes());
-        self.bytes[at..at + cut.len()].copy_from_slice(cut.as_bytes());
-        self.length = at + cut.len();
+        self.bytes[at..at + truncated.len()].copy_from_slice(truncated.as_bytes());
+        self.length = at + truncated.len();
     }
 }
 
 /// The longest prefix of `text` that has at most `length` bytes and ends between two characters.
-pub(super) fn cut_text(text: &str, length: usize) -> &str {
+pub(super) fn truncate_text(text: &str, length: usize) -> &str {
     let mut end = text.len().min(length);
     while !text.is_char_boundary(end) {
         end -= 1;

@@ -1,6 +1,6 @@
 //! Labels of counters, which describe a counter to people.
 
-use super::key::cut_text;
+use super::key::truncate_text;
 use super::{CounterTypeId, StreamKey};
 use crate::position::Position;
 use core::fmt::{self, Write};
@@ -34,7 +34,7 @@ impl Label {
     /// A label of `text` and `ending`. If they are too long together, the end of `text` is cut off.
     #[must_use]
     pub fn ending_with(text: &str, ending: &str) -> Self {
-        let text = cut_text(text, LABEL_LENGTH_MAX.saturating_sub(ending.len()));
+        let text = truncate_text(text, LABEL_LENGTH_MAX.saturating_sub(ending.len()));
         Self::format(format_args!("{text}{ending}"))
     }
 
@@ -113,11 +113,11 @@ impl fmt::Debug for Label {
 
 impl Write for Label {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        let cut = cut_text(text, LABEL_LENGTH_MAX - self.length);
-        let end = self.length + cut.len();
-        self.bytes[self.length..end].copy_from_slice(cut.as_bytes());
+        let truncated = truncate_text(text, LABEL_LENGTH_MAX - self.length);
+        let end = self.length + truncated.len();
+        self.bytes[self.length..end].copy_from_slice(truncated.as_bytes());
         self.length = end;
-        if cut.len() == text.len() { Ok(()) } else { Err(fmt::Error) }
+        if truncated.len() == text.len() { Ok(()) } else { Err(fmt::Error) }
     }
 }
 
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn long_labels_are_cut() {
+    fn long_labels_are_truncated() {
         let bytes = [b'x'; 500];
         let long = core::str::from_utf8(&bytes).unwrap();
         let label = Label::of_subscriber_position(&key(long), Position(0));

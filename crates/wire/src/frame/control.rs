@@ -34,7 +34,7 @@ pub struct Setup {
 }
 
 impl Setup {
-    pub(super) fn fields(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode_fields(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             flags: *bytes.get(FLAGS_OFFSET)?,
             term_offset: i32_at(bytes, 8)?,
@@ -101,7 +101,7 @@ pub struct StatusMessage {
 }
 
 impl StatusMessage {
-    pub(super) fn fields(bytes: &[u8], frame_length: i32) -> Option<Self> {
+    pub(super) fn decode_fields(bytes: &[u8], frame_length: i32) -> Option<Self> {
         let is_tagged = frame_length >= 44;
         Some(Self {
             flags: *bytes.get(FLAGS_OFFSET)?,
@@ -164,7 +164,7 @@ pub struct Nak {
 }
 
 impl Nak {
-    pub(super) fn fields(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode_fields(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             session_id: SessionId(i32_at(bytes, 8)?),
             stream_id: StreamId(i32_at(bytes, 12)?),
@@ -220,7 +220,7 @@ pub struct RoundTrip {
 }
 
 impl RoundTrip {
-    pub(super) fn fields(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode_fields(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             flags: *bytes.get(FLAGS_OFFSET)?,
             session_id: SessionId(i32_at(bytes, 8)?),
@@ -264,7 +264,7 @@ pub struct ErrorFrame<'a> {
 
 impl<'a> ErrorFrame<'a> {
     pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, Invalid> {
-        let (error, length) = read_fields(bytes, ERROR_HEADER_LENGTH, Self::fields)?;
+        let (error, length) = read_fields(bytes, ERROR_HEADER_LENGTH, Self::decode_fields)?;
         let text_length = usize::try_from(length).ok();
         let text = text_length
             .filter(|&length| length <= ERROR_TEXT_LENGTH_MAX)
@@ -274,7 +274,7 @@ impl<'a> ErrorFrame<'a> {
     }
 
     /// Decodes the frame without its text. Also returns the length of the text.
-    fn fields(bytes: &[u8]) -> Option<(Self, i32)> {
+    fn decode_fields(bytes: &[u8]) -> Option<(Self, i32)> {
         let is_tagged = bytes.get(FLAGS_OFFSET)? & flags::HAS_GROUP_TAG != 0;
         let error = Self {
             session_id: SessionId(i32_at(bytes, 8)?),
@@ -320,7 +320,7 @@ pub struct ResponseSetup {
 }
 
 impl ResponseSetup {
-    pub(super) fn fields(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode_fields(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             session_id: SessionId(i32_at(bytes, 8)?),
             stream_id: StreamId(i32_at(bytes, 12)?),

@@ -71,10 +71,10 @@ fn data_stays_within_its_term_and_its_datagram() {
     assert_eq!(check(&[header(32, data, -32)]), Err(Invalid::TermOffset(-32)));
     let padding = header(i32::MAX, FrameType::PADDING, 0);
     assert_eq!(check(&[padding]), Err(Invalid::FrameLength(i32::MAX)));
-    let mut cut = datagram(&[header(100, data, 0)]);
-    cut.truncate(96);
-    let Ok(Frame::Data(cut)) = decode(&cut) else { panic!("no data") };
-    assert_eq!(cut.check(TERM_LENGTH), Err(Invalid::FrameLength(100)));
+    let mut truncated = datagram(&[header(100, data, 0)]);
+    truncated.truncate(96);
+    let Ok(Frame::Data(truncated)) = decode(&truncated) else { panic!("expected a data frame") };
+    assert_eq!(truncated.check(TERM_LENGTH), Err(Invalid::FrameLength(100)));
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_heartbeat_is_a_header_with_frame_length_zero() {
     let mut eos = header(0, FrameType::DATA, 96);
     eos.flags = flags::UNFRAGMENTED | flags::EOS;
     let bytes = datagram(&[eos]);
-    let Ok(Frame::Data(heartbeat)) = decode(&bytes) else { panic!("no data") };
+    let Ok(Frame::Data(heartbeat)) = decode(&bytes) else { panic!("expected a data frame") };
     assert!(heartbeat.is_heartbeat() && heartbeat.header.has(flags::EOS));
     assert!(!heartbeat.header.has(flags::EOS | flags::REVOKED));
     assert_eq!(heartbeat.check(TERM_LENGTH), Ok(0));
@@ -113,7 +113,7 @@ fn control_frames() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_control_frame_cut_anywhere_is_invalid() {
+fn a_truncated_control_frame_is_invalid() {
     for frame in control_frames() {
         assert!(decode(&frame).is_ok());
         for length in 0..frame.len() {
@@ -125,9 +125,9 @@ fn a_control_frame_cut_anywhere_is_invalid() {
 #[test]
 fn bytes_after_a_control_frame_are_ignored() {
     for mut frame in control_frames() {
-        let alone = frame.clone();
+        let original = frame.clone();
         frame.extend([0xFF; 9]);
-        assert_eq!(decode(&frame), decode(&alone));
+        assert_eq!(decode(&frame), decode(&original));
     }
 }
 
@@ -211,13 +211,15 @@ fn an_error_text_longer_than_its_datagram_is_refused() {
     let long = ErrorFrame { text: &[b'x'; 2000], ..Default::default() };
     let mut bytes = [0; 2000];
     let length = long.encode(&mut bytes).unwrap();
-    let Ok(Frame::Error(cut)) = decode(&bytes[..length]) else { panic!("no error") };
-    assert_eq!(cut.text.len(), ERROR_TEXT_LENGTH_MAX);
+    let Ok(Frame::Error(truncated)) = decode(&bytes[..length]) else {
+        panic!("expected an error frame")
+    };
+    assert_eq!(truncated.text.len(), ERROR_TEXT_LENGTH_MAX);
     assert_eq!(long.encode(&mut bytes[..1000]), None);
 }
 
 #[test]
-fn an_error_without_the_flag_has_no_group() {
+fn the_group_tag_of_an_error_frame_is_ignored_unless_its_flag_is_set() {
     let error = ErrorFrame { group_tag: Some(5), ..Default::default() };
     let mut bytes = [0; ERROR_HEADER_LENGTH];
     error.encode(&mut bytes).unwrap();

@@ -13,12 +13,12 @@
 //! negative because it lies where an old request header without a mark (see the parent module) has
 //! its positive message number. So no service mistakes an acknowledgement for such a request.
 
-use super::{split_marked, with_mark};
+use super::{encode_with_mark, split_marked};
 
 /// Initial values of the checksum in the mark, one for each kind of message. They are arbitrary.
-const REPORT: u64 = 0x6b1e_d94a_07c3_85f2;
-const STATUS: u64 = 0x3fa8_51d6_e27b_0c49;
-const ACKNOWLEDGEMENT: u64 = 0xc45d_7e90_b836_1fa3;
+const REPORT_SEED: u64 = 0x6b1e_d94a_07c3_85f2;
+const STATUS_SEED: u64 = 0x3fa8_51d6_e27b_0c49;
+const ACKNOWLEDGEMENT_SEED: u64 = 0xc45d_7e90_b836_1fa3;
 
 /// Values of `kind`.
 const CONTINUE: i64 = -1;
@@ -81,13 +81,13 @@ impl ReportHeader {
     /// The header as bytes.
     #[must_use]
     pub fn encode(&self) -> [u8; Self::LENGTH] {
-        with_mark(REPORT, [self.recipient, self.number])
+        encode_with_mark(REPORT_SEED, [self.recipient, self.number])
     }
 
     /// Splits a report into header and payload; `None` if it is a different message.
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<(Self, &[u8])> {
-        let ([recipient, number], payload) = split_marked(REPORT, message)?;
+        let ([recipient, number], payload) = split_marked(REPORT_SEED, message)?;
         (number >= 1).then_some((Self { recipient, number }, payload))
     }
 }
@@ -102,13 +102,13 @@ impl ReportStatus {
             DeliveryState::UnknownNumber => 2,
             DeliveryState::Refused => 3,
         };
-        with_mark(STATUS, [self.recipient, self.acknowledged, self.first, state])
+        encode_with_mark(STATUS_SEED, [self.recipient, self.acknowledged, self.first, state])
     }
 
     /// Decodes the message; `None` if it is a different message, or its numbers are impossible.
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<Self> {
-        let ([recipient, acknowledged, first, state], _) = split_marked(STATUS, message)?;
+        let ([recipient, acknowledged, first, state], _) = split_marked(STATUS_SEED, message)?;
         let state = match state {
             0 => DeliveryState::Delivering,
             1 => DeliveryState::Superseded,
@@ -124,13 +124,17 @@ impl Acknowledgement {
     #[must_use]
     pub fn encode(&self) -> [u8; 40] {
         let kind = if self.wants_resend { RESEND } else { CONTINUE };
-        with_mark(ACKNOWLEDGEMENT, [kind, self.recipient, self.processed, self.received])
+        encode_with_mark(
+            ACKNOWLEDGEMENT_SEED,
+            [kind, self.recipient, self.processed, self.received],
+        )
     }
 
     /// Decodes the message; `None` if it is a different message, or its numbers are impossible.
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<Self> {
-        let ([kind, recipient, processed, received], _) = split_marked(ACKNOWLEDGEMENT, message)?;
+        let ([kind, recipient, processed, received], _) =
+            split_marked(ACKNOWLEDGEMENT_SEED, message)?;
         let is_valid = matches!(kind, CONTINUE | RESEND) && (0..=received).contains(&processed);
         is_valid.then_some(Self { recipient, processed, received, wants_resend: kind == RESEND })
     }
@@ -159,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_is_no_other_message_and_needs_possible_numbers() {
+    fn an_acknowledgement_is_skipped_by_other_decoders_and_refused_if_invalid() {
         assert_eq!(RequestHeader::decode(&ACK.encode()), None);
         assert_eq!(ReportStatus::decode(&ACK.encode()), None);
         for processed in [-1, 4] {

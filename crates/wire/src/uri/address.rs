@@ -118,11 +118,11 @@ impl ChannelUri {
         // Parsed outside of the closure, so that the result can borrow from this URI.
         let interface = self.value(key::INTERFACE).and_then(Interface::parse);
         let expected = "{name} or address[:port][/prefix]";
-        self.parsed(key::INTERFACE, expected, |_| interface)
+        self.parse_parameter(key::INTERFACE, expected, |_| interface)
     }
 
     fn host_port(&self, key: &str) -> Result<Option<HostPort<'_>>, UriError> {
         let address = self.value(key).and_then(HostPort::parse);
-        self.parsed(key, "host:port", |_| address)
+        self.parse_parameter(key, "host:port", |_| address)
     }
 }

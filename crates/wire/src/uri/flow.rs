@@ -66,6 +66,6 @@ impl ChannelUri {
         // Parsed outside of the closure, so that the result can borrow from this URI.
         let flow = self.value(key::FLOW_CONTROL).and_then(FlowControl::parse);
         let expected = "strategy[,g:<tag>/<size>][,t:<duration>][,rrwm:<number>]";
-        self.parsed(key::FLOW_CONTROL, expected, |_| flow)
+        self.parse_parameter(key::FLOW_CONTROL, expected, |_| flow)
     }
 }

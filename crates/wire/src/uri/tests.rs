@@ -104,7 +104,7 @@ fn numbers_out_of_range_are_refused() {
 }
 
 #[test]
-fn a_session_is_a_number_or_a_tag() {
+fn a_session_id_is_a_number_or_a_tag() {
     let session = |text: &str| uri(text).session_id();
     let id = SessionIdParameter::Id(SessionId(-5));
     assert_eq!(session("aeron:ipc?session-id=-5"), Ok(Some(id)));
@@ -114,7 +114,7 @@ fn a_session_is_a_number_or_a_tag() {
 }
 
 #[test]
-fn tags_are_one_number_or_two() {
+fn the_tags_parameter_has_one_or_two_numbers() {
     let tags = |text: &str| uri(text).tags();
     assert_eq!(tags("aeron:udp?tags=5"), Ok(Some(Tags { channel: 5, entity: None })));
     assert_eq!(tags("aeron:udp?tags=5,6"), Ok(Some(Tags { channel: 5, entity: Some(6) })));
@@ -122,7 +122,7 @@ fn tags_are_one_number_or_two() {
 }
 
 #[test]
-fn a_position_has_three_parts_or_none() {
+fn an_initial_position_needs_all_three_parameters() {
     let position = |text: &str| uri(text).initial_position();
     // Term ids wrap around: the lowest one follows the highest one.
     let position_of_three_parts =
@@ -164,7 +164,7 @@ fn addresses_have_a_host_and_a_port() {
 }
 
 #[test]
-fn interfaces_are_named_or_matched() {
+fn an_interface_is_given_by_name_or_by_address() {
     assert_eq!(Interface::parse("{eth0}"), Some(Interface::Named("eth0")));
     let matching = Interface::Matching { host: "10.0.0.0", port: 7, prefix_length: Some(8) };
     assert_eq!(Interface::parse("10.0.0.0:7/8"), Some(matching));

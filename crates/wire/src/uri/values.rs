@@ -120,7 +120,7 @@ pub(super) fn parse_digits(text: &str) -> Option<i64> {
 impl ChannelUri {
     /// Parses the value of a parameter, if it is given. `expected` describes the valid values in
     /// the error.
-    pub(super) fn parsed<T>(
+    pub(super) fn parse_parameter<T>(
         &self,
         key: &str,
         expected: &'static str,
@@ -129,8 +129,9 @@ impl ChannelUri {
         let Some(value) = self.value(key) else {
             return Ok(None);
         };
-        let wrong = || UriError::Value { key: key.to_string(), value: value.to_string(), expected };
-        parse(value).map(Some).ok_or_else(wrong)
+        let invalid_value =
+            || UriError::Value { key: key.to_string(), value: value.to_string(), expected };
+        parse(value).map(Some).ok_or_else(invalid_value)
     }
 
     /// A 32-bit number, if given.
@@ -138,7 +139,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is invalid: the error names it and the key.
     pub fn i32(&self, key: &str) -> Result<Option<i32>, UriError> {
-        self.parsed(key, "a 32-bit number", |text| text.parse().ok())
+        self.parse_parameter(key, "a 32-bit number", |text| text.parse().ok())
     }
 
     /// A 64-bit number, if given.
@@ -146,7 +147,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is invalid: the error names it and the key.
     pub fn i64(&self, key: &str) -> Result<Option<i64>, UriError> {
-        self.parsed(key, "a 64-bit number", |text| text.parse().ok())
+        self.parse_parameter(key, "a 64-bit number", |text| text.parse().ok())
     }
 
     /// `true` or `false`, if given. Any other text is an error here, but false for Aeron's Java
@@ -155,7 +156,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is invalid: the error names it and the key.
     pub fn bool(&self, key: &str) -> Result<Option<bool>, UriError> {
-        self.parsed(key, "true or false", |text| text.parse().ok())
+        self.parse_parameter(key, "true or false", |text| text.parse().ok())
     }
 
     /// A size below 2 GiB in bytes, if given.
@@ -163,7 +164,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is invalid: the error names it and the key.
     pub fn size(&self, key: &str) -> Result<Option<i32>, UriError> {
-        self.parsed(key, "a size below 2g", |text| parse_size(text)?.try_into().ok())
+        self.parse_parameter(key, "a size below 2g", |text| parse_size(text)?.try_into().ok())
     }
 
     /// A duration in nanoseconds, if given.
@@ -171,7 +172,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is invalid: the error names it and the key.
     pub fn duration_ns(&self, key: &str) -> Result<Option<i64>, UriError> {
-        self.parsed(key, "a duration such as 5s, 20ms, 7us or 9ns", parse_duration_ns)
+        self.parse_parameter(key, "a duration such as 5s, 20ms, 7us or 9ns", parse_duration_ns)
     }
 
     /// The session id, if given.
@@ -179,7 +180,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is neither a number nor `tag:` and a number.
     pub fn session_id(&self) -> Result<Option<SessionIdParameter>, UriError> {
-        self.parsed(key::SESSION_ID, "a 32-bit number or tag:<number>", |text| {
+        self.parse_parameter(key::SESSION_ID, "a 32-bit number or tag:<number>", |text| {
             if let Some(tag) = text.strip_prefix("tag:") {
                 return tag.parse().ok().map(SessionIdParameter::OfTag);
             }
@@ -192,7 +193,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is not one or two numbers.
     pub fn tags(&self) -> Result<Option<Tags>, UriError> {
-        self.parsed(key::TAGS, "one or two 64-bit numbers", |text| {
+        self.parse_parameter(key::TAGS, "one or two 64-bit numbers", |text| {
             Some(match text.split_once(',') {
                 Some((channel, entity)) => {
                     Tags { channel: channel.parse().ok()?, entity: Some(entity.parse().ok()?) }
@@ -215,7 +216,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is not a power of two from 64 KiB to 1 GiB.
     pub fn term_length(&self) -> Result<Option<i32>, UriError> {
-        self.parsed(key::TERM_LENGTH, "a power of two from 64k to 1g", |text| {
+        self.parse_parameter(key::TERM_LENGTH, "a power of two from 64k to 1g", |text| {
             let length = parse_size(text)?.try_into().ok()?;
             is_term_length(length).then_some(length)
         })
@@ -226,7 +227,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is not a multiple of 32 from 64 to 65504.
     pub fn mtu(&self) -> Result<Option<i32>, UriError> {
-        self.parsed(key::MTU, "a multiple of 32 from 64 to 65504", |text| {
+        self.parse_parameter(key::MTU, "a multiple of 32 from 64 to 65504", |text| {
             let length: i32 = parse_size(text)?.try_into().ok()?;
             let is_valid = (64..=MTU_LENGTH_MAX).contains(&length) && length % FRAME_ALIGNMENT == 0;
             is_valid.then_some(length)
@@ -241,10 +242,11 @@ impl ChannelUri {
     pub fn initial_position(&self) -> Result<Option<InitialPosition>, UriError> {
         let initial = self.i32(key::INITIAL_TERM_ID)?;
         let term_id = self.i32(key::TERM_ID)?;
-        let offset = self.parsed(key::TERM_OFFSET, "a multiple of 32 from 0 to 1g", |text| {
-            let offset: i32 = parse_size(text)?.try_into().ok()?;
-            (offset <= 1 << 30 && offset % FRAME_ALIGNMENT == 0).then_some(offset)
-        })?;
+        let offset =
+            self.parse_parameter(key::TERM_OFFSET, "a multiple of 32 from 0 to 1g", |text| {
+                let offset: i32 = parse_size(text)?.try_into().ok()?;
+                (offset <= 1 << 30 && offset % FRAME_ALIGNMENT == 0).then_some(offset)
+            })?;
         let (initial_term_id, term_id, term_offset) = match (initial, term_id, offset) {
             (None, None, None) => return Ok(None),
             (Some(initial), Some(id), Some(offset)) => (TermId(initial), TermId(id), offset),
@@ -262,7 +264,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is not a number from 0 to 255.
     pub fn ttl(&self) -> Result<Option<u8>, UriError> {
-        self.parsed(key::TTL, "a number from 0 to 255", |text| text.parse().ok())
+        self.parse_parameter(key::TTL, "a number from 0 to 255", |text| text.parse().ok())
     }
 
     /// How many ranges a publication retransmits at a time, if given.
@@ -270,7 +272,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is not a number from 1 to 256.
     pub fn max_resend(&self) -> Result<Option<i32>, UriError> {
-        self.parsed(key::MAX_RESEND, "a number from 1 to 256", |text| {
+        self.parse_parameter(key::MAX_RESEND, "a number from 1 to 256", |text| {
             text.parse().ok().filter(|count| (1..=256).contains(count))
         })
     }
@@ -291,10 +293,11 @@ impl ChannelUri {
     /// # Errors
     /// The value is none of `true`, `false` and `infer`.
     pub fn group(&self) -> Result<Group, UriError> {
-        let group = self.parsed(key::GROUP, "true, false or infer", |text| match text {
-            "infer" => Some(Group::Infer),
-            _ => text.parse().ok().map(Group::Is),
-        })?;
+        let group =
+            self.parse_parameter(key::GROUP, "true, false or infer", |text| match text {
+                "infer" => Some(Group::Infer),
+                _ => text.parse().ok().map(Group::Is),
+            })?;
         Ok(group.unwrap_or_default())
     }
 
@@ -303,7 +306,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is neither a number nor `prototype`.
     pub fn response_correlation(&self) -> Result<Option<ResponseCorrelation>, UriError> {
-        self.parsed(key::RESPONSE_CORRELATION_ID, "a 64-bit number or prototype", |text| {
+        self.parse_parameter(key::RESPONSE_CORRELATION_ID, "a 64-bit number or prototype", |text| {
             Some(match text {
                 "prototype" => ResponseCorrelation::Prototype,
                 _ => ResponseCorrelation::Id(text.parse().ok()?),
@@ -317,7 +320,7 @@ impl ChannelUri {
     /// # Errors
     /// The value is neither an offset nor `reserved`.
     pub fn timestamp_offset(&self, key: &str) -> Result<Option<TimestampOffset>, UriError> {
-        self.parsed(key, "an offset or reserved", |text| {
+        self.parse_parameter(key, "an offset or \"reserved\"", |text| {
             Some(match text {
                 "reserved" => TimestampOffset::ReservedValue,
                 _ => TimestampOffset::Payload(parse_digits(text)?.try_into().ok()?),

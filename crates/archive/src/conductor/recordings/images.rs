@@ -17,8 +17,8 @@ use crate::recorder::RecorderEvent;
 const SOURCE_IDENTITY_MAX: usize = 88;
 
 impl Conductor {
-    pub(crate) fn expect_inactive(&self, recording_id: i64) -> Result<(), Refusal> {
-        if self.active.contains_key(&recording_id) {
+    pub(crate) fn check_inactive(&self, recording_id: i64) -> Result<(), Refusal> {
+        if self.active_recordings.contains_key(&recording_id) {
             let text = format!("recording {recording_id} is active");
             return Err(Refusal::new(ArchiveErrorCode::ActiveRecording, text));
         }
@@ -26,7 +26,7 @@ impl Conductor {
     }
 
     pub(super) fn abort_recording(&mut self, recording_id: i64) {
-        if let Some(active) = self.active.get_mut(&recording_id) {
+        if let Some(active) = self.active_recordings.get_mut(&recording_id) {
             active.is_aborted = true;
         }
         self.recorder.abort(recording_id);
@@ -35,7 +35,7 @@ impl Conductor {
     /// The recorded position of an active recording: the value of its position counter, or the join
     /// position until the recorder has started.
     pub(crate) fn recorded_position(&self, recording_id: i64) -> Option<i64> {
-        self.active.get(&recording_id).map(|active| match &active.state {
+        self.active_recordings.get(&recording_id).map(|active| match &active.state {
             RecordingState::Starting { .. } => active.join_position,
             RecordingState::Recording { position } => position.get(),
         })
@@ -43,7 +43,7 @@ impl Conductor {
 
     /// The position counter of an active recording, once the recorder has started.
     pub(crate) fn position_counter(&self, recording_id: i64) -> Option<CounterReader> {
-        match &self.active.get(&recording_id)?.state {
+        match &self.active_recordings.get(&recording_id)?.state {
             RecordingState::Starting { .. } => None,
             RecordingState::Recording { position } => Some(position.clone()),
         }
@@ -58,8 +58,8 @@ impl Conductor {
         let Some(subscription) = self.subscriptions.get(&subscription_id) else { return Ok(()) };
         let (control_session_id, correlation_id) =
             (subscription.control_session_id, subscription.correlation_id);
-        let extends = subscription.extends;
-        let recording_id = match extends {
+        let recording_to_extend = subscription.recording_to_extend;
+        let recording_id = match recording_to_extend {
             None => {
                 let recording = self.new_recording(subscription, &image, now);
                 self.add_recording(recording)?
@@ -78,7 +78,7 @@ impl Conductor {
                 let recording = self.recording(recording_id)?;
                 if recording.start_position < recording.stop_position {
                     let session_id = recording.session_id;
-                    self.history.keep_session(recording_id, session_id)?;
+                    self.history.store_last_session_id(recording_id, session_id)?;
                 }
                 self.catalog.update(recording_id, |recording| {
                     recording.control_session_id = control_session_id;
@@ -97,15 +97,15 @@ impl Conductor {
             control_session_id,
             correlation_id,
             join_position: image.join_position().0,
-            is_extension: extends.is_some(),
+            is_extension: recording_to_extend.is_some(),
             is_aborted: false,
             state: RecordingState::Starting {
                 counter,
                 image,
-                barrier: self.sync.barrier(&mut self.catalog),
+                barrier: self.catalog_sync.barrier(&mut self.catalog),
             },
         };
-        self.active.insert(recording_id, active);
+        self.active_recordings.insert(recording_id, active);
         Ok(())
     }
 
@@ -142,8 +142,8 @@ impl Conductor {
     }
 
     fn check_extension(&self, recording_id: i64, image: &Image) -> Result<(), Refusal> {
-        self.expect_inactive(recording_id)?;
-        self.expect_no_truncation(recording_id)?;
+        self.check_inactive(recording_id)?;
+        self.check_no_truncation(recording_id)?;
         let recording = self.recording(recording_id)?;
         let properties = [
             ("join position", image.join_position().0, recording.stop_position),
@@ -186,8 +186,8 @@ impl Conductor {
     /// Starts a recording once its counter exists. If syncs are enabled, its catalog entry must be
     /// synced first.
     pub(super) fn step_start(&mut self, recording_id: i64, now: Now) -> usize {
-        let completed = self.sync.completed();
-        let Some(active) = self.active.get_mut(&recording_id) else { return 0 };
+        let completed = self.catalog_sync.completed();
+        let Some(active) = self.active_recordings.get_mut(&recording_id) else { return 0 };
         let RecordingState::Starting { counter, barrier, .. } = &mut active.state else { return 0 };
         if *barrier > completed {
             return 0;
@@ -206,9 +206,10 @@ impl Conductor {
     }
 
     fn begin_recording(&mut self, recording_id: i64, mut counter: Counter, now: Now) {
-        let Some(mut active) = self.active.remove(&recording_id) else { return };
+        let Some(mut active) = self.active_recordings.remove(&recording_id) else { return };
         let RecordingState::Starting { image, .. } = active.state else { return };
-        let pace = self.subscriptions.get(&active.subscription_id).and_then(|it| it.pace);
+        let rate_limiter =
+            self.subscriptions.get(&active.subscription_id).and_then(|it| it.rate_limiter);
         let position = active.join_position;
         counter.set(position);
         let reader = self.client.counters().reader(counter.id());
@@ -225,12 +226,14 @@ impl Conductor {
         };
         let (control_session_id, is_aborted) = (active.control_session_id, active.is_aborted);
         active.state = RecordingState::Recording { position: position_reader };
-        self.active.insert(recording_id, active);
+        self.active_recordings.insert(recording_id, active);
         self.signal(control_session_id, &signal);
         self.events.on_started(&recording, position);
         // Whether the recording has never had a file, so that there are no old segments to remove.
         let is_unwritten = self.unwritten.take(recording_id);
-        if let Err(error) = self.recorder.start(&recording, is_unwritten, image, counter, pace) {
+        if let Err(error) =
+            self.recorder.start(&recording, is_unwritten, image, counter, rate_limiter)
+        {
             self.on_stopped(recording_id, position, Some(Refusal::from(error)), now);
         } else if is_aborted {
             self.recorder.abort(recording_id);
@@ -244,7 +247,7 @@ impl Conductor {
         for event in events.drain(..) {
             match event {
                 RecorderEvent::Progress { recording_id, position } => {
-                    let active = self.active.get(&recording_id);
+                    let active = self.active_recordings.get(&recording_id);
                     if let Some(start) = active.map(|active| active.join_position) {
                         self.events.on_progress(recording_id, start, position);
                     }
@@ -270,7 +273,7 @@ impl Conductor {
     }
 
     fn on_stopped(&mut self, recording_id: i64, position: i64, failure: Option<Refusal>, now: Now) {
-        let Some(active) = self.active.remove(&recording_id) else { return };
+        let Some(active) = self.active_recordings.remove(&recording_id) else { return };
         self.write_stop(recording_id, position, now);
         self.replayer.on_recording_stopped(recording_id, position);
         if let Some(mut refusal) = failure {
@@ -297,7 +300,7 @@ impl Conductor {
     /// Called when the archive closes. Writes the recorded position of each active recording into
     /// the catalog as its stop position.
     pub(crate) fn end_recordings(&mut self, now: Now) {
-        let active: Vec<i64> = self.active.keys().copied().collect();
+        let active: Vec<i64> = self.active_recordings.keys().copied().collect();
         for recording_id in active {
             let position = self.recorded_position(recording_id);
             let ended = self.catalog.update(recording_id, |recording| {

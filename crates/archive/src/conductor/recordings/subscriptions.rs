@@ -11,7 +11,7 @@ use crate::channel;
 use crate::conductor::Conductor;
 use crate::conductor::requests::{Answer, Requester};
 use crate::control::refusal::Refusal;
-use crate::pace::Pace;
+use crate::pace::RateLimiter;
 
 impl Conductor {
     /// Subscribes to a stream, to record each of its images. The response is sent once the driver
@@ -24,7 +24,7 @@ impl Conductor {
         is_auto_stop: bool,
         channel: &[u8],
     ) -> Answer {
-        self.expect_capacity()?;
+        self.check_capacity()?;
         self.subscribe(requester, stream_id, location, is_auto_stop, channel, None)?;
         Ok(None)
     }
@@ -37,7 +37,7 @@ impl Conductor {
         is_auto_stop: bool,
         channel: &[u8],
     ) -> Answer {
-        self.expect_capacity()?;
+        self.check_capacity()?;
         let recording = self.recording(recording_id)?;
         if recording.stream_id != stream_id {
             let text = format!(
@@ -46,8 +46,8 @@ impl Conductor {
             );
             return Err(Refusal::new(ArchiveErrorCode::UnknownRecording, text));
         }
-        self.expect_inactive(recording_id)?;
-        self.expect_no_truncation(recording_id)?;
+        self.check_inactive(recording_id)?;
+        self.check_no_truncation(recording_id)?;
         self.subscribe(requester, stream_id, location, is_auto_stop, channel, Some(recording_id))?;
         Ok(None)
     }
@@ -60,7 +60,7 @@ impl Conductor {
         (recording_id, stream_id, location): (i64, i32, SourceLocation),
         channel: &[u8],
     ) -> Result<i64, Refusal> {
-        self.expect_capacity()?;
+        self.check_capacity()?;
         self.subscribe(requester, stream_id, location, true, channel, Some(recording_id))
     }
 
@@ -79,16 +79,16 @@ impl Conductor {
     }
 
     /// Checks that the limit on active recordings and the free disk space allow another recording.
-    fn expect_capacity(&self) -> Result<(), Refusal> {
+    fn check_capacity(&self) -> Result<(), Refusal> {
         let limits = &self.config.limits;
         // A subscription without an active recording also counts towards the limit, because an
         // image may still arrive and start a recording.
         let is_used = |it: &RecordingSubscription| {
-            self.active.values().any(|recording| recording.subscription_id == it.id)
+            self.active_recordings.values().any(|recording| recording.subscription_id == it.id)
         };
         let unused = self.subscriptions.values().filter(|it| !is_used(it)).count();
         let max = usize::try_from(limits.max_concurrent_recordings).unwrap_or(0);
-        if self.active.len() + unused >= max {
+        if self.active_recordings.len() + unused >= max {
             let text = format!(
                 "at least {max} recordings are active or awaited, as many as \
                  aeron.archive.max.concurrent.recordings allows"
@@ -115,10 +115,10 @@ impl Conductor {
         location: SourceLocation,
         is_auto_stop: bool,
         text: &[u8],
-        extends: Option<i64>,
+        recording_to_extend: Option<i64>,
     ) -> Result<i64, Refusal> {
         let uri = channel::parse(text)?;
-        let pace = Pace::of_channel(&uri)?;
+        let rate_limiter = RateLimiter::of_channel(&uri)?;
         let key = channel::subscription_key(&uri, stream_id);
         if self.subscriptions.values().any(|it| it.key.as_ref() == Some(&key)) {
             let text = format!("{key} is already being recorded");
@@ -141,8 +141,8 @@ impl Conductor {
             control_session_id: requester.session_id,
             correlation_id: requester.correlation_id,
             is_auto_stop,
-            extends,
-            pace,
+            recording_to_extend,
+            rate_limiter,
             state: SubscriptionState::Adding(pending),
         };
         self.subscriptions.insert(id, subscription);
@@ -176,7 +176,7 @@ impl Conductor {
     /// Stops one recording. The response is 1 if the recording was active, else 0.
     pub(crate) fn stop_by_identity(&mut self, recording_id: i64) -> Answer {
         self.recording(recording_id)?;
-        let Some(active) = self.active.get(&recording_id) else { return Ok(Some(0)) };
+        let Some(active) = self.active_recordings.get(&recording_id) else { return Ok(Some(0)) };
         let subscription_id = active.subscription_id;
         self.abort_recording(recording_id);
         if let Some(subscription) = self.subscriptions.get_mut(&subscription_id) {
@@ -189,7 +189,8 @@ impl Conductor {
     /// Closes the subscription if two conditions hold: a client has stopped one of its recordings
     /// by recording id (`key` is `None`), and none of its recordings continues.
     pub(super) fn end_unused_subscription(&mut self, id: i64) {
-        let is_used = self.active.values().any(|it| it.subscription_id == id && !it.is_aborted);
+        let is_used =
+            self.active_recordings.values().any(|it| it.subscription_id == id && !it.is_aborted);
         if !is_used && self.subscriptions.get(&id).is_some_and(|it| it.key.is_none()) {
             self.end_subscription(id);
         }
@@ -197,7 +198,7 @@ impl Conductor {
 
     /// Closes a subscription. Its recordings end after the last block written.
     pub(crate) fn end_subscription(&mut self, id: i64) {
-        let matching = self.active.iter().filter(|(_, it)| it.subscription_id == id);
+        let matching = self.active_recordings.iter().filter(|(_, it)| it.subscription_id == id);
         let recordings: Vec<i64> = matching.map(|(recording_id, _)| *recording_id).collect();
         for recording_id in recordings {
             self.abort_recording(recording_id);

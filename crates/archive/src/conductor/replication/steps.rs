@@ -1,7 +1,7 @@
 //! The steps of a replication in each phase.
 
 use archive_client::{
-    Recording as Described, ReplayLength, ReplayParameters, Request, RequestError,
+    Recording as SourceRecording, ReplayLength, ReplayParameters, Request, RequestError,
 };
 use client::{AddError, ErrorCode, ExclusivePublication, OfferError};
 use wire::archive::SourceLocation;
@@ -45,20 +45,20 @@ impl Replication {
         if let Some((_, error)) = source.next_failure() {
             return Err(Refusal::from(error).into());
         }
-        let changes = self.poll_changes()?;
+        let destination_changes = self.poll_destination_changes()?;
         let done = match &mut self.phase {
             Phase::Connect(_) => 0,
             &mut Phase::Describe(request) => match self.take_response(request)? {
                 None => 0,
-                Some(described) => {
+                Some(descriptor) => {
                     let unknown = Refusal::unknown_recording(self.parameters.source_recording_id);
-                    self.on_described(described.ok_or(unknown)?, archive)?;
+                    self.on_source_descriptor(descriptor.ok_or(unknown)?, archive)?;
                     1
                 }
             },
             &mut Phase::SourcePosition(request) => match self.take_response(request)? {
                 None => 0,
-                Some(None) => return Err(not_live()),
+                Some(None) => return Err(inactive_source_error()),
                 Some(Some(_)) => {
                     self.subscribe(archive)?;
                     1
@@ -68,7 +68,7 @@ impl Replication {
             &mut Phase::Token(request) => match self.take_response(request)? {
                 None => 0,
                 Some(token) => {
-                    self.publish(token, archive, now);
+                    self.add_request_publication(token, archive, now);
                     1
                 }
             },
@@ -88,7 +88,7 @@ impl Replication {
             Phase::Join(_) => self.join(archive, now)?,
             Phase::SourceStop(_) => self.await_source_stop(now)?,
         };
-        Ok((work.done + changes + done, work.next_deadline.min(self.due())))
+        Ok((work.done + destination_changes + done, work.next_deadline.min(self.due())))
     }
 
     fn due(&self) -> Nanos {
@@ -109,49 +109,49 @@ impl Replication {
     }
 
     /// Removes the changes of destinations that the driver has confirmed. Returns their number.
-    fn poll_changes(&mut self) -> Result<usize, Refusal> {
-        let before = self.changes.len();
+    fn poll_destination_changes(&mut self) -> Result<usize, Refusal> {
+        let before = self.destination_changes.len();
         let mut result = Ok(());
-        self.changes.retain_mut(|change| match change.poll() {
+        self.destination_changes.retain_mut(|change| match change.poll() {
             Ok(answer) => answer.is_none(),
             Err(error) => {
                 result = Err(Refusal::from(error));
                 false
             }
         });
-        result.map(|()| before - self.changes.len())
+        result.map(|()| before - self.destination_changes.len())
     }
 
     /// Called with the description of the source recording. Creates the catalog entry of the copy,
     /// or checks the recording to extend. Ends the replication if there is nothing to copy.
     /// Otherwise subscribes to the replay. With a live destination, first checks that the source
     /// recording is active.
-    fn on_described(
+    fn on_source_descriptor(
         &mut self,
-        described: Described,
+        descriptor: SourceRecording,
         archive: &mut Conductor,
     ) -> Result<(), ReplicationEnd> {
-        let start = described.start_position.0;
-        if self.parameters.file_io_max_length.is_some_and(|length| length < described.mtu_length) {
+        let start = descriptor.start_position.0;
+        if self.parameters.file_io_max_length.is_some_and(|length| length < descriptor.mtu_length) {
             let text = "file io max length is below the mtu of the source recording";
             return Err(Refusal::generic(text).into());
         }
-        let (stop, is_live) = (described.stop_position, self.is_live());
-        if is_live && stop.is_some() {
-            return Err(not_live());
+        let (stop, joins_live) = (descriptor.stop_position, self.joins_live());
+        if joins_live && stop.is_some() {
+            return Err(inactive_source_error());
         }
         let is_new = self.recording_id == NONE;
         if is_new {
-            let recording = entry_of(&described);
+            let recording = empty_copy_of(&descriptor);
             self.recording_id = archive.add_recording(recording).map_err(Refusal::from)?;
             self.position = start;
         } else {
-            archive.expect_inactive(self.recording_id)?;
+            archive.check_inactive(self.recording_id)?;
             let recording = archive.recording(self.recording_id)?;
             self.position = recording.stop_position;
             // An empty recording takes over the start position and properties of the source.
             if recording.start_position == recording.stop_position {
-                let copy = entry_of(&described);
+                let copy = empty_copy_of(&descriptor);
                 let id = self.recording_id;
                 archive.catalog.update(id, |it| *it = copy).map_err(Refusal::from)?;
                 self.position = start;
@@ -160,14 +160,14 @@ impl Replication {
         if is_new {
             archive.signal_replication(self, start, RecordingSignal::Replicate);
         }
-        self.source_recording = Some(described);
+        self.source_recording = Some(descriptor);
         // The source recording is empty, or the copy is already complete.
         if stop.is_some_and(|stop| stop.0 == start || stop.0 == self.position) {
             archive.signal_replication(self, self.position, RecordingSignal::Sync);
             return Err(ReplicationEnd::Done);
         }
         match &mut self.source {
-            Some(source) if is_live => {
+            Some(source) if joins_live => {
                 let request = source.recording_position(self.parameters.source_recording_id);
                 self.phase = Phase::SourcePosition(request);
                 Ok(())
@@ -176,30 +176,30 @@ impl Replication {
         }
     }
 
-    const fn is_live(&self) -> bool {
+    const fn joins_live(&self) -> bool {
         !self.parameters.live_destination.is_empty()
     }
 
     /// Subscribes to the replay of the source archive, so that the replayed data extends the copy.
     fn subscribe(&mut self, archive: &mut Conductor) -> Result<(), Refusal> {
-        let Some(described) = &self.source_recording else { return Ok(()) };
-        let stream_id = described.stream_id.0;
+        let Some(descriptor) = &self.source_recording else { return Ok(()) };
+        let stream_id = descriptor.stream_id.0;
         if !channel::is_response(&self.parameters.channel) {
             // To merge with the live stream, the replay needs the session id that was recorded.
-            let requested = self.parameters.session_id.filter(|_| !self.is_live());
-            let session_id = requested.unwrap_or(described.session_id.0);
+            let requested = self.parameters.session_id.filter(|_| !self.joins_live());
+            let session_id = requested.unwrap_or(descriptor.session_id.0);
             self.parameters.channel.set(key::SESSION_ID, session_id);
         }
         // With `rejoin=false`, the driver does not add the stream again after its image has ended.
-        let mut subscribed = self.parameters.channel.clone().with(key::REJOIN, "false");
+        let mut subscription_uri = self.parameters.channel.clone().with(key::REJOIN, "false");
         let (channel_tag, subscription_tag) = self.parameters.tags;
-        if self.is_live() || channel_tag.is_some() || subscription_tag.is_some() {
+        if self.joins_live() || channel_tag.is_some() || subscription_tag.is_some() {
             // The subscription has no endpoint of its own. The replay, and the live stream if one
             // is requested, are added to it as destinations.
             let (channel_tag_id, subscription_tag_id) =
                 (channel_tag.unwrap_or(self.id), subscription_tag.unwrap_or(self.id));
             self.replay_destination = Some(destination_of(&self.parameters.channel));
-            subscribed = subscribed
+            subscription_uri = subscription_uri
                 .without(key::ENDPOINT)
                 .with(key::TAGS, format!("{channel_tag_id},{subscription_tag_id}"))
                 .with(key::CONTROL_MODE, "manual");
@@ -209,10 +209,10 @@ impl Replication {
             correlation_id: self.id,
             image: client::CorrelationId(NONE),
         };
-        let target = (self.recording_id, stream_id, SourceLocation::Remote);
-        let text = subscribed.to_string();
+        let extension = (self.recording_id, stream_id, SourceLocation::Remote);
+        let text = subscription_uri.to_string();
         self.subscription_id =
-            Some(archive.subscribe_extension(requester, target, text.as_bytes())?);
+            Some(archive.subscribe_extension(requester, extension, text.as_bytes())?);
         self.phase = Phase::Subscribe;
         Ok(())
     }
@@ -237,7 +237,7 @@ impl Replication {
         if let Some(destination) = &self.replay_destination
             && !self.is_destination_added
         {
-            self.changes.push(subscription.add_destination(destination));
+            self.destination_changes.push(subscription.add_destination(destination));
             self.is_destination_added = true;
             return Ok(1);
         }
@@ -247,20 +247,20 @@ impl Replication {
             let Some(address) = subscription.resolved_endpoint() else { return Ok(0) };
             let port = address.rsplit_once(':').map_or("0", |(_, port)| port);
             uri.set(key::ENDPOINT, format!("{host}:{port}"));
-        } else if !self.changes.is_empty() {
+        } else if !self.destination_changes.is_empty() {
             // The driver has not confirmed the destination of the replay yet.
             return Ok(0);
         }
-        if self.is_live() {
+        if self.joins_live() {
             // The end of the replay must not end the image, which the live stream continues.
             uri.set(key::LINGER, 0);
             uri.set(key::EOS, "false");
         }
         let parameters = self.replay_parameters(None);
-        let (Some(source), Some(described)) = (&mut self.source, &self.source_recording) else {
+        let (Some(source), Some(descriptor)) = (&mut self.source, &self.source_recording) else {
             return Ok(0);
         };
-        let (id, stream_id) = (self.parameters.source_recording_id, described.stream_id);
+        let (id, stream_id) = (self.parameters.source_recording_id, descriptor.stream_id);
         let request = source.replay(id, &uri.to_string(), stream_id, &parameters);
         self.phase = Phase::Replay(request);
         Ok(1)
@@ -281,7 +281,7 @@ impl Replication {
     }
 
     /// Adds the publication on which a replay over response channels is requested.
-    fn publish(&mut self, token: i64, archive: &Conductor, now: Now) {
+    fn add_request_publication(&mut self, token: i64, archive: &Conductor, now: Now) {
         let channel = self.request_channel(archive);
         let stream_id = StreamId(self.parameters.control_stream_id);
         let pending = archive.client.add_exclusive_publication(&channel, stream_id);
@@ -319,7 +319,7 @@ impl Replication {
                 {
                     // Aeron's driver refuses a channel for a moment while it closes an earlier
                     // endpoint on the same port.
-                    self.publish(token, archive, now);
+                    self.add_request_publication(token, archive, now);
                     return Ok(1);
                 }
                 Err(error) => return Err(error.into()),
@@ -355,8 +355,8 @@ impl Replication {
     ) -> (usize, PublishState) {
         let parameters = self.replay_parameters(Some(token));
         match (&mut self.source, &self.source_recording) {
-            (Some(source), Some(described)) if publication.is_connected() => {
-                let (id, stream_id) = (self.parameters.source_recording_id, described.stream_id);
+            (Some(source), Some(descriptor)) if publication.is_connected() => {
+                let (id, stream_id) = (self.parameters.source_recording_id, descriptor.stream_id);
                 let channel = self.parameters.channel.to_string();
                 let (request, bytes) = source.encode_replay(id, &channel, stream_id, &parameters);
                 (1, PublishState::Offering(publication, request, bytes))
@@ -370,7 +370,7 @@ impl Replication {
         // A short replay may have arrived and ended since the last pass.
         if is_active || archive.recording(self.recording_id)?.stop_position > self.position {
             self.deadline = Nanos::MAX;
-            self.phase = if self.is_live() { Phase::Join(Join::new()) } else { Phase::Copy };
+            self.phase = if self.joins_live() { Phase::Join(Join::new()) } else { Phase::Copy };
             return Ok(1);
         }
         let is_subscribed = self.subscription_id.is_some_and(|id| archive.is_subscribed(id));
@@ -394,7 +394,7 @@ impl Replication {
             Some(position) => position,
             None => archive.recording(self.recording_id)?.stop_position,
         };
-        let stop = self.source_recording.as_ref().and_then(|described| described.stop_position);
+        let stop = self.source_recording.as_ref().and_then(|descriptor| descriptor.stop_position);
         if stop.is_some_and(|stop| position >= stop.0) {
             archive.signal_replication(self, position, RecordingSignal::Sync);
             return Err(ReplicationEnd::Done);
@@ -425,25 +425,25 @@ impl Replication {
     /// stream may be more than a receiver window ahead, and the driver would drop its data.
     fn join(&mut self, archive: &mut Conductor, now: Now) -> Result<usize, ReplicationEnd> {
         let Some(position) = archive.recorded_position(self.recording_id) else {
-            self.find_stop_position(archive, now);
+            self.begin_source_stop_phase(archive, now);
             return Ok(1);
         };
-        let transports = archive.recorder.transport_count(self.recording_id);
+        let transport_count = archive.recorder.transport_count(self.recording_id);
         let term_length = self.source_recording.as_ref().map_or(0, |it| it.term_length);
         let window = (i64::from(term_length) / 4).min(JOIN_WINDOW_MAX);
         let (Phase::Join(join), Some(source)) = (&mut self.phase, &mut self.source) else {
             return Ok(0);
         };
-        let mut can_leave_replay = false;
+        let mut can_end_replay = false;
         if let Some(request) = join.position_request {
             match source.take(request) {
                 None => return Ok(0),
-                Some(Ok(Some(target))) => {
-                    can_leave_replay = join.on_source_position(target.0, position);
+                Some(Ok(Some(source_position))) => {
+                    can_end_replay = join.on_source_position(source_position.0, position);
                 }
                 Some(Ok(None)) => {
                     // The source recording has stopped, so the replay delivers all of it.
-                    self.find_stop_position(archive, now);
+                    self.begin_source_stop_phase(archive, now);
                     return Ok(1);
                 }
                 Some(Err(error)) => {
@@ -455,24 +455,24 @@ impl Replication {
                 }
             }
         }
-        let behind = join.target.map(|target| target - position);
-        if !join.is_added && behind.is_some_and(|behind| behind <= window) {
-            join.is_added = true;
+        let lag = join.source_position.map(|source_position| source_position - position);
+        if !join.is_live_added && lag.is_some_and(|lag| lag <= window) {
+            join.is_live_added = true;
             let subscription =
                 self.subscription_id.and_then(|id| archive.recording_subscription(id));
             let live = &self.parameters.live_destination;
-            self.changes.extend(subscription.map(|it| it.add_destination(live)));
+            self.destination_changes.extend(subscription.map(|it| it.add_destination(live)));
             return Ok(1);
         }
-        let has_caught_up = behind.is_some_and(|behind| behind <= 0);
-        if can_leave_replay {
-            return self.leave_replay(archive, position);
+        let has_caught_up = lag.is_some_and(|lag| lag <= 0);
+        if can_end_replay {
+            return self.complete_merge(archive, position);
         }
         // Requests the source's position when this phase begins, and again whenever the copy has
         // reached the last reported one.
-        if (behind.is_none() || has_caught_up) && now.mono >= join.next_request {
+        if (lag.is_none() || has_caught_up) && now.mono >= join.next_request {
             // Two transports: both the replay and the live stream arrive.
-            join.was_live_at_request = join.is_added && transports >= 2;
+            join.was_live_at_request = join.is_live_added && transport_count >= 2;
             join.next_request = now.mono + POSITION_REQUEST_INTERVAL;
             join.position_request =
                 Some(source.recording_position(self.parameters.source_recording_id));
@@ -483,7 +483,7 @@ impl Replication {
 
     /// Begins the phase that asks for the stop position of the source recording. Called when the
     /// recording of the copy has ended, or the source recording has stopped.
-    fn find_stop_position(&mut self, archive: &Conductor, now: Now) {
+    fn begin_source_stop_phase(&mut self, archive: &Conductor, now: Now) {
         self.deadline = now.mono + archive.config.limits.connect_timeout;
         self.phase = Phase::SourceStop(SourceStop { request: None, next_request: now.mono });
     }
@@ -491,7 +491,7 @@ impl Replication {
     /// Requests the stop position of the source recording until it is known, and then copies up to
     /// this position. The source may notice the end of its stream later than this archive.
     fn await_source_stop(&mut self, now: Now) -> Result<usize, ReplicationEnd> {
-        let (Phase::SourceStop(stop), Some(source), Some(described)) =
+        let (Phase::SourceStop(stop), Some(source), Some(descriptor)) =
             (&mut self.phase, &mut self.source, &mut self.source_recording)
         else {
             return Ok(0);
@@ -499,8 +499,8 @@ impl Replication {
         if let Some(request) = stop.request {
             let Some(answer) = source.take(request) else { return Ok(0) };
             stop.request = None;
-            described.stop_position = answer.map_err(Refusal::from)?;
-            if described.stop_position.is_some() {
+            descriptor.stop_position = answer.map_err(Refusal::from)?;
+            if descriptor.stop_position.is_some() {
                 self.deadline = Nanos::MAX;
                 self.phase = Phase::Copy;
             }
@@ -519,7 +519,7 @@ impl Replication {
     }
 
     /// Ends the replication after the change to the live stream. The recording continues.
-    fn leave_replay(
+    fn complete_merge(
         &self,
         archive: &mut Conductor,
         position: i64,
@@ -537,33 +537,33 @@ impl Replication {
 impl Join {
     const fn new() -> Self {
         Self {
-            target: None,
+            source_position: None,
             position_request: None,
             timeouts: 0,
             was_live_at_request: false,
-            is_added: false,
+            is_live_added: false,
             next_request: Nanos(0),
         }
     }
 
-    /// Called when the source has reported that it has recorded everything up to `target`.
-    /// `position` is how far the copy is recorded. Returns whether the replay is no longer needed:
-    /// the copy has reached `target`, and the live stream was already arriving when the request was
-    /// sent.
-    const fn on_source_position(&mut self, target: i64, position: i64) -> bool {
-        (self.position_request, self.timeouts, self.target) = (None, 0, Some(target));
-        self.was_live_at_request && target <= position
+    /// Called when the source has reported its recorded position. `position` is that of the copy.
+    /// Returns whether the replay is no longer needed: the copy has reached `source_position`, and
+    /// the live stream was already arriving when the request was sent.
+    const fn on_source_position(&mut self, source_position: i64, position: i64) -> bool {
+        (self.position_request, self.timeouts) = (None, 0);
+        self.source_position = Some(source_position);
+        self.was_live_at_request && source_position <= position
     }
 
-    /// Called when a request for the source's position has failed. `target` stays the response to
-    /// an earlier request.
+    /// Called when a request for the source's position has failed. `source_position` stays the
+    /// response to an earlier request.
     const fn on_failed_request(&mut self) {
         self.position_request = None;
         self.timeouts += 1;
     }
 }
 
-fn not_live() -> ReplicationEnd {
+fn inactive_source_error() -> ReplicationEnd {
     Refusal::generic("a live stream cannot be joined: the source recording is not active").into()
 }
 
@@ -579,21 +579,21 @@ fn destination_of(channel: &ChannelUri) -> String {
 }
 
 /// An empty recording with the properties of the source recording.
-fn entry_of(described: &Described) -> Recording {
+fn empty_copy_of(descriptor: &SourceRecording) -> Recording {
     Recording {
-        start_timestamp: described.start_timestamp_ms,
-        stop_timestamp: described.start_timestamp_ms,
-        start_position: described.start_position.0,
-        stop_position: described.start_position.0,
-        initial_term_id: described.initial_term_id.0,
-        segment_file_length: described.segment_length,
-        term_buffer_length: described.term_length,
-        mtu_length: described.mtu_length,
-        session_id: described.session_id.0,
-        stream_id: described.stream_id.0,
-        stripped_channel: described.stripped_channel.clone(),
-        original_channel: described.original_channel.clone(),
-        source_identity: described.source_identity.clone(),
+        start_timestamp: descriptor.start_timestamp_ms,
+        stop_timestamp: descriptor.start_timestamp_ms,
+        start_position: descriptor.start_position.0,
+        stop_position: descriptor.start_position.0,
+        initial_term_id: descriptor.initial_term_id.0,
+        segment_file_length: descriptor.segment_length,
+        term_buffer_length: descriptor.term_length,
+        mtu_length: descriptor.mtu_length,
+        session_id: descriptor.session_id.0,
+        stream_id: descriptor.stream_id.0,
+        stripped_channel: descriptor.stripped_channel.clone(),
+        original_channel: descriptor.original_channel.clone(),
+        source_identity: descriptor.source_identity.clone(),
         ..Recording::default()
     }
 }
@@ -605,7 +605,7 @@ mod tests {
     #[test]
     fn a_replay_ends_only_when_the_source_reports_a_position_that_the_copy_has_reached() {
         let mut join = Join::new();
-        assert!(!join.on_source_position(100, 100), "the live stream did not arrive yet");
+        assert!(!join.on_source_position(100, 100), "the live stream has not arrived yet");
         join.was_live_at_request = true;
         assert!(!join.on_source_position(200, 199));
         // The copy reaches 200 later, but the live stream may be far ahead by then. So the replay

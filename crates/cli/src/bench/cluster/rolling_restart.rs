@@ -1,6 +1,6 @@
 //! The case of `coracle bench cluster` that restarts all members, one after the other, under load.
 
-use super::{SetUp, client_options, member_options};
+use super::{Setup, client_options, member_options};
 use crate::Failure;
 use crate::bench::pairs::{Case, ProcessIndex, Runner};
 use crate::bench::report::{Better, Column, Run};
@@ -10,9 +10,9 @@ pub(super) const CASE: Case = Case {
     topology: "members with default options and a client, each in its own process; 10,000 messages \
                of 100 B per second, none of them sent twice; first each follower and then the \
                leader gets SIGTERM, and starts again once its process has ended; the next member \
-               is stopped as soon as the last one is in service; longest time between two echoes, \
-               accepted messages without an echo, repeated echoes, and sessions that had to be \
-               opened again",
+               is stopped once the previous one has completed its election; the columns are the \
+               longest time between two echoes, accepted messages without an echo, duplicate \
+               echoes, and sessions that had to be opened again",
     columns: &[
         Column { name: "gap ms", better: Better::Less },
         Column { name: "lost", better: Better::Less },
@@ -23,9 +23,8 @@ pub(super) const CASE: Case = Case {
 };
 
 /// Starts a member. It prints `SERVING` once its election is complete, so that it leads or follows.
-/// The description above calls this "in service".
 fn start_member(runner: &mut Runner<'_>, member: u32) -> Result<ProcessIndex, Failure> {
-    runner.start("restartable-member", &member_options(runner, SetUp::Defaults, member))
+    runner.start("restartable-member", &member_options(runner, Setup::Defaults, member))
 }
 
 fn measure(runner: &mut Runner<'_>) -> Result<Run, Failure> {
@@ -36,7 +35,7 @@ fn measure(runner: &mut Runner<'_>) -> Result<Run, Failure> {
         runner.wait_for_line(process, "SERVING")?;
     }
     let done_path = runner.memory_directory().join("restarted");
-    let mut options = client_options(runner, SetUp::RoundTrip, 100);
+    let mut options = client_options(runner, Setup::RoundTrip, 100);
     options.extend([("interval-us", "100".to_string()), ("done", done_path.display().to_string())]);
     let client = runner.start("count-echoes", &options)?;
     let leader: u32 = runner.wait_for_line(client, "LEADER")?.parse()?;
@@ -51,9 +50,9 @@ fn measure(runner: &mut Runner<'_>) -> Result<Run, Failure> {
     std::fs::write(&done_path, "")?;
     let line = runner.wait_for_line(client, "COUNTED")?;
     let counts: Vec<f64> = line.split(' ').map(str::parse).collect::<Result<_, _>>()?;
-    let [gap_ns, lost, doubled, sessions_lost] = *counts else {
+    let [gap_ns, lost, duplicates, sessions_lost] = *counts else {
         return Err(format!("the client printed COUNTED {line}: expected four numbers").into());
     };
-    let values = vec![gap_ns / 1e6, lost, doubled, sessions_lost];
+    let values = vec![gap_ns / 1e6, lost, duplicates, sessions_lost];
     Ok(Run { values, usage: runner.sample()?.since(before) })
 }

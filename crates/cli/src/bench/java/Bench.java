@@ -58,12 +58,12 @@ public final class Bench {
         };
     }
 
-    static void measuring() {
+    static void printMeasuring() {
         System.out.println("MEASURING");
         System.out.flush();
     }
 
-    static void measured(final long messages, final long bytes, final long nanos) {
+    static void printResult(final long messages, final long bytes, final long nanos) {
         System.out.println("MEASURED " + messages + " " + bytes + " " + nanos);
         System.out.flush();
     }
@@ -93,7 +93,7 @@ public final class Bench {
         }
     }
 
-    private static void endWithInput() {
+    private static void exitWhenInputEnds() {
         final Thread thread = new Thread(() -> {
             try {
                 while (System.in.read() >= 0) {
@@ -109,7 +109,7 @@ public final class Bench {
     }
 
     public static void main(final String[] arguments) {
-        endWithInput();
+        exitWhenInputEnds();
         try {
             final Bench bench = new Bench(arguments);
             switch (arguments[0]) {

@@ -55,12 +55,12 @@ final class BenchArchive {
             message = BenchTransport.message(bench);
             idle = bench.idle();
             counters = aeron.countersReader();
-            int found;
-            while ((found = RecordingPos.findCounterIdBySession(
+            int counterId;
+            while ((counterId = RecordingPos.findCounterIdBySession(
                 counters, publication.sessionId(), archive.archiveId())) < 0) {
                 Thread.yield();
             }
-            counter = found;
+            counter = counterId;
             id = RecordingPos.getRecordingId(counters, counter);
         }
 
@@ -86,11 +86,11 @@ final class BenchArchive {
         try (Recording recording = new Recording(bench)) {
             recording.write(bench.number("warm-up-count"));
             final long position = recording.publication.position();
-            Bench.measuring();
+            Bench.printMeasuring();
             final long start = System.nanoTime();
             recording.write(count);
             final long nanos = System.nanoTime() - start;
-            Bench.measured(count, recording.publication.position() - position, nanos);
+            Bench.printResult(count, recording.publication.position() - position, nanos);
         }
     }
 
@@ -99,20 +99,20 @@ final class BenchArchive {
         try (Recording recording = new Recording(bench)) {
             recording.write(count);
             replayAll(bench, recording, count);
-            Bench.measuring();
+            Bench.printMeasuring();
             final long start = System.nanoTime();
             replayAll(bench, recording, count);
             final long nanos = System.nanoTime() - start;
-            Bench.measured(count, recording.publication.position(), nanos);
+            Bench.printResult(count, recording.publication.position(), nanos);
         }
     }
 
     private static void replayAll(final Bench bench, final Recording recording, final long count) {
-        final BenchTransport.Count heard = new BenchTransport.Count();
-        final FragmentHandler handler = (buffer, offset, length, header) -> heard.messages++;
+        final BenchTransport.Count received = new BenchTransport.Count();
+        final FragmentHandler handler = (buffer, offset, length, header) -> received.messages++;
         try (Subscription subscription = recording.archive.replay(
             recording.id, 0, recording.publication.position(), bench.text("replay-channel"), 7_777)) {
-            while (heard.messages < count) {
+            while (received.messages < count) {
                 if (subscription.poll(handler, BenchTransport.FRAGMENT_LIMIT) == 0) {
                     recording.idle.idle();
                 }

@@ -32,11 +32,11 @@ import org.agrona.concurrent.YieldingIdleStrategy;
 /** Aeron's members of a cluster that echoes messages, and Aeron's clients that measure it. */
 final class BenchCluster {
     /** How long a cluster may take to start or to answer. */
-    private static final long LIMIT_NS = 60_000_000_000L;
+    private static final long TIMEOUT_NS = 60_000_000_000L;
     /** Maximum number of fragments that are received in one pass. */
     private static final int FRAGMENT_LIMIT = 256;
     /** Interval at which the client checks whether the leader was killed. */
-    private static final long LOOK_INTERVAL_NS = 1_000_000;
+    private static final long KILL_CHECK_INTERVAL_NS = 1_000_000;
 
     private BenchCluster() {
     }
@@ -163,7 +163,7 @@ final class BenchCluster {
         /** Index of the session that sends the next message. */
         int next;
 
-        Session(final Bench bench, final boolean hasThread) {
+        Session(final Bench bench, final boolean hasDriverThread) {
             message = BenchTransport.message(bench);
             idle = bench.idle();
             clusters = new AeronCluster[(int) bench.number("sessions")];
@@ -175,10 +175,10 @@ final class BenchCluster {
             final MediaDriver.Context driver = new MediaDriver.Context()
                 .aeronDirectoryName(bench.text("dir"))
                 .sharedIdleStrategy(bench.idle())
-                .threadingMode(hasThread ? ThreadingMode.SHARED : ThreadingMode.INVOKER);
+                .threadingMode(hasDriverThread ? ThreadingMode.SHARED : ThreadingMode.INVOKER);
             driverInvoker = MediaDriver.launch(driver).sharedAgentInvoker();
             final Aeron.Context client = new Aeron.Context().aeronDirectoryName(bench.text("dir"));
-            if (!hasThread) {
+            if (!hasDriverThread) {
                 client.useConductorAgentInvoker(true).driverAgentInvoker(driverInvoker);
             }
             aeron = Aeron.connect(client);
@@ -188,7 +188,7 @@ final class BenchCluster {
                 .agentInvoker(driverInvoker)
                 .egressListener(this)
                 .idleStrategy(new YieldingIdleStrategy())
-                .messageTimeoutNs(LIMIT_NS)
+                .messageTimeoutNs(TIMEOUT_NS)
                 .ingressChannel(bench.text("ingress-channel"))
                 .ingressEndpoints(bench.text("ingress"))
                 .egressChannel(bench.text("egress"));
@@ -226,8 +226,8 @@ final class BenchCluster {
 
         /** Sends a message with this time in the next session; returns whether it was accepted. */
         final boolean send(final long at) {
-            final boolean isStamped = message.capacity() >= Long.BYTES;
-            if (isStamped) {
+            final boolean hasTimestamp = message.capacity() >= Long.BYTES;
+            if (hasTimestamp) {
                 message.putLong(0, at, ByteOrder.LITTLE_ENDIAN);
             }
             final AeronCluster cluster = clusters[next];
@@ -236,7 +236,7 @@ final class BenchCluster {
             if (result == Publication.MAX_POSITION_EXCEEDED || cluster.isClosed()) {
                 throw new IllegalStateException("offer returned " + result);
             }
-            if (result > 0 && !isStamped) {
+            if (result > 0 && !hasTimestamp) {
                 sent.add(at);
             }
             return result > 0;
@@ -257,10 +257,10 @@ final class BenchCluster {
     private static final class Load extends Session {
         final int window;
         final long[] times;
-        int underWay;
+        int inFlight;
         int count;
         /** Time of the first echo in this pass, used for all echoes of the pass; 0 before it. */
-        long cameAt;
+        long receivedAt;
 
         Load(final Bench bench) {
             super(bench, false);
@@ -270,11 +270,11 @@ final class BenchCluster {
 
         @Override
         void onEcho(final long sent) {
-            if (cameAt == 0) {
-                cameAt = System.nanoTime();
+            if (receivedAt == 0) {
+                receivedAt = System.nanoTime();
             }
-            times[count++] = cameAt - sent;
-            underWay--;
+            times[count++] = receivedAt - sent;
+            inFlight--;
         }
 
         long run(final long span) {
@@ -285,12 +285,12 @@ final class BenchCluster {
                 if (now - end >= 0 || count + window > times.length) {
                     return now;
                 }
-                cameAt = 0;
+                receivedAt = 0;
                 int done = step() + poll();
-                if (underWay < window) {
+                if (inFlight < window) {
                     final long at = System.nanoTime();
-                    while (underWay < window && send(at)) {
-                        underWay++;
+                    while (inFlight < window && send(at)) {
+                        inFlight++;
                         done++;
                     }
                 }
@@ -305,34 +305,34 @@ final class BenchCluster {
         final Load load = new Load(bench);
         load.open();
         load.run(bench.nanos("warm-up-ms"));
-        Bench.measuring();
+        Bench.printMeasuring();
         final long start = System.nanoTime();
         final long end = load.run(bench.nanos("measure-ms"));
         Bench.write(bench.text("out"), load.times, load.count);
-        Bench.measured(load.count, (long) load.count * load.message.capacity(), end - start);
+        Bench.printResult(load.count, (long) load.count * load.message.capacity(), end - start);
     }
 
     /** Waits for a single echo. */
-    private static final class First extends Session {
-        boolean isHeard;
+    private static final class FirstEcho extends Session {
+        boolean isEchoed;
 
-        First(final Bench bench) {
+        FirstEcho(final Bench bench) {
             super(bench, false);
         }
 
         @Override
         void onEcho(final long sent) {
-            isHeard = true;
+            isEchoed = true;
         }
     }
 
     static void firstEcho(final Bench bench) throws InterruptedException {
-        final First first = new First(bench);
+        final FirstEcho first = new FirstEcho(bench);
         System.out.println("READY");
         System.out.flush();
         first.open();
         boolean isSent = false;
-        while (!first.isHeard) {
+        while (!first.isEchoed) {
             first.step();
             first.poll();
             isSent = isSent || first.send(System.nanoTime());
@@ -341,7 +341,7 @@ final class BenchCluster {
         System.out.println("ECHO");
         System.out.flush();
         // The parent process still samples the resource usage of this one.
-        Thread.sleep(LIMIT_NS / 1_000_000);
+        Thread.sleep(TIMEOUT_NS / 1_000_000);
     }
 
     /**
@@ -349,8 +349,8 @@ final class BenchCluster {
      * after the leader was killed is echoed.
      */
     private static final class Outage extends Session {
-        long killed = Long.MAX_VALUE;
-        long back = -1;
+        long killedAt = Long.MAX_VALUE;
+        long echoedAt = -1;
 
         Outage(final Bench bench) {
             super(bench, true);
@@ -358,8 +358,8 @@ final class BenchCluster {
 
         @Override
         void onEcho(final long sent) {
-            if (sent > killed && back < 0) {
-                back = System.nanoTime();
+            if (sent > killedAt && echoedAt < 0) {
+                echoedAt = System.nanoTime();
             }
         }
     }
@@ -373,30 +373,30 @@ final class BenchCluster {
         final Path path = Path.of(bench.text("killed"));
         final long start = System.nanoTime();
         long next = start;
-        long nextLook = start + bench.nanos("warm-up-ms");
+        long nextCheck = start + bench.nanos("warm-up-ms");
         boolean isWarm = false;
-        while (outage.back < 0) {
+        while (outage.echoedAt < 0) {
             final int done = outage.poll();
             final long now = System.nanoTime();
             for (; next <= now; next += interval) {
                 outage.send(now);
             }
-            if (outage.killed == Long.MAX_VALUE && now >= nextLook) {
-                nextLook = now + LOOK_INTERVAL_NS;
+            if (outage.killedAt == Long.MAX_VALUE && now >= nextCheck) {
+                nextCheck = now + KILL_CHECK_INTERVAL_NS;
                 if (!isWarm) {
                     isWarm = true;
-                    Bench.measuring();
+                    Bench.printMeasuring();
                 }
                 if (Files.exists(path)) {
-                    outage.killed = Long.parseLong(Files.readString(path));
+                    outage.killedAt = Long.parseLong(Files.readString(path));
                 }
             }
             if (done == 0) {
                 outage.idle.idle();
             }
         }
-        System.out.println("OUTAGE " + (outage.back - outage.killed));
+        System.out.println("OUTAGE " + (outage.echoedAt - outage.killedAt));
         System.out.flush();
-        Thread.sleep(LIMIT_NS / 1_000_000);
+        Thread.sleep(TIMEOUT_NS / 1_000_000);
     }
 }

@@ -10,7 +10,7 @@ import java.util.Arrays;
 final class BenchFixedRate extends BenchCluster.Session {
     private static final long SECOND_NS = 1_000_000_000L;
     /** If no echo arrives for this long, the messages in flight count as lost. */
-    private static final long LOSS_LIMIT_NS = 10 * SECOND_NS;
+    private static final long ECHO_TIMEOUT_NS = 10 * SECOND_NS;
 
     private final long rate;
     /** Maximum number of messages in flight. */
@@ -57,7 +57,7 @@ final class BenchFixedRate extends BenchCluster.Session {
             int done = step() + poll();
             if (receivedAt != 0 || inFlight == 0) {
                 lastEcho = now;
-            } else if (now - lastEcho > LOSS_LIMIT_NS) {
+            } else if (now - lastEcho > ECHO_TIMEOUT_NS) {
                 throw new IllegalStateException(
                     "no more echoes arrive: " + inFlight + " messages are lost");
             }
@@ -95,11 +95,11 @@ final class BenchFixedRate extends BenchCluster.Session {
         final BenchFixedRate client = new BenchFixedRate(bench);
         client.open();
         client.run(bench.nanos("warm-up-ms"));
-        Bench.measuring();
+        Bench.printMeasuring();
         final long duration = client.run(bench.nanos("measure-ms"));
         client.latencies.write(bench.text("out"));
         final long messages = client.latencies.total;
-        Bench.measured(messages, messages * client.message.capacity(), duration);
+        Bench.printResult(messages, messages * client.message.capacity(), duration);
     }
 
     /**
@@ -107,8 +107,8 @@ final class BenchFixedRate extends BenchCluster.Session {
      * buckets of equal width, as in an HdrHistogram.
      */
     private static final class Latencies {
-        private static final int HALF = 1024;
-        private final long[] counts = new long[54 * HALF];
+        private static final int SUB_BUCKETS = 1024;
+        private final long[] counts = new long[54 * SUB_BUCKETS];
         private long total;
 
         void clear() {
@@ -118,7 +118,7 @@ final class BenchFixedRate extends BenchCluster.Session {
 
         void record(final long latency) {
             final int shift = Math.max(0, 53 - Long.numberOfLeadingZeros(latency));
-            counts[shift * HALF + (int) (latency >>> shift)]++;
+            counts[shift * SUB_BUCKETS + (int) (latency >>> shift)]++;
             total++;
         }
 
@@ -128,8 +128,8 @@ final class BenchFixedRate extends BenchCluster.Session {
             int length = 0;
             for (int i = 0; i < counts.length; i++) {
                 if (counts[i] > 0) {
-                    final int shift = Math.max(0, i / HALF - 1);
-                    pairs[length++] = (long) (i - shift * HALF) << shift;
+                    final int shift = Math.max(0, i / SUB_BUCKETS - 1);
+                    pairs[length++] = (long) (i - shift * SUB_BUCKETS) << shift;
                     pairs[length++] = counts[i];
                 }
             }

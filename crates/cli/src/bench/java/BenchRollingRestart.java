@@ -8,17 +8,17 @@ import org.agrona.CloseHelper;
 
 /** Aeron's members and Aeron's client for the rolling restart of {@code coracle bench cluster}. */
 final class BenchRollingRestart {
-    /** How often to check whether a member is in service, and whether the restarts are over. */
+    /** How often to check whether a member's election is complete, or the restarts are over. */
     private static final long CHECK_INTERVAL_NS = 10_000_000;
     /** How long the client continues to send after the last restart, and then waits for echoes. */
     private static final long FINAL_SPAN_NS = 1_000_000_000;
-    /** How long a member may take to come into service. */
+    /** How long a member may take to complete its election. */
     private static final long START_TIMEOUT_NS = 60_000_000_000L;
 
     private BenchRollingRestart() {
     }
 
-    /** A member that prints SERVING once it is in service, and ends in order on SIGTERM. */
+    /** A member that prints SERVING after its election, and shuts down cleanly on SIGTERM. */
     static void restartableMember(final Bench bench) throws InterruptedException {
         final BenchCluster.Member member = BenchCluster.launchMember(bench);
         Runtime.getRuntime().addShutdownHook(new Thread(() -> {
@@ -29,7 +29,7 @@ final class BenchRollingRestart {
         final long deadline = System.nanoTime() + START_TIMEOUT_NS;
         while (state.get() != ElectionState.CLOSED.code()) {
             if (System.nanoTime() - deadline >= 0) {
-                throw new IllegalStateException("the member did not come into service");
+                throw new IllegalStateException("the member did not complete its election");
             }
             Thread.sleep(CHECK_INTERVAL_NS / 1_000_000);
         }
@@ -47,7 +47,7 @@ final class BenchRollingRestart {
         boolean isSending = true;
         long nextSend;
         int accepted;
-        long doubled;
+        long duplicates;
         long sessionsLost;
         long lastEchoAt;
         long longestGap;
@@ -59,7 +59,7 @@ final class BenchRollingRestart {
 
         @Override
         void onEcho(final long number) {
-            doubled += arrived.get((int) number) ? 1 : 0;
+            duplicates += arrived.get((int) number) ? 1 : 0;
             arrived.set((int) number);
             final long now = System.nanoTime();
             longestGap = Math.max(longestGap, now - lastEchoAt);
@@ -91,7 +91,7 @@ final class BenchRollingRestart {
 
     /**
      * Sends until the file of the option "done" exists. Then prints the longest time between two
-     * echoes in nanoseconds, and the numbers of lost echoes, doubled echoes and lost sessions.
+     * echoes in nanoseconds, and the numbers of lost echoes, duplicate echoes and lost sessions.
      */
     static void countEchoes(final Bench bench) throws InterruptedException {
         final CountingClient client = new CountingClient(bench);
@@ -100,7 +100,7 @@ final class BenchRollingRestart {
         client.nextSend = System.nanoTime();
         client.run(bench.nanos("warm-up-ms"));
         client.longestGap = 0;
-        Bench.measuring();
+        Bench.printMeasuring();
         while (!Files.exists(Path.of(bench.text("done")))) {
             client.run(CHECK_INTERVAL_NS);
         }
@@ -111,7 +111,7 @@ final class BenchRollingRestart {
         client.run(FINAL_SPAN_NS);
         final long lost = client.accepted - client.arrived.cardinality();
         System.out.println(
-            "COUNTED " + gap + " " + lost + " " + client.doubled + " " + client.sessionsLost);
+            "COUNTED " + gap + " " + lost + " " + client.duplicates + " " + client.sessionsLost);
         System.out.flush();
         // The parent process still samples the resource usage of this one.
         Thread.sleep(START_TIMEOUT_NS / 1_000_000);

@@ -14,7 +14,7 @@ import org.agrona.concurrent.UnsafeBuffer;
 final class BenchTransport {
     static final int FRAGMENT_LIMIT = 256;
     /** Number of polls between two readings of the clock. */
-    static final int PASSES = 64;
+    static final int POLLS_PER_CLOCK_READ = 64;
 
     private BenchTransport() {
     }
@@ -85,10 +85,10 @@ final class BenchTransport {
             poll(subscription, handler, idle, begin + bench.nanos("warm-up-ms"));
             final long messages = count.messages;
             final long bytes = count.bytes;
-            Bench.measuring();
+            Bench.printMeasuring();
             final long start = System.nanoTime();
             final long end = poll(subscription, handler, idle, start + bench.nanos("measure-ms"));
-            Bench.measured(count.messages - messages, count.bytes - bytes, end - start);
+            Bench.printResult(count.messages - messages, count.bytes - bytes, end - start);
         }
     }
 
@@ -99,7 +99,7 @@ final class BenchTransport {
         final long until) {
         long now;
         do {
-            for (int i = 0; i < PASSES; i++) {
+            for (int i = 0; i < POLLS_PER_CLOCK_READ; i++) {
                 final int fragments = subscription.poll(handler, FRAGMENT_LIMIT);
                 if (fragments == 0) {
                     idle.idle();
@@ -120,7 +120,7 @@ final class BenchTransport {
         final long[] values;
         int count;
         private long sequence;
-        private long heard;
+        private long receivedSequence;
 
         Pinger(
             final Bench bench,
@@ -139,7 +139,7 @@ final class BenchTransport {
             final int offset,
             final int length,
             final io.aeron.logbuffer.Header header) {
-            heard = buffer.getLong(offset);
+            receivedSequence = buffer.getLong(offset);
         }
 
         void run(final long nanos) {
@@ -149,7 +149,7 @@ final class BenchTransport {
             while (count < values.length && sent - begin < nanos) {
                 message.putLong(0, ++sequence);
                 offer(publication, message, idle);
-                while (heard != sequence) {
+                while (receivedSequence != sequence) {
                     if (subscription.poll(this, 1) == 0) {
                         idle.idle();
                     }
@@ -172,12 +172,12 @@ final class BenchTransport {
                 Thread.yield();
             }
             pinger.run(bench.nanos("warm-up-ms"));
-            Bench.measuring();
+            Bench.printMeasuring();
             final long start = System.nanoTime();
             pinger.run(bench.nanos("measure-ms"));
             final long nanos = System.nanoTime() - start;
             Bench.write(bench.text("out"), pinger.values, pinger.count);
-            Bench.measured(pinger.count, bench.number("length") * pinger.count, nanos);
+            Bench.printResult(pinger.count, bench.number("length") * pinger.count, nanos);
         }
     }
 

@@ -13,7 +13,7 @@ use coracle::prelude::*;
 use coracle::wire::counters::CounterTypeId;
 
 use super::transport::start_driver;
-use super::{FRAGMENT_LIMIT, Options, Pace, offer, print_result, serve, wait_until};
+use super::{ClientIdle, FRAGMENT_LIMIT, Options, offer, print_result, serve, wait_until};
 use crate::Failure;
 
 /// Type of the archive's counters that show how far a stream is recorded. A key begins with the
@@ -27,7 +27,7 @@ pub(super) fn archive(options: &Options) -> Result<(), Failure> {
     let (ports, now) = (os::ports(None)?, os::clock::now());
     let client_config = options.client_config()?;
     let archive = archive::launch(config, client_config, Box::new(AllowAll), &ports, now)?;
-    let archive = AgentThread::spawn(Box::new(archive), options.strategy()?, ports.network)?;
+    let archive = AgentThread::spawn(Box::new(archive), options.idle_strategy()?, ports.network)?;
     serve(&[driver, archive])
 }
 
@@ -37,7 +37,7 @@ struct RecordedPublication {
     archive: ArchiveClient,
     publication: ExclusivePublication,
     message: Vec<u8>,
-    pace: Pace,
+    client_idle: ClientIdle,
     /// Counter with the position up to which the stream is recorded.
     position: CounterReader,
     /// The recording id.
@@ -66,18 +66,18 @@ impl RecordedPublication {
         })?;
         let (counter, id) = recording.ok_or("no recording")?;
         let position = client.counters().reader(counter)?;
-        let (message, pace) = (options.message()?, options.pace()?);
-        Ok(Self { client, archive, publication, message, pace, position, id })
+        let (message, client_idle) = (options.message()?, options.client_idle()?);
+        Ok(Self { client, archive, publication, message, client_idle, position, id })
     }
 
     /// Publishes `count` messages, and waits until the last of them is recorded.
     fn write(&mut self, count: u64) -> Result<(), Failure> {
         for _ in 0..count {
-            offer(&mut self.publication, &self.message, self.pace)?;
+            offer(&mut self.publication, &self.message, self.client_idle)?;
         }
         let end = self.publication.position().0;
         while self.position.get() < end {
-            self.pace.idle();
+            self.client_idle.idle();
         }
         // Reads the archive's pings. Otherwise they would fill their stream after some time, and
         // the archive would close the session.
@@ -97,7 +97,7 @@ impl RecordedPublication {
         let mut received = 0;
         while received < count {
             if subscription.poll(FRAGMENT_LIMIT, |_| received += 1) == 0 {
-                self.pace.idle();
+                self.client_idle.idle();
             }
         }
         Ok(())

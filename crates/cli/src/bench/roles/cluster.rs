@@ -30,7 +30,7 @@ pub(super) use rolling_restart::{count_echoes, restartable_member};
 /// How long a cluster may take to start.
 const START_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// If no echo arrives for this long, the messages in flight count as lost, and the run fails.
-const LOSS_LIMIT: Nanos = Nanos::from_secs(10);
+const ECHO_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// How many sessions connect at a time. A thousand at once would wait too long for their driver.
 const CONNECTING_MAX: usize = 16;
 /// How often to check whether the leader was killed.
@@ -116,12 +116,12 @@ struct Sessions {
 }
 
 impl Sessions {
-    /// Starts the driver, on a thread of its own if `has_thread` is set, and begins to connect to
-    /// the cluster.
-    fn start(options: &Options, has_thread: bool) -> Result<Self, Failure> {
+    /// Starts the driver, on a thread of its own if `has_driver_thread` is set, and begins to
+    /// connect to the cluster.
+    fn start(options: &Options, has_driver_thread: bool) -> Result<Self, Failure> {
         let ports = os::ports(None)?;
         let (mut driver, mut thread) = (None, None);
-        if has_thread {
+        if has_driver_thread {
             thread = Some(start_driver(options)?);
         } else {
             let agents = driver::launch(options.driver_config()?, &ports, os::clock::now())?;
@@ -163,7 +163,7 @@ impl Sessions {
             next: 0,
             message,
             sent: VecDeque::new(),
-            idle: Idle::new(options.strategy()?),
+            idle: Idle::new(options.idle_strategy()?),
             network: ports.network,
             due: now.mono,
         })
@@ -228,8 +228,9 @@ impl Sessions {
         let Self { clusters, sent, .. } = self;
         let mut on_event = |event: EgressEvent<'_>| {
             let EgressEvent::Message { payload, .. } = event else { return };
-            let stamp = payload.first_chunk().map(|stamp| Nanos(i64::from_le_bytes(*stamp)));
-            if let Some(at) = stamp.or_else(|| sent.pop_front()) {
+            let timestamp =
+                payload.first_chunk().map(|timestamp| Nanos(i64::from_le_bytes(*timestamp)));
+            if let Some(at) = timestamp.or_else(|| sent.pop_front()) {
                 on_echo(at);
             }
         };
@@ -243,13 +244,13 @@ impl Sessions {
     /// Sends a message in the next session, with the time `at` in its first 8 bytes if it has that
     /// many. Returns false if that session does not accept a message yet.
     fn send(&mut self, at: Nanos) -> Result<bool, Failure> {
-        let stamp = self.message.first_chunk_mut();
-        let is_stamped = stamp.map(|stamp| *stamp = at.0.to_le_bytes()).is_some();
+        let timestamp = self.message.first_chunk_mut();
+        let has_timestamp = timestamp.map(|timestamp| *timestamp = at.0.to_le_bytes()).is_some();
         let current = self.next;
         self.next = if current + 1 < self.clusters.len() { current + 1 } else { 0 };
         match self.clusters[current].offer(&self.message) {
             Ok(()) => {
-                if !is_stamped {
+                if !has_timestamp {
                     self.sent.push_back(at);
                 }
                 Ok(true)
@@ -305,7 +306,7 @@ impl Load {
         self.in_flight -= echoes;
         if echoes > 0 || self.in_flight == 0 {
             self.last_echo_at = now.mono;
-        } else if now.mono - self.last_echo_at > LOSS_LIMIT {
+        } else if now.mono - self.last_echo_at > ECHO_TIMEOUT {
             return Err(
                 format!("no more echoes arrive: {} messages are lost", self.in_flight).into()
             );
@@ -330,10 +331,10 @@ pub(super) fn load(options: &Options) -> Result<(), Failure> {
     let times = Vec::with_capacity(options.number("samples")?);
     let mut load =
         Load { sessions, window, in_flight: 0, last_echo_at: os::clock::now_mono(), times };
-    load.run(options.span("warm-up-ms")?)?;
+    load.run(options.duration("warm-up-ms")?)?;
     println!("MEASURING");
     let start = os::clock::now_mono();
-    let end = load.run(options.span("measure-ms")?)?;
+    let end = load.run(options.duration("measure-ms")?)?;
     latency::write(Path::new(options.text("out")?), &load.times)?;
     let messages = load.times.len() as u64;
     print_result(messages, messages * load.sessions.message.len() as u64, end - start);
@@ -373,7 +374,7 @@ pub(super) fn outage(options: &Options) -> Result<(), Failure> {
     let interval = Nanos::from_micros(options.number::<u32>("interval-us")?.into());
     let path = Path::new(options.text("killed")?);
     let start = os::clock::now_mono();
-    let warm_up_end = start + options.span("warm-up-ms")?;
+    let warm_up_end = start + options.duration("warm-up-ms")?;
     let (mut next_send, mut next_check) = (start, warm_up_end);
     let (mut killed_at, mut echoed_at) = (Nanos::MAX, None);
     let mut is_warm = false;

@@ -8,7 +8,8 @@ use coracle::runtime::Nanos;
 use coracle::{driver as media_driver, os};
 
 use super::{
-    FRAGMENT_LIMIT, Options, POLLS_PER_CLOCK_READ, Pace, offer, print_result, serve, wait_until,
+    ClientIdle, FRAGMENT_LIMIT, Options, POLLS_PER_CLOCK_READ, offer, print_result, serve,
+    wait_until,
 };
 use crate::Failure;
 use crate::bench::latency;
@@ -23,25 +24,25 @@ pub(super) fn start_driver(options: &Options) -> Result<os::thread::AgentThread,
     let ports = os::ports(None)?;
     let agents = media_driver::launch(options.driver_config()?, &ports, os::clock::now())?;
     let agent = Box::new(agents.together());
-    let strategy = options.strategy()?.yielding_after_work();
+    let strategy = options.idle_strategy()?.yielding_after_work();
     Ok(os::thread::AgentThread::spawn(agent, strategy, ports.network)?)
 }
 
 /// Publishes messages until the process is killed.
 pub(super) fn publish(options: &Options) -> Result<(), Failure> {
-    let (message, pace) = (options.message()?, options.pace()?);
+    let (message, client_idle) = (options.message()?, options.client_idle()?);
     let client = options.connect()?;
     let (channel, stream) = (options.text("channel")?, options.stream("stream")?);
     let mut publication = client.add_exclusive_publication(channel, stream).wait()?;
     loop {
-        offer(&mut publication, &message, pace)?;
+        offer(&mut publication, &message, client_idle)?;
     }
 }
 
 /// Publishes messages until the process is killed. The option `batch` is the number of messages in
 /// each offer.
 pub(super) fn publish_batches(options: &Options) -> Result<(), Failure> {
-    let (message, pace) = (options.message()?, options.pace()?);
+    let (message, client_idle) = (options.message()?, options.client_idle()?);
     let batch = vec![message.as_slice(); options.number("batch")?];
     let client = options.connect()?;
     let (channel, stream) = (options.text("channel")?, options.stream("stream")?);
@@ -52,7 +53,7 @@ pub(super) fn publish_batches(options: &Options) -> Result<(), Failure> {
         match publication.offer_batch(&batch) {
             Ok(_) => {}
             Err(OfferError::AdminAction | OfferError::BackPressured | OfferError::NotConnected) => {
-                pace.idle();
+                client_idle.idle();
             }
             Err(error) => return Err(error.into()),
         }
@@ -69,7 +70,7 @@ struct Count {
 
 /// Measures how many messages and bytes arrive in the time `measure-ms`.
 pub(super) fn subscribe(options: &Options) -> Result<(), Failure> {
-    let pace = options.pace()?;
+    let client_idle = options.client_idle()?;
     let client = options.connect()?;
     let (channel, stream) = (options.text("channel")?, options.stream("stream")?);
     let mut subscription = client.add_subscription(channel, stream).wait()?;
@@ -80,18 +81,24 @@ pub(super) fn subscribe(options: &Options) -> Result<(), Failure> {
     })?;
     let mut count = Count::default();
     let begin = os::clock::now_mono();
-    poll(&mut subscription, &mut count, pace, begin + options.span("warm-up-ms")?);
+    poll(&mut subscription, &mut count, client_idle, begin + options.duration("warm-up-ms")?);
     let before = count;
     println!("MEASURING");
     let start = os::clock::now_mono();
-    let end = poll(&mut subscription, &mut count, pace, start + options.span("measure-ms")?);
+    let end =
+        poll(&mut subscription, &mut count, client_idle, start + options.duration("measure-ms")?);
     print_result(count.messages - before.messages, count.bytes - before.bytes, end - start);
     Ok(())
 }
 
 /// Polls until the time `until`, and adds what arrives to `count`. Returns the time of the last
 /// poll, which may be slightly later.
-fn poll(subscription: &mut Subscription, count: &mut Count, pace: Pace, until: Nanos) -> Nanos {
+fn poll(
+    subscription: &mut Subscription,
+    count: &mut Count,
+    client_idle: ClientIdle,
+    until: Nanos,
+) -> Nanos {
     loop {
         for _ in 0..POLLS_PER_CLOCK_READ {
             let fragments = subscription.poll(FRAGMENT_LIMIT, |fragment| {
@@ -99,7 +106,7 @@ fn poll(subscription: &mut Subscription, count: &mut Count, pace: Pace, until: N
                 count.bytes += fragment.payload().len() as u64;
             });
             if fragments == 0 {
-                pace.idle();
+                client_idle.idle();
             }
         }
         let now = os::clock::now_mono();
@@ -114,7 +121,7 @@ struct Pinger {
     subscription: Subscription,
     publication: ExclusivePublication,
     message: Vec<u8>,
-    pace: Pace,
+    client_idle: ClientIdle,
     sequence: u64,
     /// Times of the round trips in the last run, in nanoseconds. A run ends early when this vector
     /// has reached its capacity.
@@ -134,14 +141,14 @@ impl Pinger {
                 .first_chunk_mut()
                 .ok_or("length: expected at least 8 bytes")?
                 .clone_from(&number);
-            offer(&mut self.publication, &self.message, self.pace)?;
+            offer(&mut self.publication, &self.message, self.client_idle)?;
             let mut has_returned = false;
             while !has_returned {
                 let on_fragment = |fragment: Fragment<'_>| {
                     has_returned |= fragment.payload().first_chunk() == Some(&number);
                 };
                 if self.subscription.poll(1, on_fragment) == 0 {
-                    self.pace.idle();
+                    self.client_idle.idle();
                 }
             }
             let now = os::clock::now_mono();
@@ -161,7 +168,7 @@ pub(super) fn ping(options: &Options) -> Result<(), Failure> {
         subscription: client.add_subscription(back, back_stream).wait()?,
         publication: client.add_exclusive_publication(channel, stream).wait()?,
         message: options.message()?,
-        pace: options.pace()?,
+        client_idle: options.client_idle()?,
         sequence: 0,
         times: Vec::with_capacity(options.number("samples")?),
     };
@@ -169,10 +176,10 @@ pub(super) fn ping(options: &Options) -> Result<(), Failure> {
         pinger.subscription.update();
         pinger.subscription.is_connected() && pinger.publication.is_connected()
     })?;
-    pinger.run(options.span("warm-up-ms")?)?;
+    pinger.run(options.duration("warm-up-ms")?)?;
     println!("MEASURING");
     let start = os::clock::now_mono();
-    pinger.run(options.span("measure-ms")?)?;
+    pinger.run(options.duration("measure-ms")?)?;
     let span = os::clock::now_mono() - start;
     latency::write(Path::new(options.text("out")?), &pinger.times)?;
     let messages = pinger.times.len() as u64;
@@ -182,7 +189,7 @@ pub(super) fn ping(options: &Options) -> Result<(), Failure> {
 
 /// Sends each message back, until the process is killed.
 pub(super) fn pong(options: &Options) -> Result<(), Failure> {
-    let pace = options.pace()?;
+    let client_idle = options.client_idle()?;
     let client = options.connect()?;
     let (back, back_stream) = (options.text("back-channel")?, options.stream("back-stream")?);
     let (channel, stream) = (options.text("channel")?, options.stream("stream")?);
@@ -192,10 +199,10 @@ pub(super) fn pong(options: &Options) -> Result<(), Failure> {
     loop {
         let mut result = Ok(());
         let answer = |fragment: Fragment<'_>| {
-            result = offer(&mut publication, fragment.payload(), pace);
+            result = offer(&mut publication, fragment.payload(), client_idle);
         };
         if subscription.poll(1, answer) == 0 {
-            pace.idle();
+            client_idle.idle();
         }
         result?;
     }

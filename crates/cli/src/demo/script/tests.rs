@@ -3,7 +3,7 @@ use coracle::consensus::{ElectionState, ModuleState, Role};
 use super::*;
 
 /// A script, and the state that the script observes. Each test changes this state.
-struct Fake {
+struct Fixture {
     script: Script,
     now: Nanos,
     members: [Option<Status>; MEMBERS],
@@ -26,7 +26,7 @@ fn member(role: Role) -> Option<Status> {
     })
 }
 
-impl Fake {
+impl Fixture {
     fn new() -> Self {
         Self {
             script: Script::new(Nanos::from_secs(12), Nanos(0)),
@@ -42,16 +42,16 @@ impl Fake {
     }
 
     /// A script in this stage. The election is complete on all members, and member 1 is the leader.
-    /// The stages after the kill need a killed member, so the script's facts also record a kill of
-    /// member 1.
+    /// The stages after the kill need a killed member, so the script's milestones also record a
+    /// kill of member 1.
     fn at(stage: Stage) -> Self {
-        let mut fake = Self::new();
-        fake.members = [Role::Follower, Role::Leader, Role::Follower].map(member);
-        fake.connected_to = Some(1);
-        fake.script.stage = stage;
-        fake.script.facts.streamed = Some((Nanos(0), None));
-        fake.script.facts.kill = Some(Kill { member: 1, at: Nanos(0), in_flight: 200 });
-        fake
+        let mut fixture = Self::new();
+        fixture.members = [Role::Follower, Role::Leader, Role::Follower].map(member);
+        fixture.connected_to = Some(1);
+        fixture.script.stage = stage;
+        fixture.script.milestones.streamed = Some((Nanos(0), None));
+        fixture.script.milestones.kill = Some(Kill { member: 1, at: Nanos(0), in_flight: 200 });
+        fixture
     }
 
     /// Runs one step, `millis` after the last one.
@@ -77,43 +77,43 @@ impl Fake {
 }
 
 #[test]
-fn the_stream_begins_once_all_are_in_service_and_the_session_is_with_the_leader() {
-    let mut fake = Fake::new();
-    assert_eq!(fake.step(1), (None, Stage::Elect));
-    fake.members = [member(Role::Follower), member(Role::Leader), None];
-    fake.connected_to = Some(1);
-    assert_eq!(fake.step(1), (None, Stage::Elect));
-    fake.members[2] = member(Role::Follower);
-    fake.connected_to = Some(0);
-    assert_eq!(fake.step(1), (None, Stage::Elect));
-    fake.connected_to = Some(1);
-    assert_eq!(fake.step(1), (Some(Action::Stream), Stage::Stream));
+fn sending_begins_once_all_members_are_active_and_the_client_is_connected_to_the_leader() {
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.step(1), (None, Stage::Elect));
+    fixture.members = [member(Role::Follower), member(Role::Leader), None];
+    fixture.connected_to = Some(1);
+    assert_eq!(fixture.step(1), (None, Stage::Elect));
+    fixture.members[2] = member(Role::Follower);
+    fixture.connected_to = Some(0);
+    assert_eq!(fixture.step(1), (None, Stage::Elect));
+    fixture.connected_to = Some(1);
+    assert_eq!(fixture.step(1), (Some(Action::Stream), Stage::Stream));
 }
 
 #[test]
 fn a_snapshot_is_requested_until_the_leader_accepts_and_awaited_on_all_members() {
-    let mut fake = Fake::at(Stage::Stream);
-    // `SNAPSHOT_AT` percent of the 1,000 orders are 250.
-    fake.sent = 249;
-    assert_eq!(fake.step(1), (None, Stage::Stream));
-    fake.sent = 250;
-    assert_eq!(fake.step(1), (None, Stage::RequestSnapshot));
-    assert_eq!(fake.step(1), (Some(Action::RequestSnapshot(1)), Stage::RequestSnapshot));
-    assert_eq!(fake.step(1), (Some(Action::RequestSnapshot(1)), Stage::RequestSnapshot));
-    fake.is_snapshot_requested = true;
-    assert_eq!(fake.step(1), (None, Stage::Snapshot));
+    let mut fixture = Fixture::at(Stage::Stream);
+    // `SNAPSHOT_AT_PERCENT` of the 1,000 orders are 250.
+    fixture.sent = 249;
+    assert_eq!(fixture.step(1), (None, Stage::Stream));
+    fixture.sent = 250;
+    assert_eq!(fixture.step(1), (None, Stage::RequestSnapshot));
+    assert_eq!(fixture.step(1), (Some(Action::RequestSnapshot(1)), Stage::RequestSnapshot));
+    assert_eq!(fixture.step(1), (Some(Action::RequestSnapshot(1)), Stage::RequestSnapshot));
+    fixture.is_snapshot_requested = true;
+    assert_eq!(fixture.step(1), (None, Stage::Snapshot));
     for id in 0..MEMBERS {
-        assert_eq!(fake.step(1), (None, Stage::Snapshot));
-        fake.members[id].as_mut().unwrap().snapshots = 1;
+        assert_eq!(fixture.step(1), (None, Stage::Snapshot));
+        fixture.members[id].as_mut().unwrap().snapshots = 1;
     }
-    assert_eq!(fake.step(1), (None, Stage::AfterSnapshot));
+    assert_eq!(fixture.step(1), (None, Stage::AfterSnapshot));
 }
 
 #[test]
 fn a_leader_that_never_accepts_the_snapshot_request_ends_the_demo() {
-    let mut fake = Fake::at(Stage::RequestSnapshot);
-    assert_eq!(fake.step(10_000), (Some(Action::RequestSnapshot(1)), Stage::RequestSnapshot));
-    let error = fake.try_step(1).unwrap_err().to_string();
+    let mut fixture = Fixture::at(Stage::RequestSnapshot);
+    assert_eq!(fixture.step(10_000), (Some(Action::RequestSnapshot(1)), Stage::RequestSnapshot));
+    let error = fixture.try_step(1).unwrap_err().to_string();
     let expected = "timed out after 10 s while waiting for the leader to accept the snapshot \
                     request";
     assert_eq!(error, expected);
@@ -121,74 +121,74 @@ fn a_leader_that_never_accepts_the_snapshot_request_ends_the_demo() {
 
 #[test]
 fn the_leader_is_killed_once_a_hundred_orders_are_in_flight() {
-    let mut fake = Fake::at(Stage::AfterSnapshot);
-    fake.script.facts.kill = None;
-    // `KILL_AT` percent of the 1,000 orders.
-    fake.sent = 450;
-    assert_eq!(fake.step(1), (Some(Action::SendAhead), Stage::FillWindow));
-    fake.in_flight = 99;
-    assert_eq!(fake.step(1), (Some(Action::SendAhead), Stage::FillWindow));
-    fake.in_flight = 100;
-    assert_eq!(fake.step(1), (Some(Action::Kill(1)), Stage::FailOver));
-    let kill = Kill { member: 1, at: fake.now, in_flight: 100 };
-    assert_eq!(fake.script.facts().kill, Some(kill));
+    let mut fixture = Fixture::at(Stage::AfterSnapshot);
+    fixture.script.milestones.kill = None;
+    // `KILL_AT_PERCENT` of the 1,000 orders.
+    fixture.sent = 450;
+    assert_eq!(fixture.step(1), (Some(Action::SendAhead), Stage::FillWindow));
+    fixture.in_flight = 99;
+    assert_eq!(fixture.step(1), (Some(Action::SendAhead), Stage::FillWindow));
+    fixture.in_flight = 100;
+    assert_eq!(fixture.step(1), (Some(Action::Kill(1)), Stage::FailOver));
+    let kill = Kill { member: 1, at: fixture.now, in_flight: 100 };
+    assert_eq!(fixture.script.milestones().kill, Some(kill));
 }
 
 #[test]
 fn failover_ends_with_the_first_answer_of_another_member() {
-    let mut fake = Fake::at(Stage::FailOver);
-    fake.members[1] = None;
-    assert_eq!(fake.step(200), (None, Stage::FailOver));
-    fake.answered_by = Some(1);
-    assert_eq!(fake.step(200), (None, Stage::FailOver));
-    fake.members[2] = member(Role::Leader);
-    fake.answered_by = Some(2);
-    assert_eq!(fake.step(200), (None, Stage::Down));
-    assert_eq!(fake.script.facts().elected, Some(Nanos::from_millis(600)));
-    assert_eq!(fake.script.facts().failover, Some((2, Nanos::from_millis(600))));
-    assert_eq!(fake.step(999), (None, Stage::Down));
-    assert_eq!(fake.step(1), (Some(Action::Restart(1)), Stage::CatchUp));
+    let mut fixture = Fixture::at(Stage::FailOver);
+    fixture.members[1] = None;
+    assert_eq!(fixture.step(200), (None, Stage::FailOver));
+    fixture.answered_by = Some(1);
+    assert_eq!(fixture.step(200), (None, Stage::FailOver));
+    fixture.members[2] = member(Role::Leader);
+    fixture.answered_by = Some(2);
+    assert_eq!(fixture.step(200), (None, Stage::Down));
+    assert_eq!(fixture.script.milestones().elected_at, Some(Nanos::from_millis(600)));
+    assert_eq!(fixture.script.milestones().failover, Some((2, Nanos::from_millis(600))));
+    assert_eq!(fixture.step(999), (None, Stage::Down));
+    assert_eq!(fixture.step(1), (Some(Action::Restart(1)), Stage::CatchUp));
 }
 
 #[test]
-fn a_restarted_member_has_caught_up_once_it_has_executed_what_others_had_at_its_start() {
-    let mut fake = Fake::at(Stage::Down);
-    fake.members[1] = None;
-    fake.step(1_000);
-    fake.members[1] = Some(Status { recovery: Some(6_400), ..Status::default() });
-    assert_eq!(fake.step(10), (None, Stage::CatchUp));
-    fake.members[1] = member(Role::Follower);
-    fake.members[1].as_mut().unwrap().book = Some(Book { executed: 599, ..Book::default() });
-    assert_eq!(fake.step(10), (None, Stage::CatchUp));
-    fake.members[1] = member(Role::Follower);
-    assert_eq!(fake.step(10), (None, Stage::Drain));
-    assert_eq!(fake.script.facts().recovery, Some(6_400));
-    assert_eq!(fake.script.facts().caught_up, Some(Nanos::from_millis(30)));
+fn a_restarted_member_has_caught_up_once_it_has_executed_all_orders_before_its_restart() {
+    let mut fixture = Fixture::at(Stage::Down);
+    fixture.members[1] = None;
+    fixture.step(1_000);
+    fixture.members[1] = Some(Status { recovery_position: Some(6_400), ..Status::default() });
+    assert_eq!(fixture.step(10), (None, Stage::CatchUp));
+    fixture.members[1] = member(Role::Follower);
+    fixture.members[1].as_mut().unwrap().book = Some(Book { executed: 599, ..Book::default() });
+    assert_eq!(fixture.step(10), (None, Stage::CatchUp));
+    fixture.members[1] = member(Role::Follower);
+    assert_eq!(fixture.step(10), (None, Stage::Drain));
+    assert_eq!(fixture.script.milestones().recovery_position, Some(6_400));
+    assert_eq!(fixture.script.milestones().catch_up_time, Some(Nanos::from_millis(30)));
 }
 
 #[test]
 fn members_are_compared_once_they_are_unchanged_at_the_same_position() {
-    let mut fake = Fake::at(Stage::Drain);
-    (fake.sent, fake.acknowledged) = (1_000, 999);
-    assert_eq!(fake.step(1), (None, Stage::Drain));
-    fake.acknowledged = 1_000;
-    assert_eq!(fake.step(1), (None, Stage::Compare));
-    let change_book = |fake: &mut Fake, id: usize, change: fn(&mut Book)| {
-        change(fake.members[id].as_mut().unwrap().book.as_mut().unwrap());
+    let mut fixture = Fixture::at(Stage::Drain);
+    (fixture.sent, fixture.acknowledged) = (1_000, 999);
+    assert_eq!(fixture.step(1), (None, Stage::Drain));
+    fixture.acknowledged = 1_000;
+    assert_eq!(fixture.step(1), (None, Stage::Compare));
+    let change_book = |fixture: &mut Fixture, id: usize, change: fn(&mut Book)| {
+        change(fixture.members[id].as_mut().unwrap().book.as_mut().unwrap());
     };
-    change_book(&mut fake, 2, |book| book.position = 63_000);
-    assert_eq!(fake.step(200), (None, Stage::Compare));
-    change_book(&mut fake, 2, |book| book.position = 64_000);
-    assert_eq!(fake.step(1), (None, Stage::Compare));
+    change_book(&mut fixture, 2, |book| book.position = 63_000);
+    assert_eq!(fixture.step(200), (None, Stage::Compare));
+    change_book(&mut fixture, 2, |book| book.position = 64_000);
+    assert_eq!(fixture.step(1), (None, Stage::Compare));
     // A service writes the hash before the position. After a new hash, a new position may follow,
     // so the script must wait for 100 ms again.
-    change_book(&mut fake, 2, |book| book.hash = 6);
+    change_book(&mut fixture, 2, |book| book.hash = 6);
     // This step only notices the change. The next one begins the new wait.
-    assert_eq!(fake.step(99), (None, Stage::Compare));
-    assert_eq!(fake.step(1), (None, Stage::Compare));
-    assert_eq!(fake.step(99), (None, Stage::Compare));
-    assert_eq!(fake.step(1), (None, Stage::Done));
-    let hashes = fake.script.facts().books.unwrap().map(|book| book.hash);
+    assert_eq!(fixture.step(99), (None, Stage::Compare));
+    assert_eq!(fixture.step(1), (None, Stage::Compare));
+    assert_eq!(fixture.step(99), (None, Stage::Compare));
+    assert_eq!(fixture.step(1), (None, Stage::Done));
+    let hashes = fixture.script.milestones().books.unwrap().map(|book| book.hash);
     assert_eq!(hashes, [5, 5, 6]);
 }
 
@@ -206,13 +206,13 @@ fn a_stage_that_times_out_names_what_it_waited_for() {
         Stage::Drain,
         Stage::Compare,
     ] {
-        let mut fake = Fake::at(stage);
+        let mut fixture = Fixture::at(stage);
         // With a leader, `FillWindow` repeats its action in each step. It must still time out.
         if stage != Stage::FillWindow {
-            fake.members = [None; MEMBERS];
+            fixture.members = [None; MEMBERS];
         }
-        assert!(fake.try_step(9_000).is_ok(), "{stage:?}");
-        let timeout = fake.try_step(40_000).unwrap_err();
+        assert!(fixture.try_step(9_000).is_ok(), "{stage:?}");
+        let timeout = fixture.try_step(40_000).unwrap_err();
         assert_eq!(timeout.waited, Nanos::from_secs(49));
         assert!(timeout.to_string().starts_with("timed out after 49 s while waiting for "));
     }

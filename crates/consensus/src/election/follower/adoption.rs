@@ -28,7 +28,7 @@ pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election 
         log_session_id: message.log_session_id,
         leader_position: message.log_position,
         last_message_at: now,
-        refused_at: None,
+        unreachable_at: None,
         last_progress: now,
         last_report: None,
         is_settled: false,

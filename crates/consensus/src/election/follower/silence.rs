@@ -21,30 +21,32 @@ impl Follower {
     /// sent no heartbeats for a while. It is always false if the message's `log_term` is below the
     /// leader's term: the message was then sent before the leader won that term.
     pub(super) fn has_leader_left(&self, ctx: &Context, log_term: LeadershipTermId) -> bool {
-        let timeout = ctx.wait(Wait::LeaderInDoubt);
+        let timeout = ctx.wait(Wait::CanvassingLeader);
         log_term >= self.term && self.last_message_at + timeout <= ctx.mono()
     }
 
     /// Whether the leader's host refuses messages to the leader. A refusal counts only if it came
     /// after the leader's last message, or less than a heartbeat interval before that message: the
     /// leader's last message may have been on its way when the leader's process ended.
-    pub(super) fn is_leader_refused(&self, ctx: &Context) -> bool {
+    pub(super) fn is_leader_unreachable(&self, ctx: &Context) -> bool {
         let interval = ctx.wait(Wait::HeartbeatInterval);
-        self.refused_at.is_some_and(|at| at + interval > self.last_message_at)
+        self.unreachable_at.is_some_and(|at| at + interval > self.last_message_at)
     }
 
     /// When this member begins an election, unless the leader sends a message before. `Nanos::MAX`
     /// if this member terminates, and so elects no other leader.
     pub(super) fn leader_deadline(&self, ctx: &Context) -> Nanos {
-        if self.is_ending(ctx) {
+        if self.is_terminating(ctx) {
             return Nanos::MAX;
         }
-        let wait = match self.is_leader_refused(ctx) {
+        let wait = match self.is_leader_unreachable(ctx) {
             false => Wait::Heartbeat,
             // An earlier refusal has already made this member begin an election in this term, but
             // the leader was still running.
-            true if ctx.leadership.refused_term == Some(self.term) => Wait::RefusedRunningLeader,
-            true => Wait::RefusedLeader,
+            true if ctx.leadership.unreachable_term == Some(self.term) => {
+                Wait::UnreachableRunningLeader
+            }
+            true => Wait::UnreachableLeader,
         };
         self.last_message_at + ctx.wait(wait)
     }
@@ -55,7 +57,7 @@ impl Follower {
     pub(crate) fn tick_due(&self, ctx: &Context) -> Option<Nanos> {
         let interval = ctx.wait(Wait::HeartbeatInterval);
         let report = self.last_report.map_or_else(|| ctx.mono(), |(_, last)| last + interval);
-        let is_in_service = matches!(self.step, Step::Service);
-        is_in_service.then(|| report.min(self.leader_deadline(ctx)))
+        let is_election_complete = matches!(self.step, Step::Following);
+        is_election_complete.then(|| report.min(self.leader_deadline(ctx)))
     }
 }

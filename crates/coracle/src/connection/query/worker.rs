@@ -19,7 +19,7 @@ use crate::connection::{ConnectOptions, ConnectionError};
 /// Time between a failure and the next attempt to connect.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(100);
 /// Interval at which the state of the members is stored for error messages.
-const DESCRIBE_INTERVAL: Nanos = Nanos::from_millis(100);
+const STATUS_UPDATE_INTERVAL: Nanos = Nanos::from_millis(100);
 
 pub(in crate::connection) struct QueryWorker {
     options: ConnectOptions,
@@ -29,7 +29,7 @@ pub(in crate::connection) struct QueryWorker {
     /// Maps the id of a query in the `QueryClient` to its id in the `QueryTable`.
     table_ids: BTreeMap<i64, u64>,
     results: Vec<(u64, QueryResult)>,
-    next_description: Nanos,
+    next_status_update: Nanos,
 }
 
 enum Phase {
@@ -51,7 +51,7 @@ impl QueryWorker {
             phase: Phase::Pausing { until: Nanos(i64::MIN) },
             table_ids: BTreeMap::new(),
             results: Vec::new(),
-            next_description: Nanos(i64::MIN),
+            next_status_update: Nanos(i64::MIN),
         }
     }
 
@@ -64,13 +64,13 @@ impl QueryWorker {
         ports: &Ports,
         now: Now,
     ) -> Work {
-        let stepped = match &mut self.phase {
+        let result = match &mut self.phase {
             Phase::Pausing { until } if now.mono < *until => return Work::NONE.due(*until),
             Phase::Pausing { .. } => self.find_driver(driver, ports, now),
             Phase::FindingDriver(_) => self.connect(local_endpoint, now),
             Phase::Running(_) => self.run(table, now).map_err(|error| error.to_string()),
         };
-        stepped.unwrap_or_else(|cause| {
+        result.unwrap_or_else(|cause| {
             self.close(now.mono + RETRY_INTERVAL);
             table.set_member_states(cause);
             table.resend_all();
@@ -141,8 +141,8 @@ impl QueryWorker {
         if !results.is_empty() {
             table.finish(results.drain(..));
         }
-        if client.waiting() > 0 && now.mono >= self.next_description {
-            self.next_description = now.mono + DESCRIBE_INTERVAL;
+        if client.waiting() > 0 && now.mono >= self.next_status_update {
+            self.next_status_update = now.mono + STATUS_UPDATE_INTERVAL;
             table.set_member_states(client.describe_members());
         }
         work

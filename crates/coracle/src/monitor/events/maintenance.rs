@@ -12,32 +12,35 @@ const PROGRESS_INTERVAL_MS: i64 = 5_000;
 /// Compares two statuses of the same run of a member.
 pub(super) fn find_changes(
     previous: &ConsensusStatus,
-    present: &ConsensusStatus,
+    current: &ConsensusStatus,
     changes: &mut Vec<Change>,
 ) {
-    let snapshot = present.snapshot_position.map(|it| format!(" at log position {it}"));
+    let snapshot = current.snapshot_position.map(|it| format!(" at log position {it}"));
     let snapshot = snapshot.unwrap_or_default();
-    if present.follower_snapshot_count > previous.follower_snapshot_count {
+    if current.follower_snapshot_count > previous.follower_snapshot_count {
         changes.push((Level::Info, "FOLLOWER_SNAPSHOT", format!("taken by this member{snapshot}")));
     }
-    if present.copied_snapshot_count > previous.copied_snapshot_count {
+    if current.copied_snapshot_count > previous.copied_snapshot_count {
         changes.push((
             Level::Info,
             "SNAPSHOT_COPIED",
             format!("taken by another member{snapshot}"),
         ));
     }
-    let removed = present.removed_snapshot_count - previous.removed_snapshot_count;
-    if removed > 0 || present.purge_count > previous.purge_count {
-        let start = present.log_start_position.unwrap_or(0);
+    let removed = current.removed_snapshot_count - previous.removed_snapshot_count;
+    if removed > 0 || current.purge_count > previous.purge_count {
+        let start = current.log_start_position.unwrap_or(0);
         let mut text = format!("the log begins at position {start}");
         if removed > 0 {
             text += &format!("; old snapshots removed: {removed}");
         }
         changes.push((Level::Info, "PURGE", text));
     }
-    if present.transfer_count > previous.transfer_count {
-        let text = format!("this member gave up term {}", previous.leadership_term_id);
+    if current.transfer_count > previous.transfer_count {
+        let text = format!(
+            "this member handed over the leadership of term {}",
+            previous.leadership_term_id
+        );
         changes.push((Level::Info, "LEADERSHIP_TRANSFERRED", text));
     }
 }
@@ -101,10 +104,10 @@ mod tests {
     fn a_purge_names_the_start_of_the_log_and_the_removed_snapshots() {
         let previous = ConsensusStatus { removed_snapshot_count: 3, ..ConsensusStatus::default() };
         let (log_start_position, mut changes) = (Some(4096), Vec::new());
-        let present =
+        let current =
             ConsensusStatus { removed_snapshot_count: 4, log_start_position, ..previous.clone() };
-        find_changes(&previous, &present, &mut changes);
-        find_changes(&present, &present, &mut changes);
+        find_changes(&previous, &current, &mut changes);
+        find_changes(&current, &current, &mut changes);
         let text = "the log begins at position 4096; old snapshots removed: 1".to_string();
         assert_eq!(changes, [(Level::Info, "PURGE", text)]);
     }

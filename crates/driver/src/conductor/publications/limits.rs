@@ -12,8 +12,8 @@ use crate::shared::PublicationShared;
 
 impl PublicationRecord {
     /// Updates the publisher's position and limit, and cleans consumed parts of the log. Returns
-    /// whether anything changed. `is_scarce`: whether there is little free disk space.
-    pub(crate) fn update(&mut self, is_scarce: bool) -> bool {
+    /// whether anything changed. `is_space_scarce`: whether there is little free disk space.
+    pub(crate) fn update(&mut self, is_space_scarce: bool) -> bool {
         let produced = self.log.producer_position().0;
         let has_moved = produced != self.position.get();
         if has_moved {
@@ -34,10 +34,10 @@ impl PublicationRecord {
             Phase::Linger { .. } | Phase::Done => return has_moved,
         }
         match &self.media {
-            Media::Ipc => self.update_ipc(is_scarce) || has_moved,
+            Media::Ipc => self.update_ipc(is_space_scarce) || has_moved,
             Media::Network(network) => {
                 let shared = Arc::clone(&network.shared);
-                self.update_network(&shared, is_scarce) || has_moved
+                self.update_network(&shared, is_space_scarce) || has_moved
             }
         }
     }
@@ -61,8 +61,9 @@ impl PublicationRecord {
     /// Returns the proposed limit, capped while disk space is scarce: then publishers may write
     /// only up to the position for which disk space is reserved. Also lowers the current limit if
     /// it is above that position, because it may have been set before disk space became scarce.
-    fn cap_limit(&mut self, proposed: i64, is_scarce: bool) -> i64 {
-        let reserved = if is_scarce { self.space.limit(self.position.get()) } else { i64::MAX };
+    fn cap_limit(&mut self, proposed: i64, is_space_scarce: bool) -> i64 {
+        let reserved =
+            if is_space_scarce { self.space.limit(self.position.get()) } else { i64::MAX };
         self.waits_for_space = proposed > reserved;
         if self.waits_for_space && self.limit.get() > reserved {
             self.limit.set_release(reserved);
@@ -74,7 +75,7 @@ impl PublicationRecord {
         proposed.min(reserved)
     }
 
-    fn update_ipc(&mut self, is_scarce: bool) -> bool {
+    fn update_ipc(&mut self, is_space_scarce: bool) -> bool {
         let has_subscribers = self.subscribers.has_attached();
         if has_subscribers != self.log.is_connected() {
             self.log.set_connected(has_subscribers);
@@ -90,9 +91,9 @@ impl PublicationRecord {
             return false;
         };
         let window = i64::from(self.settings.window);
-        let proposed = self.cap_limit(slowest + window, is_scarce);
-        let is_early = proposed < self.trip_limit && !self.waits_for_space;
-        if is_early || proposed <= self.limit.get() {
+        let proposed = self.cap_limit(slowest + window, is_space_scarce);
+        let is_step_too_small = proposed < self.trip_limit && !self.waits_for_space;
+        if is_step_too_small || proposed <= self.limit.get() {
             return false;
         }
         self.clean(slowest);
@@ -101,7 +102,7 @@ impl PublicationRecord {
         true
     }
 
-    fn update_network(&mut self, shared: &PublicationShared, is_scarce: bool) -> bool {
+    fn update_network(&mut self, shared: &PublicationShared, is_space_scarce: bool) -> bool {
         let sent = shared.sender_position.get();
         let spies = self.bounds();
         shared.set_spies(spies.map(|(_, furthest)| furthest));
@@ -112,7 +113,8 @@ impl PublicationRecord {
         let term_length = i64::from(self.shape.term_length);
         if shared.has_receivers() || (shared.spies_simulate_connection && shared.has_spies()) {
             let slowest = spies.map_or(sent, |(slowest, _)| slowest.min(sent));
-            let proposed = self.cap_limit(slowest + i64::from(self.settings.window), is_scarce);
+            let proposed =
+                self.cap_limit(slowest + i64::from(self.settings.window), is_space_scarce);
             if proposed <= self.limit.get() {
                 return false;
             }

@@ -8,7 +8,7 @@
 
 use runtime::Nanos;
 
-use super::Progress;
+use super::RebuildOutcome;
 use crate::config::LossConfig;
 
 /// The scaling constant of CUBIC.
@@ -92,8 +92,8 @@ impl Cubic {
     /// Updates the window after a pass over the image. Returns whether a status message has to be
     /// sent now.
     #[allow(clippy::cast_possible_truncation, clippy::cast_precision_loss)] // Counts of packets.
-    pub(crate) fn on_rebuild(&mut self, progress: Progress, now: Nanos) -> bool {
-        if progress.has_loss {
+    pub(crate) fn on_rebuild(&mut self, outcome: RebuildOutcome, now: Nanos) -> bool {
+        if outcome.has_loss {
             self.w_max = self.packets;
             self.k = inflection(self.w_max);
             self.packets = ((f64::from(self.packets) * (1.0 - B)) as i32).max(1);
@@ -114,7 +114,7 @@ impl Cubic {
             return false;
         }
         // The sender can send only one packet at a time, so it needs a status message for each.
-        self.packets == 1 && progress.has_consumed
+        self.packets == 1 && outcome.has_consumed
     }
 
     /// Begins a measurement of the round-trip time if one is due. Returns true if the caller has to
@@ -153,8 +153,8 @@ fn inflection(w_max: i32) -> f64 {
 mod tests {
     use super::*;
 
-    const QUIET: Progress = Progress { has_loss: false, has_consumed: false };
-    const LOSS: Progress = Progress { has_loss: true, has_consumed: false };
+    const NO_LOSS: RebuildOutcome = RebuildOutcome { has_loss: false, has_consumed: false };
+    const LOSS: RebuildOutcome = RebuildOutcome { has_loss: true, has_consumed: false };
 
     fn cubic(window: i32) -> Cubic {
         Cubic::new(window, 1408, &LossConfig::default(), Nanos(0))
@@ -175,7 +175,7 @@ mod tests {
             assert!(cubic.on_rebuild(LOSS, Nanos(2)));
         }
         assert_eq!(cubic.window(), 1408);
-        let consumed = Progress { has_loss: false, has_consumed: true };
+        let consumed = RebuildOutcome { has_loss: false, has_consumed: true };
         assert!(
             cubic.on_rebuild(consumed, Nanos(3)),
             "a window of one packet needs a status message at once"
@@ -188,7 +188,7 @@ mod tests {
         assert!(cubic.on_rebuild(LOSS, Nanos(0)));
         let mut last = cubic.window();
         for second in 1..60 {
-            assert!(!cubic.on_rebuild(QUIET, Nanos::from_secs(second)));
+            assert!(!cubic.on_rebuild(NO_LOSS, Nanos::from_secs(second)));
             assert!(cubic.window() >= last);
             last = cubic.window();
         }

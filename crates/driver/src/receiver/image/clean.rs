@@ -25,7 +25,7 @@ impl ReceiverImage {
         if end + alignment <= self.clean_position {
             return;
         }
-        if self.may_overtake {
+        if self.has_had_untethered {
             self.clean(end + CLEANED_AHEAD);
             return;
         }

@@ -80,7 +80,7 @@ fn endpoint(image: ReceiverImage) -> (ReceiveEndpoint, SentDatagrams) {
         registration_id: -1,
         socket: Box::new(FakeSocket(Arc::clone(&sent))),
         control: None,
-        elicits: false,
+        requests_setups: false,
         control_name: None,
         last_activity: Nanos(0),
         ttl: 0,
@@ -193,7 +193,7 @@ fn work(image: &mut ReceiverImage, now: Nanos) -> Vec<Vec<u8>> {
 /// The frame that arrives again is 20 KiB behind the image's position. That is more than the first
 /// window of CUBIC, which has 10 packets (14 KiB), but less than the largest window (32 KiB).
 #[test]
-fn data_that_arrives_again_within_the_largest_window_keeps_an_image_alive() {
+fn duplicate_data_within_the_largest_window_keeps_an_image_alive() {
     let start = 20_480;
     let mut silent = image(&mut counters_manager(), start);
     work(&mut silent, Nanos::from_secs(15));

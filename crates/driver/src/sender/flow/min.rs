@@ -15,11 +15,11 @@ struct Receiver {
     is_end_of_stream: bool,
 }
 
-/// Keeps the sender's limit from rising while a new receiver joins. The hold begins when the setup
-/// that the receiver requested is sent. It ends with the receiver's first status message, or after
-/// the receiver timeout.
+/// Keeps the sender's limit from rising while a new receiver joins. It applies from when the setup
+/// that the receiver requested is sent, until the receiver's first status message or the receiver
+/// timeout.
 #[derive(Clone, Copy, Debug)]
-struct Hold {
+struct JoinLimit {
     /// When the setup was sent.
     since: Nanos,
     limit: i64,
@@ -39,7 +39,7 @@ pub(super) struct MinFlow {
     receivers: Vec<Receiver>,
     /// Whether a receiver has requested a setup that was not sent yet.
     setup_triggered: bool,
-    hold: Option<Hold>,
+    join_limit: Option<JoinLimit>,
 }
 
 impl MinFlow {
@@ -50,7 +50,7 @@ impl MinFlow {
             timeout,
             receivers: Vec::new(),
             setup_triggered: false,
-            hold: None,
+            join_limit: None,
         }
     }
 
@@ -59,9 +59,9 @@ impl MinFlow {
     }
 
     /// The limit while a receiver joins, otherwise `i64::MAX`.
-    fn hold_limit(&self, now: Nanos) -> i64 {
-        match self.hold {
-            Some(hold) if now - hold.since < self.timeout => hold.limit,
+    fn limit_during_join(&self, now: Nanos) -> i64 {
+        match self.join_limit {
+            Some(join_limit) if now - join_limit.since < self.timeout => join_limit.limit,
             _ => i64::MAX,
         }
     }
@@ -74,11 +74,11 @@ impl MinFlow {
         limit: i64,
         now: Nanos,
     ) -> i64 {
-        let counts = self.matches(status.group_tag);
-        let mut min = self.hold_limit(now);
+        let has_matching_tag = self.matches(status.group_tag);
+        let mut min = self.limit_during_join(now);
         let mut is_known = false;
         for receiver in &mut self.receivers {
-            if counts && receiver.id == status.receiver_id {
+            if has_matching_tag && receiver.id == status.receiver_id {
                 receiver.is_end_of_stream = status.is_end_of_stream;
                 receiver.limit = status.limit();
                 receiver.last_status = now;
@@ -90,14 +90,14 @@ impl MinFlow {
         // the sender would have to wait until it has caught up.
         let is_near_enough = self.receivers.is_empty()
             || status.limit() >= min.saturating_sub(i64::from(status.window));
-        if !is_known && counts && !status.is_end_of_stream && is_near_enough {
+        if !is_known && has_matching_tag && !status.is_end_of_stream && is_near_enough {
             self.receivers.push(Receiver {
                 id: status.receiver_id,
                 limit: status.limit(),
                 last_status: now,
                 is_end_of_stream: false,
             });
-            self.hold = None;
+            self.join_limit = None;
             self.setup_triggered = false;
             min = self.min_limit();
         }
@@ -118,9 +118,9 @@ impl MinFlow {
     }
 
     pub(super) fn on_setup(&mut self, limit: i64, now: Nanos) {
-        // The first receiver sets the limit by its first status message, so nothing has to be held.
+        // The first receiver sets the limit by its first status message, so it needs no join limit.
         if std::mem::take(&mut self.setup_triggered) && !self.receivers.is_empty() {
-            self.hold = Some(Hold { since: now, limit });
+            self.join_limit = Some(JoinLimit { since: now, limit });
         }
     }
 
@@ -128,14 +128,14 @@ impl MinFlow {
         let timeout = self.timeout;
         self.receivers
             .retain(|receiver| !receiver.is_end_of_stream && now - receiver.last_status <= timeout);
-        // An expired hold would be a deadline in the past, and would keep the sender awake.
-        if self.hold.is_some_and(|hold| now - hold.since >= timeout) {
-            self.hold = None;
+        // An expired join limit would be a deadline in the past, and would keep the sender awake.
+        if self.join_limit.is_some_and(|join_limit| now - join_limit.since >= timeout) {
+            self.join_limit = None;
         }
         if self.receivers.is_empty() || self.receivers.len() < self.group_min_size {
             return limit;
         }
-        self.min_limit().min(self.hold_limit(now))
+        self.min_limit().min(self.limit_during_join(now))
     }
 
     fn min_limit(&self) -> i64 {
@@ -161,8 +161,8 @@ impl MinFlow {
             // A receiver that has ended gets the time 0, so that the next pass removes it.
             if receiver.is_end_of_stream { Nanos(0) } else { receiver.last_status }
         });
-        let holds = self.hold.map(|hold| hold.since);
-        let oldest = receivers.chain(holds).min();
+        let join_start = self.join_limit.map(|join_limit| join_limit.since);
+        let oldest = receivers.chain(join_start).min();
         // 1 ns after the timeout, because the timeout has to be exceeded.
         oldest.map_or(Nanos::MAX, |time| time + self.timeout + Nanos(1))
     }
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_receiver_that_timed_out_or_ended_no_longer_counts() {
+    fn a_receiver_that_timed_out_or_ended_no_longer_limits_the_sender() {
         let mut flow = min();
         let _ = flow.on_status_message(&status(1, 0), 0, Nanos(0));
         let _ = flow.on_status_message(&status(2, 900), 1000, Nanos(50));
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_receiver_that_is_more_than_a_window_behind_does_not_count() {
+    fn a_new_receiver_that_is_more_than_a_window_behind_is_not_tracked() {
         let mut flow = min();
         let _ = flow.on_status_message(&status(1, 5000), 0, Nanos(0));
         assert_eq!(flow.on_status_message(&status(2, 3999), 6000, Nanos(0)), 6000);

@@ -37,7 +37,7 @@ fn a_batch_writes_the_same_frames_as_single_messages() {
         assert_eq!(log.producer_position(), expected_log.producer_position());
         for (term, expected_term) in log.terms.iter().zip(&expected_log.terms) {
             let bytes = [term, expected_term].map(|term| {
-                let mut bytes = vec![0; TERM as usize];
+                let mut bytes = vec![0; TERM_LENGTH as usize];
                 term.copy_out(0, &mut bytes);
                 bytes
             });
@@ -47,14 +47,14 @@ fn a_batch_writes_the_same_frames_as_single_messages() {
 }
 
 #[test]
-fn a_batch_ends_with_its_term() {
+fn a_batch_does_not_cross_the_end_of_a_term() {
     // The term has space for two more messages, but not for three.
-    let log = log_at(INITIAL, TERM - 160);
+    let log = log_at(INITIAL_TERM_ID, TERM_LENGTH - 160);
     let append = || log.append_batch(NO_LIMIT, &[[7_u8; 32]; 3], no_reserved_value);
     assert_eq!(append(), Ok(2));
     assert_eq!(append(), Err(AppendError::AdminAction));
     assert_eq!(append(), Ok(3));
-    let end = i64::from(TERM);
+    let end = i64::from(TERM_LENGTH);
     assert_eq!(read_all(&log, end - 160), (vec![(0xC0, 32); 2], end));
     assert_eq!(read_all(&log, end), (vec![(0xC0, 32); 3], end + 192));
 }
@@ -75,7 +75,7 @@ fn a_batch_ends_before_the_limit_but_has_at_least_one_message() {
 #[test]
 fn a_batch_takes_up_at_most_an_eighth_of_a_term() {
     let appended = log().append_batch(NO_LIMIT, &[[7_u8; 32]; 200], no_reserved_value);
-    assert_eq!(appended, Ok(TERM as usize / 8 / 64));
+    assert_eq!(appended, Ok(TERM_LENGTH as usize / 8 / 64));
 }
 
 /// A test message that runs a callback just before it is read for the second time. `append_batch`

@@ -14,7 +14,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use coracle_simtest::{cluster, transport};
 
 use report::Expectation;
-use sweep::{Passed, Sweep};
+use sweep::{PassedSeed, Sweep};
 
 /// Runs a simulation test for a range of seeds.
 #[derive(Parser)]
@@ -153,12 +153,12 @@ fn run_transport(seeds: &Seeds, inject: Option<TransportBug>) -> ExitCode {
     let sweep = seeds.sweep("transport", &inject_option(inject));
     let results = sweep::run(&sweep, |seed| {
         let outcome = transport::run(seed, injected)
-            .map_err(|it| format!("seed {seed}: {}: {}", it.check, it.what))?;
+            .map_err(|it| format!("seed {seed}: {}: {}", it.check, it.description))?;
         let (trace, totals) = (outcome.trace_hash, outcome.totals.rows());
-        Ok(Passed { trace, totals, spans: Vec::new() })
+        Ok(PassedSeed { trace, totals, measured_times: Vec::new() })
     });
     let expectation =
-        if inject.is_some() { Expectation::Failure } else { Expectation::TotalsAbove(&[]) };
+        if inject.is_some() { Expectation::Failure } else { Expectation::NoFailure(&[]) };
     report::print(results, seeds.trace, expectation)
 }
 
@@ -186,12 +186,13 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
         let scenario = cluster::Scenario::draw_with(seed, &test.with);
         let outcome = cluster::run_scenario(&scenario, injected)
             .map_err(|failure| scenarios::describe_failure(&failure, test.story))?;
-        let (trace, totals, spans) = (outcome.trace_hash, outcome.rows(), outcome.measured_times());
-        Ok(Passed { trace, totals, spans })
+        let (trace, totals, measured_times) =
+            (outcome.trace_hash, outcome.rows(), outcome.measured_times());
+        Ok(PassedSeed { trace, totals, measured_times })
     });
     let expectation = match test.inject {
         Some(_) => Expectation::Failure,
-        None => Expectation::TotalsAbove(&cluster::TOTALS_PER_SEED_MIN),
+        None => Expectation::NoFailure(&cluster::TOTALS_PER_SEED_MIN),
     };
     report::print(results, test.seeds.trace, expectation)
 }
@@ -212,7 +213,7 @@ mod tests {
         let words = format!("simulate cluster {options}");
         match Arguments::try_parse_from(words.split_whitespace()).unwrap().test {
             SimulationTest::Cluster(test) => test,
-            SimulationTest::Transport { .. } => panic!("another test"),
+            SimulationTest::Transport { .. } => panic!("expected the cluster test"),
         }
     }
 

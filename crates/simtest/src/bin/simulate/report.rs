@@ -15,7 +15,7 @@ pub(crate) enum Expectation<'a> {
     Failure,
     /// No seed fails, and every total is above zero. Each pair in the list names a total and the
     /// average per seed that this total must reach.
-    TotalsAbove(&'a [(&'a str, u64)]),
+    NoFailure(&'a [(&'a str, u64)]),
 }
 
 /// Prints all results, with the trace hash of each seed if `with_traces` is set. Returns success if
@@ -30,26 +30,28 @@ pub(crate) fn print(results: Results, with_traces: bool, expectation: Expectatio
         println!("{count:>12}  {name}");
     }
     let (count, failed) = (results.count(), results.failed);
-    for (name, mut spans) in results.spans {
-        spans.sort_unstable();
-        let (median, (worst, seed)) = (spans[spans.len() / 2].0, spans[spans.len() - 1]);
+    for (name, mut measured_times) in results.measured_times {
+        measured_times.sort_unstable();
+        let (median, (worst, seed)) =
+            (measured_times[measured_times.len() / 2].0, measured_times[measured_times.len() - 1]);
         println!("{worst:>9} ms  {name}: maximum (seed {seed}), median {median} ms");
     }
     let per_minute = count as f64 * 60.0 / results.elapsed.as_secs_f64();
-    let mut facts = vec![format!("{count} seeds, {failed} failed, {per_minute:.0} seeds a minute")];
+    let mut summary =
+        vec![format!("{count} seeds, {failed} failed, {per_minute:.0} seeds a minute")];
     let has_passed = match expectation {
         Expectation::Failure => {
             let verdict = if failed == 0 { "missed" } else { "found" };
-            facts.push(format!("the injected bug was {verdict}"));
+            summary.push(format!("the injected bug was {verdict}"));
             failed > 0
         }
-        Expectation::TotalsAbove(totals_min) => {
+        Expectation::NoFailure(totals_min) => {
             let low = low_totals(&results.totals, count, totals_min);
-            facts.extend(low.iter().cloned());
+            summary.extend(low.iter().cloned());
             failed == 0 && low.is_empty()
         }
     };
-    println!("result: {}", facts.join(", "));
+    println!("result: {}", summary.join(", "));
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -77,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn totals_below_their_minimum_are_named_unless_there_are_few_seeds() {
+    fn totals_below_their_minimum_are_reported_unless_there_are_few_seeds() {
         let totals = vec![("crashes", 0), ("answers", 99), ("elections", 100)];
         let totals_min = [("answers", 2), ("elections", 2)];
         let low = low_totals(&totals, 50, &totals_min);

@@ -11,7 +11,7 @@ pub(crate) fn describe_failure(failure: &Failure, story: bool) -> String {
     let story = if story { &failure.history[..] } else { &[] };
     let lines: String = story.iter().map(|line| format!("{line}\n")).collect();
     let (seed, millis) = (failure.seed, failure.at.as_millis());
-    format!("{lines}seed {seed}: after {millis} ms: {}", failure.what)
+    format!("{lines}seed {seed}: after {millis} ms: {}", failure.description)
 }
 
 /// Runs the scenario in a file. If a bug is injected, the program succeeds only if the scenario
@@ -28,12 +28,12 @@ pub(crate) fn run_file(path: &Path, bug: InjectedBug, story: bool) -> ExitCode {
         }
     };
     let outcome = cluster::run_scenario(&scenario, bug);
-    let (has_passed, fact) = check_outcome(outcome.is_err(), bug);
+    let (has_passed, suffix) = check_outcome(outcome.is_err(), bug);
     match outcome {
-        Ok(outcome) => println!("result: no violation, trace {:016x}{fact}", outcome.trace_hash),
+        Ok(outcome) => println!("result: no violation, trace {:016x}{suffix}", outcome.trace_hash),
         Err(failure) => {
             println!("{}", describe_failure(&failure, story));
-            println!("result: the scenario fails{fact}");
+            println!("result: the scenario fails{suffix}");
         }
     }
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -55,7 +55,7 @@ const RUNS_MAX: usize = 600;
 pub(crate) fn print_minimised(scenario: &Scenario, bug: InjectedBug) -> ExitCode {
     match cluster::minimise(scenario, bug, RUNS_MAX) {
         Some(minimal) => {
-            println!("# {} ({} runs)", minimal.what, minimal.runs);
+            println!("# {} ({} runs)", minimal.description, minimal.runs);
             print!("{}", minimal.scenario);
             ExitCode::SUCCESS
         }

@@ -24,12 +24,12 @@ impl Sweep {
 }
 
 /// Result of a seed that did not fail.
-pub(crate) struct Passed {
+pub(crate) struct PassedSeed {
     /// A hash of all events of the run.
     pub(crate) trace: u64,
     pub(crate) totals: Totals,
     /// Times that were measured in the run: the name of each, and its length in milliseconds.
-    pub(crate) spans: Vec<(&'static str, i64)>,
+    pub(crate) measured_times: Vec<(&'static str, i64)>,
 }
 
 /// Counts of events by name.
@@ -44,7 +44,7 @@ pub(crate) struct Results {
     /// Trace hash of each seed that passed.
     pub(crate) traces: BTreeMap<u64, u64>,
     /// By name: the length of each measured time in milliseconds, and its seed.
-    pub(crate) spans: BTreeMap<&'static str, Vec<(i64, u64)>>,
+    pub(crate) measured_times: BTreeMap<&'static str, Vec<(i64, u64)>>,
     pub(crate) failed: u64,
     pub(crate) elapsed: Duration,
 }
@@ -55,10 +55,10 @@ impl Results {
         self.traces.len() as u64 + self.failed
     }
 
-    fn add(&mut self, seed: u64, passed: Passed) {
+    fn add(&mut self, seed: u64, passed: PassedSeed) {
         self.traces.insert(seed, passed.trace);
-        for (name, millis) in passed.spans {
-            self.spans.entry(name).or_default().push((millis, seed));
+        for (name, millis) in passed.measured_times {
+            self.measured_times.entry(name).or_default().push((millis, seed));
         }
         for (name, count) in passed.totals {
             match self.totals.iter_mut().find(|(known, _)| *known == name) {
@@ -73,7 +73,7 @@ impl Results {
 /// runs one seed and returns the description of a failure as its error.
 pub(crate) fn run(
     sweep: &Sweep,
-    run_seed: impl Fn(u64) -> Result<Passed, String> + Sync,
+    run_seed: impl Fn(u64) -> Result<PassedSeed, String> + Sync,
 ) -> Results {
     #[allow(clippy::disallowed_methods)] // Wall time of all runs, for the report.
     let began = Instant::now();
@@ -92,7 +92,7 @@ pub(crate) fn run(
 fn run_seeds(
     sweep: &Sweep,
     results: &Mutex<Results>,
-    run_seed: &impl Fn(u64) -> Result<Passed, String>,
+    run_seed: &impl Fn(u64) -> Result<PassedSeed, String>,
 ) {
     loop {
         // Not `while let`, which would keep the lock while the seed runs.
@@ -115,8 +115,8 @@ fn run_seeds(
 fn next_seed(sweep: &Sweep, results: &mut Results) -> Option<u64> {
     let index = results.next_index;
     results.next_index += 1;
-    let is_over = index >= sweep.count || sweep.stops_at_failure && results.failed > 0;
-    if is_over { None } else { sweep.first.checked_add(index) }
+    let is_finished = index >= sweep.count || sweep.stops_at_failure && results.failed > 0;
+    if is_finished { None } else { sweep.first.checked_add(index) }
 }
 
 fn lock(results: &Mutex<Results>) -> MutexGuard<'_, Results> {
@@ -140,7 +140,11 @@ mod tests {
         let results = run(&sweep, |seed| match seed {
             6 => Err("seed 6: failed".to_string()),
             7 => panic!("failed"),
-            _ => Ok(Passed { trace: seed, totals: vec![("runs", 1)], spans: vec![("time", 3)] }),
+            _ => Ok(PassedSeed {
+                trace: seed,
+                totals: vec![("runs", 1)],
+                measured_times: vec![("time", 3)],
+            }),
         });
         assert_eq!((results.count(), results.failed), (10, 2));
         assert_eq!(results.totals, [("runs", 8)]);

@@ -8,7 +8,7 @@ use coracle::runtime::{Nanos, Now};
 use hdrhistogram::Histogram;
 
 use super::schedule::Schedule;
-use super::{LOSS_LIMIT, Sessions};
+use super::{ECHO_TIMEOUT, Sessions};
 use crate::Failure;
 use crate::bench::latency;
 use crate::bench::roles::{Options, print_result};
@@ -25,7 +25,7 @@ struct FixedRate {
     window: u64,
     in_flight: u64,
     /// When the last echo arrived. While no message is in flight, the time of the last pass, so
-    /// that [`LOSS_LIMIT`] counts only the time in which echoes are missing.
+    /// that [`ECHO_TIMEOUT`] counts only the time in which echoes are missing.
     last_echo_at: Nanos,
     /// Latencies of the last run, in nanoseconds.
     latencies: Histogram<u64>,
@@ -70,7 +70,7 @@ impl FixedRate {
         self.in_flight -= echoes;
         if echoes > 0 || self.in_flight == 0 {
             self.last_echo_at = now.mono;
-        } else if now.mono - self.last_echo_at > LOSS_LIMIT {
+        } else if now.mono - self.last_echo_at > ECHO_TIMEOUT {
             return Err(
                 format!("no more echoes arrive: {} messages are lost", self.in_flight).into()
             );
@@ -112,9 +112,9 @@ pub(in crate::bench::roles) fn load_at_rate(options: &Options) -> Result<(), Fai
         last_echo_at: os::clock::now_mono(),
         latencies: latency::preallocated_histogram()?,
     };
-    client.run(options.span("warm-up-ms")?)?;
+    client.run(options.duration("warm-up-ms")?)?;
     println!("MEASURING");
-    let duration = client.run(options.span("measure-ms")?)?;
+    let duration = client.run(options.duration("measure-ms")?)?;
     latency::write_counts(Path::new(options.text("out")?), &client.latencies)?;
     let messages = client.latencies.len();
     print_result(messages, messages * client.sessions.message.len() as u64, duration);

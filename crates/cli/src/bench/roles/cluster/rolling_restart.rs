@@ -28,7 +28,7 @@ pub(in crate::bench::roles) fn restartable_member(options: &Options) -> Result<(
     while control.value(Gauge::ElectionState) != Some(ElectionState::Closed as i64) {
         if !node.is_running() || os::clock::now_mono() >= deadline {
             node.close()?;
-            return Err("the member did not come into service".into());
+            return Err("the member did not complete its election".into());
         }
         os::thread::sleep(CHECK_INTERVAL);
     }
@@ -41,7 +41,7 @@ pub(in crate::bench::roles) fn restartable_member(options: &Options) -> Result<(
 struct Echoes {
     /// For each message that the session has accepted, whether its echo has arrived.
     has_arrived: Vec<bool>,
-    doubled: u64,
+    duplicates: u64,
     last_at: Nanos,
     longest_gap: Nanos,
 }
@@ -49,7 +49,7 @@ struct Echoes {
 impl Echoes {
     fn on_echo(&mut self, number: i64, now: Nanos) {
         let slot = usize::try_from(number).ok().and_then(|index| self.has_arrived.get_mut(index));
-        self.doubled += u64::from(slot.is_none_or(|slot| std::mem::replace(slot, true)));
+        self.duplicates += u64::from(slot.is_none_or(|slot| std::mem::replace(slot, true)));
         self.longest_gap = self.longest_gap.max(now - self.last_at);
         self.last_at = now;
     }
@@ -111,7 +111,7 @@ impl CountingClient {
 }
 
 /// Sends until the file named by the option `done` exists. Then prints the longest time between two
-/// echoes in nanoseconds, and the numbers of lost echoes, doubled echoes and lost sessions.
+/// echoes in nanoseconds, and the numbers of lost echoes, duplicate echoes and lost sessions.
 pub(in crate::bench::roles) fn count_echoes(options: &Options) -> Result<(), Failure> {
     let has_driver_thread = true;
     let mut sessions = Sessions::start(options, has_driver_thread)?;
@@ -125,7 +125,7 @@ pub(in crate::bench::roles) fn count_echoes(options: &Options) -> Result<(), Fai
         echoes: Echoes::default(),
         sessions_lost: 0,
     };
-    client.run(options.span("warm-up-ms")?)?;
+    client.run(options.duration("warm-up-ms")?)?;
     client.echoes.longest_gap = Nanos(0);
     println!("MEASURING");
     while !Path::new(options.text("done")?).exists() {
@@ -137,7 +137,7 @@ pub(in crate::bench::roles) fn count_echoes(options: &Options) -> Result<(), Fai
     client.next_send = Nanos::MAX;
     client.run(FINAL_SPAN)?;
     let CountingClient { echoes, sessions_lost, .. } = &client;
-    println!("COUNTED {} {} {} {sessions_lost}", gap.0, echoes.lost(), echoes.doubled);
+    println!("COUNTED {} {} {} {sessions_lost}", gap.0, echoes.lost(), echoes.duplicates);
     // Keeps the process alive, because the parent still measures its CPU time.
     os::thread::sleep(START_TIMEOUT);
     Ok(())
@@ -153,6 +153,6 @@ mod tests {
         for (number, at) in [(0, 1), (2, 8), (2, 9), (3, 12)] {
             echoes.on_echo(number, Nanos(at));
         }
-        assert_eq!((echoes.lost(), echoes.doubled, echoes.longest_gap), (1, 1, Nanos(7)));
+        assert_eq!((echoes.lost(), echoes.duplicates, echoes.longest_gap), (1, 1, Nanos(7)));
     }
 }

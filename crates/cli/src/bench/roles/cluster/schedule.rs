@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn due_times_do_not_drift_if_the_interval_is_no_whole_number_of_nanoseconds() {
+    fn due_times_do_not_drift_if_the_interval_has_a_fraction_of_a_nanosecond() {
         let mut schedule = Schedule::new(START, Nanos::from_secs(1001), 3);
         let sent = send_until(&mut schedule, START + Nanos::from_secs(1000));
         assert_eq!(sent[..4], [0, 333_333_333, 666_666_666, SECOND_NS]);
