@@ -131,8 +131,8 @@ impl ArchiveClient {
     }
 
     /// Like [`ArchiveClient::take`], but fails if the request has no result and is not open either.
-    /// The caller then made the request in an earlier session. `name` is the request's name in the
-    /// error message.
+    /// Such a request belongs to an earlier session. `name` is the request's name in the error
+    /// message.
     pub(crate) fn take_or_fail<T: FromAnswer>(
         &mut self,
         request: Request<T>,

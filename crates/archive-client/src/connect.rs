@@ -104,10 +104,9 @@ impl Connecting {
         add_defaults(&config, &mut control);
         add_defaults(&config, &mut response);
         let stream_id = StreamId(config.control_stream_id);
-        // The driver assigns one session id for both channels, so that the client receives only its
-        // own responses. If one of the channels is configured with a session id, both channels are
-        // used as configured. With `control-mode=response`, `response-correlation-id` has the same
-        // purpose.
+        // The client must receive only its own responses. With `control-mode=response`, the
+        // parameter `response-correlation-id` ensures this. In other modes, a session id does. If
+        // neither channel is configured with a session id, the driver assigns one for both.
         let needs_no_session_id =
             has_response_mode(&response) || control.has("session-id") || response.has("session-id");
         let phase = if needs_no_session_id {
@@ -468,8 +467,8 @@ fn decode_control_response(
         };
     }
     let cause = archive_error(response);
-    // If the archive has a different major version, `relevant_id` holds the control session id
-    // instead of an error code.
+    // `cause.code` comes from `relevant_id`. An archive with a different major version puts the
+    // control session id into that field, so in this case only the message is reported.
     if response.version.major() != CONTROL_PROTOCOL_VERSION.major() {
         return DecodedResponse::Failed(ConnectError::Version { channel, message: cause.message });
     }

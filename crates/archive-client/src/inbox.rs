@@ -284,7 +284,8 @@ fn convert_response(
 
 /// The error in a response. The field `relevant_id` of such a response is the error code.
 pub(crate) fn archive_error(response: &ControlResponse<'_>) -> ArchiveError {
-    // No archive uses the code `i32::MIN`, so it replaces a `relevant_id` that is out of range.
+    // A `relevant_id` that does not fit into an `i32` becomes `i32::MIN`, a code that no archive
+    // uses.
     let code = i32::try_from(response.relevant_id).unwrap_or(i32::MIN);
     let message = String::from_utf8_lossy(response.error_message).into_owned();
     ArchiveError { code: ArchiveErrorCode::from_code(code), message }

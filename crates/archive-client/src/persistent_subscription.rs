@@ -42,8 +42,8 @@ use stream::Stream;
 
 /// How long to wait after an error before the subscription begins again.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(100);
-/// How often the archive may refuse a replay before the subscription fails. With one attempt per
-/// `RETRY_INTERVAL`, that takes 10 s.
+/// How many times the archive may refuse a replay before the subscription fails. With one attempt
+/// per `RETRY_INTERVAL`, that takes 10 s.
 const REFUSED_REPLAYS_MAX: u32 = 100;
 /// Maximum number of events that are kept until they are taken. The oldest are dropped first.
 const EVENTS_MAX: usize = 64;
@@ -293,7 +293,7 @@ impl PersistentSubscription {
         self.events.pop_front()
     }
 
-    /// Closes the streams and the session with the archive, which ends a replay.
+    /// Closes the streams and the archive session. Closing the session ends a running replay.
     pub fn close(mut self) {
         if let Some(archive) = self.link.archive() {
             archive.close();

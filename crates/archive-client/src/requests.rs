@@ -1,8 +1,7 @@
 //! All requests to an archive.
 //!
-//! Each method queues one request, which the next poll sends. Only
-//! [`encode_replay`](ArchiveClient::encode_replay) leaves the sending to the caller. The `T` of the
-//! returned [`Request`] is the type of the answer.
+//! Each method except [`encode_replay`](ArchiveClient::encode_replay) queues one request, which the
+//! next poll sends. The `T` of the returned [`Request`] is the type of the answer.
 
 use client::CorrelationId;
 use wire::archive::SourceLocation;

@@ -79,7 +79,7 @@ impl ResponseReplay {
         parameters: &ReplayParameters,
     ) -> Self {
         let (channel, stream_id) = archive.control_stream();
-        // The session was opened with this channel, so it is valid.
+        // Parsing cannot fail, because the session was opened with this channel.
         let channel = ChannelUri::parse(channel).map_or_else(
             |_| channel.to_string(),
             |uri| {
@@ -110,8 +110,8 @@ impl ResponseReplay {
     /// `archive`.
     ///
     /// # Errors
-    /// See [`ResponseReplayError`]. The token and the replay may each take up to the message
-    /// timeout of the session.
+    /// See [`ResponseReplayError`]. The message timeout of the session applies separately to the
+    /// request for the token and to the request for the replay.
     pub fn poll(
         &mut self,
         archive: &mut ArchiveClient,

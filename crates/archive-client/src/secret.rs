@@ -83,8 +83,8 @@ impl Secret {
 
     /// Whether a client has sent this secret. Always false while the secret is not known.
     ///
-    /// The duration does not depend on how many bytes are right, so that clients cannot guess the
-    /// secret byte by byte. It may reveal the length.
+    /// The time that the comparison takes does not depend on how many bytes are right, so clients
+    /// cannot guess the secret byte by byte. The time may reveal the length of the secret.
     #[must_use]
     pub fn matches(&self, credentials: &[u8]) -> bool {
         if self.bytes.is_empty() || self.bytes.len() != credentials.len() {

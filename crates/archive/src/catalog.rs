@@ -13,13 +13,14 @@
 //! 2. The body of a new entry is written, but not its header: the length is zero, which marks the
 //!    end of the catalog.
 //! 3. After a power cut, the header of a new entry is there, but only a part of its body: the last
-//!    entry is invalid, and the next start removes it.
+//!    entry is torn, and the next start removes it.
 //! 4. An entry was being changed in place: its positions and times are all old or all new, because
 //!    they lie in one 64-byte line, which a disk writes atomically. The session id lies outside
 //!    this line. After a power cut, the session id may be old while the positions and times are
 //!    new, or the reverse. The entry is valid in either case.
-//! 5. An entry became too long for its space, got other properties such as another channel, or was
-//!    marked VALID again: the file is the old one, or the new one that replaces it by a rename.
+//! 5. The whole file was being replaced by a rename: it is the old file or the new one. The file is
+//!    replaced when an entry becomes too long for its space, gets other properties such as another
+//!    channel, or is marked VALID again.
 //!
 //! With a write-ahead log, each change is done completely or not at all, and the next start
 //! restores corrupt bytes: see docs/archive-files.md, "Write-ahead logs".
@@ -165,8 +166,9 @@ impl Catalog {
         }
         let mut file = WalFile::open(files, &path)?;
         let mut repair_messages = Vec::new();
-        // If a write-ahead log exists, it repairs the file before the file is read. Otherwise the
-        // log is created at the end of this function, because it contains a copy of the file.
+        // If a write-ahead log exists, it repairs the file before the file is read. A new log
+        // begins with a copy of the file, so a missing log is created only at the end of this
+        // function.
         if has_wal && WalFile::has_log(&**files, &path)? {
             repair_messages = file.open_log()?;
         }
@@ -358,7 +360,7 @@ impl Catalog {
         self.entries.get(&recording_id).map(|entry| &entry.recording)
     }
 
-    /// Whether a recording exists, whether it is valid or retired.
+    /// Whether a valid or retired recording has this id.
     pub(crate) fn contains(&self, recording_id: i64) -> bool {
         self.entries.contains_key(&recording_id) || self.retired.contains_key(&recording_id)
     }

@@ -86,8 +86,8 @@ runtime::config! {
         /// written out and dropped. With 0 only the kernel manages the page cache.
         cached_length: i64 = 2 << 30, "coracle.archive.cached.length";
         /// Whether the archive writes zeros ahead, so that the kernel caches recordings in large
-        /// folios, which saves CPU time. If unset: on ext4 since Linux 6.16 and XFS since 6.6. Has
-        /// no effect with syncs.
+        /// folios, which saves CPU time. By default this is enabled for ext4 since Linux 6.16, and
+        /// for XFS since Linux 6.6. The option has no effect if recordings are synced.
         large_folios: Option<bool> = None, "coracle.archive.large.folios";
         /// Requests to record are refused if free space is at or below this number of bytes.
         low_storage_space_threshold: i64 = 128 << 20, "aeron.archive.low.storage.space.threshold";

@@ -181,13 +181,13 @@ fn open_catalog(
 }
 
 /// Writes heartbeats into the mark file while the archive repairs files. The archive's duty cycle,
-/// which writes them later, begins only when the start is complete. Without these heartbeats, an
-/// archive of Aeron would consider the directory abandoned after 10 s.
+/// which writes them later, begins only when the start is complete. Without these heartbeats,
+/// Aeron's archive would consider the directory abandoned after 10 s.
 struct Heartbeat<'a> {
     mark_file: MarkFile,
     /// A monotonic clock: [`Files::io_time`].
     clock: &'a dyn Fn() -> Nanos,
-    /// When the start began, and what `clock` showed then.
+    /// The time at which the archive began to start, and the value of `clock` at that time.
     begin: (Now, Nanos),
 }
 
@@ -209,8 +209,8 @@ impl<'a> Heartbeat<'a> {
 struct LockedDirectory {
     mark_file: MarkFile,
     lock: Box<dyn FileLock>,
-    /// The start time in the old mark file, in milliseconds since 1970; `None` if there was no
-    /// complete one.
+    /// The start time in the old mark file, in milliseconds since 1970; `None` if that file was
+    /// missing or incomplete.
     earlier_start_ms: Option<i64>,
 }
 

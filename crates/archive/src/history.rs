@@ -189,8 +189,8 @@ impl HistoryRecords {
         Ok(records)
     }
 
-    /// Replaces the content of the file by these records, and keeps the file open. `is_synced` is
-    /// whether the new name of the file and all later records are synced.
+    /// Replaces the content of the file by these records, and keeps the file open. If `is_synced`
+    /// is true, the directory is synced too, and the file is synced after each later record.
     pub(crate) fn store(
         self,
         files: &dyn Files,

@@ -2,10 +2,10 @@
 //!
 //! docs/archive-files.md, "Mark file" describes the layout.
 //!
-//! Two things prevent a second archive from using the directory. An archive of Coracle holds a file
-//! lock, which the operating system releases when the process ends. Aeron's archive does not know
-//! this lock. Both kinds of archive also check the activity time in the mark file: an archive
-//! counts as running while its activity time is less than 10 s old.
+//! Two things prevent a second archive from using the directory. First, an archive of Coracle holds
+//! a file lock, which the operating system releases when the process ends. Aeron's archive does not
+//! know this lock. Second, both kinds of archive check the activity time in the mark file: an
+//! archive counts as running while its activity time is less than 10 s old.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -109,8 +109,8 @@ impl MarkFile {
         self.0.beat(now)
     }
 
-    /// Sets the archive's id. By default this is the id of its client, which is known only after
-    /// the client has connected to the driver.
+    /// Sets the archive's id. The default is the id of the archive's own Aeron client, which is
+    /// known only after that client has connected to the driver.
     pub fn set_archive_id(&mut self, archive_id: i64) {
         // Only tools read the id, so a failed write is ignored.
         let _ = self.0.writer().set_i64(ARCHIVE_ID_OFFSET, archive_id);
@@ -164,8 +164,8 @@ pub fn header<'a>(
     }
 }
 
-/// Writes the link file, which contains the path of the mark file's directory, or removes it if
-/// the mark file is in the archive's directory.
+/// Writes the link file, which contains the path of the mark file's directory. If the mark file is
+/// in the archive's directory, removes the link file instead.
 ///
 /// # Errors
 /// The files cannot be changed.

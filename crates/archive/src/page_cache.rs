@@ -4,14 +4,14 @@
 //! many pages to the disk at once, and blocks recorders while too many pages are dirty. Recorders
 //! also need new pages all the time, which is slow if a hypervisor first has to provide the memory.
 //!
-//! So the archive asks the host to write all but the last `coracle.archive.cached.length` bytes of
-//! a recording to the disk, at least 4 MiB at a time. After another 64 MiB of the recording, the
-//! archive asks the host to drop the written pages.
+//! So the archive asks the kernel to write all but the last `coracle.archive.cached.length` bytes
+//! of a recording to the disk, at least 4 MiB at a time. After another 64 MiB of the recording, the
+//! archive asks the kernel to drop the written pages.
 //!
 //! While writes to new pages are slow, the archive keeps much less data cached: see [`CacheLimit`].
 //!
-//! The host (the operating system) may ignore these requests: neither the content of files nor
-//! their durability depends on them.
+//! The kernel may ignore these requests: neither the content of files nor their durability depends
+//! on them.
 
 use std::path::Path;
 
@@ -28,7 +28,8 @@ const WRITE_BACK_LENGTH_MIN: i64 = 4 << 20;
 /// by default.
 const ALIGNMENT: u64 = 1 << 20;
 /// Pages are dropped once the recording has grown by this many bytes after the request to write
-/// them, so that the disk has had time. If a page is still dirty at that time, it stays cached.
+/// them. This delay gives the disk time to write the pages. A page that is still dirty after the
+/// delay stays cached.
 const DROP_DISTANCE: i64 = 64 << 20;
 
 /// Minimum length in bytes of a write whose speed is measured. Shorter writes are left out, because
@@ -43,8 +44,8 @@ const SLOW_SAMPLE: Nanos = Nanos::from_millis(16);
 /// Writes count as slow after this many slow samples in a row. A single slow sample may only show
 /// that the thread was interrupted.
 const SLOW_SAMPLES_MIN: u32 = 2;
-/// The "short limit": how many bytes of each recording stay cached after slow writes. With every
-/// limit, [`DROP_DISTANCE`] more bytes stay cached, because pages are dropped with a delay.
+/// The "short limit": how many bytes of each recording stay cached after slow writes. Pages are
+/// dropped with a delay, so the cache exceeds any limit by [`DROP_DISTANCE`] bytes.
 const SHORT_LIMIT: i64 = 4 << 20;
 /// After the last slow writes, the short limit applies until this many more bytes are written.
 const SHORT_LIMIT_SPAN: i64 = 16 << 30;
@@ -95,7 +96,7 @@ impl CacheLimit {
     }
 }
 
-/// Requests to the host.
+/// Requests to the kernel.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct PageAdvice {
     /// Ranges to write to the disk.
@@ -104,13 +105,13 @@ pub(crate) struct PageAdvice {
     pub(crate) to_drop: Vec<PathRange>,
 }
 
-/// For one recording, tracks which pages the host was asked to write and to drop.
+/// For one recording, tracks which pages the kernel was asked to write and to drop.
 pub(crate) struct PageCacheTracker {
     recording_id: i64,
     layout: Layout,
-    /// The host was asked to write the pages up to this position to the disk.
+    /// The kernel was asked to write the pages up to this position to the disk.
     write_requested: i64,
-    /// The host was asked to drop the pages up to this position.
+    /// The kernel was asked to drop the pages up to this position.
     drop_requested: i64,
 }
 

@@ -9,9 +9,9 @@
 //! If a write fails, the recording ends after the last complete block. If a sync fails, all
 //! recordings that it covers end at their last published positions.
 //!
-//! If a frame has no checksum and contains a page of zeros, it looks as if a power cut had torn it.
-//! If the last frame that a sync covers looks like this, the recorder stores the synced position in
-//! the segment's `.rec.sum` file, which proves that the frame is complete. It syncs that file
+//! A frame that has no checksum and contains a page of zeros looks like a frame that a power cut
+//! has torn. If a sync ends with such a frame, the recorder stores the synced position in the
+//! segment's `.rec.sum` file, to prove that the frame is complete. The recorder syncs that file
 //! before it publishes the position.
 //!
 //! Input: [`Recorder::start`] and [`Recorder::abort`], called by the conductor. Output: position
@@ -309,10 +309,10 @@ impl Recorder {
         1
     }
 
-    /// Called when a sync has completed that covers recordings whose last frames may look torn
-    /// (`completed.torn_looking_ids`). Stores their synced positions in `.rec.sum` files, and
-    /// starts to sync these files. All positions of the first sync are published once the second
-    /// one has completed.
+    /// Called after a sync if the last frames of some recordings may look torn
+    /// (`completed.torn_looking_ids`). Stores the synced positions of these recordings in their
+    /// `.rec.sum` files, and starts a second sync for these files. All positions of the first sync
+    /// are published once the second sync has completed.
     fn store_synced_positions(&mut self, queue: usize, sync: SyncKind, completed: SyncInFlight) {
         let mut files = Vec::new();
         for (recording_id, position) in &completed.positions {

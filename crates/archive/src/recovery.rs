@@ -14,8 +14,9 @@
 //! wrong. A frame without a checksum is removed if it is the last frame, contains a page of zeros,
 //! and is not known to be synced.
 //!
-//! After a failed sync, reads may return frames from the page cache that are not on the disk. An
-//! archive that syncs therefore first syncs the segments again and drops their cached pages.
+//! After a failed sync, reads may return frames from the page cache that are not on the disk. So if
+//! syncs are enabled, the archive syncs the segments again and drops their cached pages before the
+//! search.
 //!
 //! These are the states that a crash can leave, and where the recording then ends. A spare is the
 //! next segment while it is being prepared under another name (see [`segment::spare_name`]). A hole

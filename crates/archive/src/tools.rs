@@ -22,7 +22,7 @@ use crate::replayer::reader::{Part, Reader};
 use crate::segment::{self, Segment};
 use crate::writer::Store;
 
-/// Length of a read in bytes. If the MTU of a recording is longer, its MTU is the length.
+/// Number of bytes to read at once. For a recording with a larger MTU, one MTU is read at once.
 const READ_LENGTH: i64 = 1 << 20;
 
 /// Why a recording cannot be read.
@@ -298,8 +298,8 @@ pub fn orphans(recording: &Recording, segments: &[Segment]) -> Vec<Segment> {
 /// Base positions of the missing segments of a stopped recording.
 ///
 /// A missing segment may still exist with the id of another recording, and look like an orphan of
-/// that recording. This happens if the archive was killed while it moved segments there. The next
-/// start of the archive moves them back.
+/// that recording. This happens if the archive was killed while it moved segments from one
+/// recording to the other. The next start of the archive moves them back.
 #[must_use]
 pub fn missing_segments(recording: &Recording, segments: &[Segment]) -> Vec<i64> {
     let (layout, stop) = (recording.layout(), recording.stop_position);

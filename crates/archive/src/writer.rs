@@ -88,8 +88,8 @@ pub struct Writer {
 impl Writer {
     /// Opens or creates the segment that contains `position`, where the next block is written.
     ///
-    /// Removes old segments and bytes beyond `position`. Otherwise they could be taken for frames
-    /// of the recording once it has grown.
+    /// Removes all old data beyond `position`, including later segments. Otherwise that data could
+    /// be taken for frames of the recording once it has grown.
     ///
     /// # Errors
     /// The files cannot be read or changed.
@@ -437,8 +437,8 @@ impl Writer {
     }
 }
 
-/// Writes complete frames so that a kill during the write leaves none of them: the length of the
-/// first frame is written last, and without it the recording ends before that frame.
+/// Writes a block of complete frames. The length of the first frame is written last. If the process
+/// is killed during the write, that length is missing, so the recording ends before the block.
 fn write_block(file: &dyn File, block: &[u8], offset: u64) -> io::Result<()> {
     let Some((length, rest)) = block.split_first_chunk::<4>() else { return Ok(()) };
     // A kill cannot interrupt a write that lies within one page.

@@ -20,8 +20,8 @@ const LIBFAKETIME_PATHS: [&str; 3] = [
 /// Name of the file that fills the disk or the shared memory.
 const FILL_FILE: &str = "ballast";
 
-/// The resources of one member. Dropping this frees the space that was filled, and removes both
-/// directories. If `keep` is set, the directory on disk stays.
+/// The resources of one member. Dropping a `Machine` frees the space that was filled, and removes
+/// the directory in shared memory. It also removes the directory on disk, unless `keep` is set.
 pub(crate) struct Machine {
     /// Directory of the member's durable files.
     pub(crate) disk: PathBuf,

@@ -58,7 +58,7 @@ struct Arguments {
     /// The `coracle` program. Default: the one in the directory of this program.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Keep the nodes' files on disk, and their output.
+    /// Keep the nodes' output and their directories on disk after the run.
     #[arg(long)]
     keep: bool,
 }

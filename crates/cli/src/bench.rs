@@ -104,9 +104,9 @@ struct Settings {
     /// Directory for recordings; a subdirectory is created in it and removed at the end.
     #[arg(long, value_name = "DIRECTORY", default_value_os_t = std::env::temp_dir())]
     disk: PathBuf,
-    /// Before each measurement, write to this many GiB of memory and free them. Some hypervisors
-    /// take back free memory, and provide it again slowly, page by page. With this option, they
-    /// provide it before the measurement, and not while recordings are written.
+    /// Before each measurement, fill this many GiB of memory, then free that memory. Some
+    /// hypervisors take back free memory, and provide it again slowly, page by page. With this
+    /// option, that delay occurs before the measurement, and not while recordings are written.
     #[arg(long, value_name = "GIB", default_value_t = 0)]
     touch: u16,
     /// Override an option of all Coracle processes, except the client of `growth`.

@@ -48,7 +48,8 @@ struct SnapshotCounters {
 }
 
 /// Returns the member's errors about snapshots since `start`, each on a line of its own. Returns no
-/// text if the request was for something else, or if only the driver's directory is known.
+/// text if the request was not for a snapshot. The errors are read from the member's mark files, so
+/// there is also no text if the directory of these files is unknown.
 fn snapshot_errors(member: &Member, request: Toggle, start: Now) -> Result<String, Failure> {
     if request != Toggle::Snapshot {
         return Ok(String::new());

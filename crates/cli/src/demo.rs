@@ -46,7 +46,8 @@ pub(crate) struct Arguments {
     /// How long to send orders, 12 s by default. With --orders, give this or --rate, not both.
     #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u64).range(DURATIONS))]
     duration: Option<u64>,
-    /// Orders and cancels per second. By default 4000; for a file, as many as the duration needs.
+    /// Orders and cancels per second, 4000 by default. With --orders, the default rate spreads the
+    /// orders of the file over the duration.
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..=1_000_000))]
     rate: Option<u64>,
     /// Seed of the generated orders.

@@ -36,8 +36,9 @@ pub(crate) struct Arguments {
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
-    /// Also exit with 1 if the cluster is suspended, or if PLACE is only a driver or an archive and
-    /// does not run. A member that is stopped or in an election always causes exit code 1.
+    /// Also exit with 1 if the cluster is suspended, or if PLACE names a standalone driver or
+    /// archive that is not running. A member that is stopped or in an election always causes exit
+    /// code 1.
     #[arg(long)]
     check: bool,
     /// Like --check, but first wait up to SECONDS for the check to pass.

@@ -152,8 +152,8 @@ mod tests {
         let name = format!("coracle-log-end-{}", std::process::id());
         let directory = std::env::temp_dir().join(name);
         std::fs::create_dir_all(&directory).unwrap();
-        // The log was longer: term 6 begins beyond its end. After the terms, a torn write has left
-        // zeros.
+        // The last part of the log was lost: term 6 begins at 704, but the recording ends at 640.
+        // After the term entries, a torn write has left zeros.
         let terms = [term_entry(4, 0, 0), term_entry(5, -1, 0), term_entry(6, 0, 704)].concat();
         let entries = [terms, vec![0; ENTRY_ALIGNMENT]].concat();
         std::fs::write(directory.join(recording_log::FILE_NAME), entries).unwrap();

@@ -82,12 +82,12 @@ enum Command {
     Cluster(cluster_commands::Arguments),
     /// Inspect, verify or repair the recordings of an archive.
     Recordings(recordings::Arguments),
-    /// Run a service over the log of a member or a backup, or compare two builds of it.
+    /// Run a service over the log of a member or a backup, or compare two builds of a service.
     Replay(replay::Arguments),
     /// Runs a service of this program for `coracle replay`.
     #[command(hide = true)]
     ReplayWorker { service: String },
-    /// Show the counters of a driver, of Coracle or Aeron.
+    /// Show the counters of a Coracle or Aeron driver.
     Stat(stat::Arguments),
     /// Show the distinct errors that a driver, an archive and a member have recorded.
     Errors(errors::Arguments),

@@ -9,7 +9,8 @@ use std::{fs, io};
 
 use crate::{Failure, output};
 
-/// Path in the project and content of each file, except the options of the members.
+/// The files of a new project, as pairs of path and content. The option files of the members are
+/// not listed here: they are generated from `MEMBER_OPTIONS`.
 const FILES: [(&str, &str); 10] = [
     ("Cargo.toml", include_str!("../template/Cargo.toml.in")),
     ("Dockerfile", include_str!("../template/Dockerfile.in")),

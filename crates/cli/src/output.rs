@@ -115,7 +115,7 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Ends the list and the result. `summary` is only written as text.
+    /// Ends the list and the result. `summary` is left out if the result is written as JSON.
     pub(crate) fn end_list(&mut self, summary: &str) -> Result<(), Failure> {
         if self.is_json {
             return self.write_raw(format_args!("\n]}}\n"));

@@ -1,5 +1,5 @@
-//! The arguments with which every long-running command takes Aeron's options, and the output about
-//! these options.
+//! Command-line arguments that set Aeron's options. Every long-running command has these arguments.
+//! This module also prints the options, and warnings about them.
 
 use std::path::PathBuf;
 

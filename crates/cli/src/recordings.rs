@@ -139,7 +139,7 @@ enum Command {
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Delete the segment files before the start or after the end of their recording.
+    /// Delete the segment files that lie before the start or after the end of their recording.
     DeleteOrphanedSegments {
         #[command(flatten)]
         archive: ArchiveSelector,

@@ -37,7 +37,8 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "compare")]
     outputs_only: bool,
     /// Where to begin: oldest (the start of the log, or its oldest snapshot if the start is
-    /// purged), newest (snapshot), or a log position (the last snapshot at or before it).
+    /// purged), newest (the newest snapshot), or a log position (the last snapshot at or before
+    /// it).
     #[arg(long, value_name = "START", default_value = "oldest", value_parser = Origin::parse)]
     from: Origin,
     /// Stop at this log position [default: the end of the log].

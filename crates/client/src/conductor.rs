@@ -96,8 +96,8 @@ impl Conductor {
         let mut done = self.take_requests(now);
         done += self.send();
         done += self.receive()?;
-        // An answer may name a resource that came too late or cannot be used. The command that
-        // removes such a resource is sent in the same pass.
+        // An answer may name a resource whose request has timed out, or which the client cannot
+        // open. The command that removes such a resource is sent in the same pass.
         done += self.registry.drain_removals(&mut self.unsent);
         done += self.send();
         done += self.registry.time_out(now);
@@ -255,7 +255,7 @@ impl Drop for Conductor {
 /// Fails the requests in the inbox, and closes the inbox.
 ///
 /// A handle checks that the client is open before it sends a request. The client may end between
-/// the check and the send, so that the request arrives after this function has emptied the inbox.
+/// the check and the send. The request may then arrive after this function has emptied the inbox.
 /// That request is dropped, and the caller's [`Pending`](crate::Pending) returns an error.
 fn close_inbox(inbox: &mut Receiver<Request>, error: &ClientError) {
     while let Ok(request) = inbox.try_recv() {

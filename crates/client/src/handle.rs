@@ -262,8 +262,8 @@ impl Handle {
         })
     }
 
-    /// Adds a destination to the publication with this registration id, whose channel must have
-    /// `control-mode=manual`. [`Pending::registration_id`] identifies the destination.
+    /// Adds a destination to the publication with this registration id. The publication's channel
+    /// must have `control-mode=manual`. [`Pending::registration_id`] identifies the destination.
     pub fn add_destination(&self, publication: CorrelationId, channel: &str) -> Pending<()> {
         let request = DriverRequest::AddDestination { registration_id: publication, channel };
         self.send_request_without_result(request, check_channel(channel), || {
@@ -292,8 +292,8 @@ impl Handle {
         })
     }
 
-    /// Adds a destination to the subscription with this registration id, whose channel must have
-    /// `control-mode=manual`.
+    /// Adds a destination to the subscription with this registration id. The subscription's channel
+    /// must have `control-mode=manual`.
     pub fn add_receive_destination(
         &self,
         subscription: CorrelationId,

@@ -111,9 +111,8 @@ macro_rules! common_publication_methods {
             (self.position_limit().0 - self.position().0).max(0)
         }
 
-        /// Length limit in bytes for messages that are split into several frames. The limit does
-        /// not apply to a message that fits into a single frame. With short term buffers and a
-        /// large MTU, such a message can be longer.
+        /// Length limit in bytes for messages that are split into several frames. With short term
+        /// buffers and a large MTU, a message that fits into a single frame may exceed this limit.
         #[must_use]
         pub fn message_length_max(&self) -> usize {
             usize::try_from(self.setup.log.message_length_max()).unwrap_or(0)

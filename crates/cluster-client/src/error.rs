@@ -47,8 +47,8 @@ pub enum SessionError {
     /// The egress subscription could not be added.
     #[error("egress subscription: {0}")]
     Egress(AddError),
-    /// The connection to the leader was lost, and no new leader has announced itself within the new
-    /// leader timeout.
+    /// The connection to the leader was lost, and no new leader has announced itself in time. The
+    /// option `new_leader_timeout` sets the time limit.
     #[error("no new leader within {} ms", waited.as_millis())]
     NewLeaderTimeout {
         /// Time since the connection was lost.

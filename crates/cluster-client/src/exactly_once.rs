@@ -290,7 +290,7 @@ impl ExactlyOnce {
         // had longer term buffers. It cannot be discarded any more: it may have been executed, or
         // the application may have stored the numbers of later messages.
         if self.cluster.reconnect_with_longer_terms(length, now) {
-            // Adds 1 to the work count for the new session, so that the next pass follows at once.
+            // Counts the request for a new session as work, so that the next pass follows at once.
             return Ok(sent + 1);
         }
         self.end(ExactlyOnceError::MessageTooLong { length, max })

@@ -5,9 +5,9 @@
 //! leader, and to each new leader. A message that is in flight while the leader changes may be
 //! lost, or may be executed although its answer is lost.
 //!
-//! [`ExactlyOnce`] gives each message a number, sends it again until it is answered, and opens a
-//! new session if one is lost. A service that uses `Deduplication`, of the crate `cluster-service`,
-//! then executes each message once.
+//! [`ExactlyOnce`] gives each message a number, and resends the message until it is answered. If
+//! the session is lost, `ExactlyOnce` opens a new one. A service that uses `Deduplication`, of the
+//! crate `cluster-service`, then executes each message once.
 //!
 //! Neither type blocks: the caller calls `do_work` and `poll` in a loop. [`QueryClient`] reads the
 //! state of a service from any member, without a message in the log.

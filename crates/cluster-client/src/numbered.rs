@@ -307,8 +307,8 @@ impl Numbered {
             let number = acknowledged + 1 + index as i64;
             let is_new = index >= self.sent_count;
             let is_overdue = !is_new && !entry.answered && now - entry.sent_at >= self.resend_after;
-            // `self.sent_count` was reduced to send messages again, but this one is answered
-            // already.
+            // Skips a message that is answered already. It counts as new only because
+            // `self.sent_count` was lowered in order to send messages again.
             if entry.answered && is_new {
                 self.sent_count += 1;
                 continue;

@@ -51,7 +51,7 @@ pub struct QueryOptions {
 }
 
 impl QueryOptions {
-    /// The defaults, with a random [`client_id`](Self::client_id).
+    /// The default options. The caller must pass a random [`client_id`](Self::client_id).
     #[must_use]
     pub const fn new(client_id: i64) -> Self {
         let (attempt_timeout, timeout) = (Nanos::from_millis(250), Nanos::from_secs(10));
@@ -231,7 +231,8 @@ impl QueryClient {
         describe(&self.router.members)
     }
 
-    /// Closes the client of the driver, unless it is shared. Queries get no results afterwards.
+    /// Closes the driver client, so that queries get no more results. Does nothing if the driver
+    /// client is shared.
     pub fn close(&mut self) {
         if let Transport::Owned(client) = &mut self.transport {
             client.close();

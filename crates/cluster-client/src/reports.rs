@@ -34,7 +34,7 @@ pub struct ReportReceiver {
     /// Number of the last report that was returned or reported as lost; 0 before the first.
     received: i64,
     processed: i64,
-    /// `processed` in the last message to the service.
+    /// The value of `processed` that was last sent to the service.
     acknowledged: i64,
     resend: Resend,
     /// Whether a report has arrived since the last [`ReportReceiver::poll_send`].
@@ -139,7 +139,8 @@ impl ReportReceiver {
         Err(*self.failure.insert(failure))
     }
 
-    /// Lets the service delete the reports up to this number, and send further ones.
+    /// Marks the reports up to `number` as processed. Once the acknowledgement reaches the service,
+    /// the service can delete these reports and send more.
     pub fn acknowledge(&mut self, number: i64) {
         self.processed = self.processed.max(number.min(self.received));
     }

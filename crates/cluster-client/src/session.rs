@@ -41,8 +41,8 @@ const LEADER_HEARTBEAT_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// the cluster closes the session after its session timeout.
 const CLOSE_ATTEMPTS: usize = 3;
 
-/// Maximum number of messages that one batch publishes. Each call first checks the lengths of the
-/// messages, and this limit bounds the time for that.
+/// Maximum number of messages that one call of `offer_batch` publishes. `offer_batch` first checks
+/// the length of each message, so this limit also bounds the time for these checks.
 const BATCH_MAX: usize = 1_024;
 
 /// Maximum number of parts in which a caller can pass a message to [`Session::offer`]. The limit
@@ -438,9 +438,10 @@ impl Session {
             return 0;
         }
         let (id, term, mut deferred) = (self.id, self.leadership_term_id, None);
-        // Whether `on_event` has ended the poll. `poll_images` then still polls the images of other
-        // leaders. Their events have to wait for the next call, except a `NewLeaderEvent`, a
-        // `TransferNotice` and the end of the session, which are handled now.
+        // Whether `on_event` has returned `Abort` or `Break`. That stops the poll of only one
+        // image: `poll_images` continues with the images of other leaders. From those images, this
+        // call handles only a `NewLeaderEvent`, a `TransferNotice` or the end of the session. Other
+        // events wait for the next call.
         let mut has_handler_stopped = false;
         let done = poll_images(&mut self.egress, &mut self.assembler, limit, |image, message| {
             if deferred.is_some() {

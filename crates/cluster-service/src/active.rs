@@ -84,7 +84,7 @@ pub(crate) struct Active {
 /// A snapshot that the module has commanded. It begins once the service has reached `position`.
 struct CommandedSnapshot {
     position: Position,
-    /// Limit of the recording in bytes per second; 0 means no limit.
+    /// Maximum rate at which the snapshot is recorded, in bytes per second; 0 means no limit.
     rate: i64,
     is_cancelled: bool,
 }

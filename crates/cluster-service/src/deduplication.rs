@@ -1,7 +1,8 @@
 //! Executes each numbered message of a client once, and answers repeated messages again.
 //!
-//! [`Deduplication`] is a part of the service's state: the service writes it into its snapshot, and
-//! passes only messages of the log to it. `Numbered` in `cluster-client` is the client's part.
+//! [`Deduplication`] is a part of the service's state, so the service writes it into its snapshot.
+//! The service calls `Deduplication::admit` only for messages from the log. `Numbered` in
+//! `cluster-client` is the client's part.
 //!
 //! # Why a message is executed at most once
 //!

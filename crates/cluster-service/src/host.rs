@@ -276,7 +276,7 @@ impl Host {
         Ok(outcome)
     }
 
-    /// Queues the hash of the service's state for the consensus module, if the service has one.
+    /// If the service provides a hash of its state, queues that hash for the consensus module.
     #[cold]
     fn report_state_hash(&mut self) {
         let Event { time, time_unit, position, member_id, service_id, .. } = self.event;

@@ -120,10 +120,12 @@ impl ModuleLink {
 
     /// Queues an acknowledgement. Its id is one higher than that of the previous one.
     ///
-    /// `relevant_id` depends on what is acknowledged: for the start of the service it is the id of
-    /// the container's Aeron client, for a snapshot the recording id. After the container has
-    /// joined a log, it is a special value that tells the module that the container accepts
-    /// commands to take snapshots. It is -1 after a failure, and in all other acknowledgements.
+    /// `relevant_id` depends on what is acknowledged:
+    ///
+    /// - The service has started: the id of the container's Aeron client.
+    /// - A snapshot is complete: the id of its recording.
+    /// - The container has joined a log: the constant `ACCEPTS_SNAPSHOT_COMMANDS`.
+    /// - Anything else, including a failure: -1.
     ///
     /// # Errors
     /// Too many acknowledgements wait to be sent.

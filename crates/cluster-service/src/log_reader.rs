@@ -187,10 +187,11 @@ impl LogReader {
 
     /// Returns the incomplete message at `position`, the end of the log.
     ///
-    /// When [`LogReader::end_at`] set this end, the container may already have read beyond it. Then
-    /// `assembler` cannot be used, because it also contains fragments that the next log repeats. If
-    /// this log also began at `position`, the incomplete message of the previous log is returned
-    /// instead. Otherwise none is returned.
+    /// The container may have read beyond `position` before [`LogReader::end_at`] set this end.
+    /// `assembler` then cannot be used, because it contains fragments that the next log repeats. In
+    /// that case the result depends on where this log began:
+    /// - If it began at `position`, the result is the incomplete message of the previous log.
+    /// - If it began elsewhere, the result is empty.
     pub(crate) fn into_incomplete(self, position: Position) -> IncompleteMessage {
         let assembler =
             if self.image_position.is_none_or(|image_position| image_position == position) {

@@ -1,10 +1,10 @@
 //! [`Outbox`]: keeps the reports of a service until their recipients have acknowledged them.
 //! docs/reports.md is its manual, and `ReportReceiver` in `cluster-client` is the client's part.
 //!
-//! A report is a message from the service to a client that must not get lost. The outbox is a part
-//! of the service's state, so it ignores the results of [`Cluster::send`], which differ between
-//! members. When the client notices that a report is missing, it asks the service to resend that
-//! report and all later ones.
+//! A report is a message from the service to a client. Reports must not get lost. The outbox
+//! is a part of the service's state, so it ignores the results of [`Cluster::send`], which differ
+//! between members. When the client notices that a report is missing, it asks the service to resend
+//! that report and all later ones.
 
 mod queue;
 mod records;
@@ -189,9 +189,8 @@ impl Outbox {
     ) -> Result<&mut Queue, OutboxError> {
         let limit = self.limits.recipients;
         if self.queues.len() >= limit && !self.queues.contains_key(&recipient) {
-            // A recipient is also added when a client asks for its reports. So that such requests
-            // cannot fill the outbox, recipients that never had a report and have no open session
-            // are removed.
+            // Removes the recipients that never had a report and have no open session. Otherwise
+            // clients could fill the outbox, because a request for reports also adds a recipient.
             self.queues.retain(|_, it| it.has_had_reports || it.open_session(cluster).is_some());
             if self.queues.len() >= limit {
                 return Err(OutboxError::TooManyRecipients { recipient, limit });
@@ -204,9 +203,9 @@ impl Outbox {
     }
 }
 
-/// The longest report is this many bytes shorter than the longest message, which leaves room for
-/// the report's header in a message. In a record of a snapshot, it leaves room for the record's
-/// fields and for a prefix that the service adds.
+/// The longest report is this many bytes shorter than the longest message. In a message to a
+/// client, these bytes hold the report's header. In a snapshot record, they hold the record's
+/// fields and any prefix that the service adds.
 const RESERVED_LENGTH: usize = 32;
 
 fn send_unsent_reports(

@@ -92,8 +92,8 @@ impl QueryLink {
         }
     }
 
-    /// Whether both streams are open. They are not before the module has received its first query
-    /// for this service.
+    /// Whether both streams are open. The stream for answers is opened only after the module has
+    /// received its first query for this service.
     #[inline]
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self.answers, Stream::Open(_))

@@ -1,4 +1,4 @@
-//! [`ServiceClient`]: a container's client of the driver, which a second thread can step.
+//! [`ServiceClient`]: the Aeron client of a container. A second thread can step this client.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -26,8 +26,8 @@ pub(crate) struct Sessions {
     ids: Vec<ClusterSessionId>,
     /// The session of each id in `ids`, in the same order.
     sessions: Vec<Session>,
-    /// Header of the messages that the service sends during the current call; `None` before the
-    /// first call. [`Sessions::publication_and_header`] sets the session id.
+    /// Header of the messages that the service sends during its current callback; `None` before the
+    /// first callback. [`Sessions::publication_and_header`] sets the session id.
     header: Option<SessionMessageHeader>,
     /// Whether this member leads: only the leader sends messages to clients.
     is_leading: bool,
@@ -46,8 +46,8 @@ pub(crate) struct Session {
 /// State of the publication to the client.
 enum PublicationState {
     None,
-    /// The driver is creating the publication. [`CHANNEL_WAIT_MAX`] begins at `since`, the time of
-    /// the first poll; `None` before.
+    /// The driver is creating the publication. `since` is the time of the first poll, or `None`
+    /// before that poll. [`CHANNEL_WAIT_MAX`] is measured from this time.
     Pending {
         publication: Pending<Publication>,
         since: Option<Nanos>,
@@ -104,8 +104,8 @@ impl Sessions {
         self.ids.iter().copied().zip(&self.sessions)
     }
 
-    /// Sets leadership term and time stamp of the messages that the service sends during the
-    /// next call.
+    /// Sets the leadership term and the time stamp of the messages that the service sends during
+    /// its next callback.
     pub(crate) fn set_event(&mut self, leadership_term_id: i64, timestamp: i64) {
         let header = SessionMessageHeader { leadership_term_id, cluster_session_id: 0, timestamp };
         self.header = Some(header);
@@ -240,7 +240,8 @@ impl Egress for Sessions {
     }
 }
 
-/// Converts an error of the publication to a client. The lengths in it include the session header.
+/// Converts an `OfferError` into a `SendError`. The lengths in an `OfferError` include the session
+/// header; those in a `SendError` do not.
 fn send_error(error: OfferError) -> SendError {
     match error {
         OfferError::MessageTooLong { length, max } => SendError::TooLong {

@@ -65,8 +65,8 @@ impl<'a> SnapshotWriter<'a> {
         pending.ends.push(pending.bytes.len());
     }
 
-    /// The longest message in bytes, as
-    /// [`Cluster::longest_message`](crate::Cluster::longest_message) returns it.
+    /// Maximum length of a message in bytes: the value of
+    /// [`Cluster::longest_message`](crate::Cluster::longest_message).
     #[must_use]
     pub fn longest(&self) -> usize {
         self.pending.longest.unwrap_or(PAYLOAD_LENGTH_MAX)

@@ -81,8 +81,8 @@ impl Archive {
     }
 }
 
-/// Converts the answer to a request, so that `?` returns an error of the archive. The result is
-/// `Ok(None)` until the archive has answered.
+/// Returns the archive's answer, or its error as text. Returns `Ok(None)` until the archive has
+/// answered.
 fn transpose_answer<T>(answer: Option<Result<T, RequestError>>) -> Result<Option<T>, String> {
     answer.transpose().map_err(|error| error.to_string())
 }

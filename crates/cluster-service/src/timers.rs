@@ -70,7 +70,7 @@ impl Timers {
         self.hash
     }
 
-    /// The records for a snapshot that follow `record`; all records if `record` is empty. Call this
+    /// The snapshot records that come after `record`; all records if `record` is empty. Call this
     /// method in the closure for [`SnapshotWriter::section`](crate::SnapshotWriter::section).
     pub fn records_after<'a>(&'a self, record: &[u8]) -> impl Iterator<Item = Vec<u8>> + use<'a> {
         let last = split_words(record).map(|([id], _)| TimerId(id));

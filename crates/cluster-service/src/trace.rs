@@ -52,8 +52,8 @@ pub enum Output {
 }
 
 impl Payload<'_> {
-    /// The service's description of the bytes. If it has none: the bytes in quotes if they are
-    /// text, otherwise in hexadecimal digits.
+    /// Returns the service's description of the bytes. If the service gives no description, text is
+    /// shown in quotes, and binary data is shown in hexadecimal digits.
     #[must_use]
     pub fn text(self, service: &dyn ClusteredService) -> String {
         let (Self::Request(bytes)

@@ -102,8 +102,8 @@ pub trait Authenticator: Send {
 
     /// Whether a backup or standby with this principal may make requests. It can request the ids of
     /// the recordings of the log and of a snapshot. It can also request a heartbeat, which this
-    /// member sends only if its election is complete. By default every sender that the
-    /// authenticator accepts may do so, as in Aeron.
+    /// member sends only if its election is complete. By default, as in Aeron, every backup or
+    /// standby that the authenticator accepts may make these requests.
     ///
     /// The module calls `on_connect`, `on_challenge_response` and `poll` for backups and standbys
     /// too. Their sessions have negative ids. Every member may get their requests, not only the

@@ -195,8 +195,8 @@ pub fn catchup_replay(
 /// Returns the response channel of a client after adding the parameters of `template`. These
 /// override the client's parameters. The template is the configured `aeron.cluster.egress.channel`.
 ///
-/// An IPC channel stays unchanged if `is_ipc_allowed`; otherwise the template takes its place.
-/// Without a template, every channel stays unchanged, even an invalid one.
+/// Without a template, every channel stays unchanged, even an invalid one. With a template, an IPC
+/// channel stays unchanged if `is_ipc_allowed`; otherwise the template replaces the IPC channel.
 ///
 /// # Errors
 /// The client's channel is invalid, and there is a template.

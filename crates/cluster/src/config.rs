@@ -39,8 +39,9 @@ runtime::config! {
         /// Whether the cluster is new, so that a majority may elect the first leader without the
         /// other members. Must be false once any member has a log.
         is_new: bool = false, "coracle.cluster.is.new";
-        /// Whether this machine replaces that of the member, which has ended and may have had other
-        /// endpoints. Has no effect once this machine has done so.
+        /// Whether this machine replaces the member's old machine. The old machine must have
+        /// stopped. Its endpoints may differ from the new ones. The option has no effect once the
+        /// replacement is complete.
         replace: bool = false, "coracle.cluster.replace";
         /// Whether this member fetches a snapshot from another member if its log ends before the
         /// leader's log begins. The snapshot replaces this member's log and snapshots.
@@ -113,8 +114,8 @@ runtime::config! {
         /// Minimum term length in bytes of response channels that set none. They get the log's term
         /// length if that is longer.
         egress_term_length: i32 = 0, "coracle.cluster.egress.term.length";
-        /// Whether a transfer of leadership stops clients of Aeron from sending, by an additional
-        /// `NewLeaderEvent`: see docs/upgrade.md.
+        /// Whether the leader sends an additional `NewLeaderEvent` when it transfers leadership.
+        /// The event makes Aeron's clients stop sending during the transfer: see docs/upgrade.md.
         diverts_clients: bool = false, "coracle.cluster.transfer.divert.clients";
         /// Channel of the log; without an endpoint the leader sends the log to each member.
         log_channel: String = String::from("aeron:udp?term-length=64m"),

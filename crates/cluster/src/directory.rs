@@ -104,8 +104,8 @@ pub struct LogRecording {
 impl Directory {
     /// Locks the directory, and reads or creates its files.
     ///
-    /// The control stream of the archive and the name of the authenticator are only written into
-    /// the mark file.
+    /// `archive_stream_id` is the control stream of the archive, and `authenticator` is the name of
+    /// the authenticator. Both are needed only for the header of the mark file.
     ///
     /// # Errors
     /// See [`DirectoryError`].
@@ -201,7 +201,7 @@ impl Directory {
     /// disk when this returns (rule H3 in docs/election.md). Blocks on file access.
     ///
     /// # Errors
-    /// An I/O error: the log must not be truncated.
+    /// The record cannot be stored. The caller must then not truncate the log.
     pub fn record_loss(&mut self, position: Position, end: Position) -> io::Result<()> {
         let terms = self.recording_log.terms().into_iter().map(|it| it.term);
         let term = terms.max().unwrap_or(LeadershipTermId::NONE);
@@ -212,8 +212,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Records that no corrupt part of the log has to be truncated any more. The file still records
-    /// that a part of the log is lost and has to be recovered. Blocks on file access.
+    /// Removes the pending truncation from the loss file. The file still records that a part of the
+    /// log is lost and has to be recovered. Blocks on file access.
     pub(crate) fn clear_pending_truncation(&mut self) -> io::Result<()> {
         let Some(loss) = self.loss.as_mut().filter(|loss| loss.cut.is_some()) else {
             return Ok(());

@@ -131,9 +131,9 @@ const fn outcome(offered: Result<Position, OfferError>) -> Option<Outcome> {
 ///
 /// While the client is connected, every action is repeated, because its message can usually be sent
 /// soon. For example, a new publication is connected a little before it accepts its first message.
-/// After the client has disconnected, actions that only report that the session is over, or that
-/// answer an administrative request, are dropped. The others, which the `match` names, are repeated
-/// until the client is connected again.
+/// After the client has disconnected, two kinds of messages are dropped: notices that the session
+/// is over, and answers to administrative requests. The other actions, which the `match` names, are
+/// repeated until the client is connected again.
 const fn outcome_if_not_sent(action: &ClientAction, is_connected: bool) -> Outcome {
     match action {
         _ if is_connected => Outcome::BackPressured,

@@ -159,8 +159,7 @@ impl Ingress {
     /// gone as [`ClientInput::IngressLost`].
     ///
     /// Returns the time of the next request for a refused subscription, or [`Nanos::MAX`] if there
-    /// is none. A subscription that is refused during this call affects only the time that later
-    /// calls return.
+    /// is none. The result does not include subscriptions that were refused during this call.
     pub fn advance(
         &mut self,
         now: Now,

@@ -529,8 +529,8 @@ impl LogArchive {
         if let Some(snapshot) = &self.snapshot {
             work = work.due(snapshot.due());
         }
-        // At the end of a stream the next pass follows at once: the reader reports the end as soon
-        // as the module has read nothing between two passes.
+        // If the stream has ended, the next pass is due at once. The reader may need that pass to
+        // see that the module has stopped reading, before it reports the end.
         if self.source.as_mut().and_then(Source::reader).is_some_and(|reader| reader.is_ending()) {
             work = work.due(now.mono);
         }

@@ -174,8 +174,8 @@ impl LogFollower {
         }
     }
 
-    /// Handles one fragment. If the fragment ends beyond the limit, a later poll handles it. An
-    /// earlier event of this poll may have lowered the limit.
+    /// Handles one fragment. If the fragment ends beyond the limit, a later poll handles it. This
+    /// happens if an earlier event of the current poll has lowered the limit.
     #[inline(never)]
     fn on_fragment(
         &mut self,
@@ -210,8 +210,8 @@ impl LogFollower {
     }
 }
 
-/// Reports how far the log was read if no event ends there: the position lies within a message, or
-/// after padding.
+/// Reports that the log was read up to `position`, unless the consumer knows that already. No event
+/// reports a position that lies within a message or after padding.
 fn on_consumed(position: Position, consumer: &mut impl LogConsumer) {
     if position > consumer.position() && position <= consumer.limit() {
         consumer.take(Input::Consumed(position));

@@ -148,8 +148,8 @@ fn position_after(before: Position, length: usize) -> Position {
     Position(before.0 + i64::from(align_frame(framed)))
 }
 
-/// Converts an action to its message. The caller sets the position at which the message ends, which
-/// is 0 here.
+/// Converts an action to its message. If the message has the field `log_position`, this function
+/// sets the field to 0. The caller replaces the 0 by the position at which the message ends.
 fn to_wire<'a>(action: &LogAction<'a>) -> Log<'a> {
     match *action {
         LogAction::NewLeadershipTerm {

@@ -86,8 +86,8 @@ pub enum MarkFileError {
 pub struct MarkFile(OwnMark);
 
 impl MarkFile {
-    /// Creates the mark file of a directory. Removes an old one, for which the caller must have
-    /// called [`take_over`].
+    /// Creates the mark file of a directory. If there is an old mark file, this function removes
+    /// it, so the caller must call [`take_over`] first.
     ///
     /// `earlier_candidate_term` is the result of `take_over`, and is copied to the new file. If
     /// `node-state.dat` has no vote, the caller must first store that term there: a crash after the

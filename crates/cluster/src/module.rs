@@ -194,8 +194,8 @@ fn failed(error: impl std::fmt::Display) -> Halt {
 }
 
 impl Module {
-    /// Runs one pass. Short passes handle messages of members and clients, the log, and its
-    /// recorded position. A short pass that finds nothing ends before the tick. Full passes also
+    /// Runs one pass. Short passes handle the log, its recorded position, and the messages of
+    /// members and clients. A short pass that finds nothing ends before the tick. Full passes also
     /// handle everything that is less frequent.
     pub(crate) fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         self.events.begin_pass(now);

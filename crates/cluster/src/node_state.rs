@@ -44,7 +44,7 @@ pub enum NodeStateError {
 /// `node-state.dat`.
 const NEW_FILE_NAME: &str = "node-state.dat.new";
 /// The highest plausible increase of the term while other software, such as Aeron, uses this
-/// member's directory. With a ballot each second, so many terms take more than a century.
+/// member's directory. At one ballot per second, this increase takes more than a century.
 const TERM_INCREASE_MAX: i64 = 1 << 32;
 
 impl NodeState {

@@ -174,7 +174,7 @@ impl Peers {
             state_hashes: VecDeque::new(),
             snapshot_statuses: BTreeMap::new(),
             read_messages: VecDeque::new(),
-            // Long enough for every message. Grows if an introduction needs more.
+            // Every message without an introduction fits. The buffer grows for a long introduction.
             buffer: vec![0; 2048],
         }
     }
@@ -377,7 +377,8 @@ impl Peers {
     }
 }
 
-/// Stores how the options of a member differ, and reports that unless it is empty or unchanged.
+/// Stores `text`, which describes how the options of member `from` differ from this member's
+/// options. Reports the text as an error, unless it is empty or the same as last time.
 fn report_if_new(
     differences: &mut BTreeMap<MemberId, String>,
     from: MemberId,

@@ -48,8 +48,8 @@ enum State {
 struct RecordKind {
     /// Whether the record changes `node-state.dat`.
     is_vote: bool,
-    /// Whether the record writes the id of the log's recording, or changes entries of snapshots
-    /// without a request of the core.
+    /// True if the core has not requested the record. Such a record writes the id of the log's
+    /// recording, or changes entries of snapshots.
     is_internal: bool,
     /// Whether the record writes the id of the log's recording.
     writes_recording_id: bool,
@@ -101,8 +101,8 @@ impl Persister {
         }
     }
 
-    /// Returns a message for the error log if the leadership term has jumped, so that
-    /// `recording.log` lacks entries for some terms. Each message is returned once.
+    /// Returns a message for the error log if `recording.log` has no entries for some terms because
+    /// the leadership term jumped too far. Each message is returned once.
     pub fn take_finding(&mut self) -> Option<String> {
         self.finding.take()
     }
@@ -149,8 +149,9 @@ impl Persister {
         }
         self.poll()?;
         let State::Durable(kind) = self.state else { return Ok(Outcome::BackPressured) };
-        // Also completes an internal record, because a module that has halted no longer calls
-        // `bind`. The next call then begins `record`.
+        // The durable record may be an internal one. Normally `bind` completes those, but a halted
+        // module does not call `bind`. So the internal record is completed here, and the next call
+        // of `perform` begins `record`.
         self.state = State::Idle;
         Ok(if kind.is_internal { Outcome::BackPressured } else { Outcome::Done })
     }

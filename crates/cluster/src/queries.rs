@@ -78,7 +78,8 @@ impl Queries {
         Ok(())
     }
 
-    /// Drops a query whose session is not open. The client then opens the session again.
+    /// Queues a query for its service. If the query's session is not open, the query is dropped,
+    /// and the client has to open the session again.
     fn on_query(&mut self, request: &QueryRequest<'_>, now: Now) {
         let Some(principal) = self.sessions.principal(request.session_id) else { return };
         let ticket = self.read_index.take_ticket();

@@ -106,9 +106,11 @@ impl RecordingLog {
     /// Reads the file of a cluster directory, or creates an empty one. Also returns a message for
     /// each problem of the file or its write-ahead log.
     ///
-    /// With `has_wal`, later changes go through a write-ahead log. Otherwise an existing
-    /// write-ahead log is removed, and a new file is not durable yet. If [`RecordingLog::is_new`]
-    /// is true, the caller must then sync the directory together with the first entry.
+    /// With `has_wal`, later changes go through a write-ahead log.
+    ///
+    /// Without `has_wal`, an existing write-ahead log is removed. A newly created `recording.log`
+    /// (see [`RecordingLog::is_new`]) is then not durable yet: when the caller syncs the first
+    /// entry, it must also sync the directory.
     ///
     /// # Errors
     /// See [`RecordingLogError`]: the node must not start.
@@ -238,9 +240,9 @@ impl RecordingLog {
         Ok(())
     }
 
-    /// Writes the entry of `term`, which begins at `base`. Then writes an entry for each term of
-    /// the gap before it, and the end of the last term before the gap. `gap_from` is the first term
-    /// of the gap, or `term` if there is no gap. The entries are durable only after a sync.
+    /// Writes the entry of `term`, which begins at `base`. Then writes entries for the gap before
+    /// `term`, and stores the end of the last term before the gap. `gap_from` is the first term of
+    /// the gap, or `term` if there is no gap. The entries are durable only after a sync.
     ///
     /// Only the first 4096 terms of a gap get an entry, while Aeron writes one for each. Returns
     /// how many terms got no entry. These terms are empty, so nothing is lost: a term without an

@@ -31,8 +31,8 @@ use request::{Progress, Request};
 /// Interval of requests and announcements.
 const SEND_INTERVAL: Nanos = Nanos::from_millis(250);
 /// A machine counts as gone once the publication to it has not been connected for this time. The
-/// driver needs a moment to connect a new publication, and reports a connection as lost only after
-/// `aeron.publication.connection.timeout`.
+/// delay lets the driver connect a new publication. The timeout can be short, because the driver
+/// has already waited for `aeron.publication.connection.timeout` when it reports a lost connection.
 const DISCONNECTED_TIMEOUT: Nanos = Nanos::from_secs(1);
 
 /// What the consensus module has to do.
@@ -163,7 +163,7 @@ impl Replacements {
     }
 
     /// Called if the machine at `endpoint` uses the id `member`, which belongs to another machine.
-    /// If the sender was replaced, it gets an announcement, which makes it end.
+    /// If the machine at `endpoint` was replaced, it gets an announcement, and then ends itself.
     pub(crate) fn on_refused(&mut self, member: MemberId, endpoint: String) {
         if self.machines.get(member).is_some() {
             self.actions.push(Action::Answer { member, endpoint, kind: NoticeKind::Announcement });

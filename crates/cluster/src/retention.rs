@@ -77,8 +77,8 @@ pub(crate) struct Retention {
     counters: SnapshotCounters,
     statuses: Statuses,
     schedule: Schedule,
-    /// The number of elections at the last step. An election drops the requests of a leader, and
-    /// may begin and end between two steps.
+    /// The number of elections at the last step. Every election cancels the leader's snapshot
+    /// requests. This count reveals even an election that began and ended between two steps.
     elections: u64,
     session: Session,
     copier: Copier,
@@ -154,8 +154,8 @@ impl Retention {
         interval.0.0 > 0 || log_length > 0 || keep > 0
     }
 
-    /// Whether there is work even without any of the options: another member wants the status of
-    /// this one, or a session with the archive is open.
+    /// Whether another member wants the status of this member, or a session with the archive is
+    /// open. In both cases there is work even if no snapshot option is set.
     fn has_other_work(&mut self, now: Nanos) -> bool {
         self.statuses.is_wanted(now) || self.session.archive().is_some()
     }

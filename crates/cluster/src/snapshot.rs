@@ -155,8 +155,8 @@ impl Loader {
     }
 }
 
-/// A message for the error log that names the members that lack the snapshot; `None` if all members
-/// have it.
+/// Describes which members lack the snapshot, for the error log. `None` if all members have the
+/// snapshot.
 #[must_use]
 pub fn describe(result: &SnapshotResult) -> Option<String> {
     if result.missing.is_empty() {

@@ -38,7 +38,7 @@ pub(crate) struct SnapshotRecording {
 enum RecordingState {
     Opening(Pending<ExclusivePublication>),
     Starting(ExclusivePublication, Box<PendingRecording>),
-    /// The `Position` is that up to which the archive has recorded the snapshot.
+    /// The archive has recorded the snapshot up to the `Position`.
     Writing(ExclusivePublication, Box<StartedRecording>, Position),
     /// Only while `poll` replaces the state.
     Ended,
@@ -301,7 +301,7 @@ impl SnapshotLoad {
         self.recording_id
     }
 
-    /// Loading fails at this time, unless it reads more of the snapshot before.
+    /// The time at which loading times out. Each pass that reads fragments moves this deadline.
     #[must_use]
     pub fn deadline(&self) -> Nanos {
         self.deadline.at()

@@ -10,9 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use client::CounterTypeId;
 use consensus::{MemberId, TransferError};
 
-/// Type of the counter for requests and results. An operator replaces a value of 0 or less by
-/// [`encode_request`]. The value is positive until the module stores the result: see
-/// [`decode_result`]. The key is the cluster id.
+/// Type of the counter for requests and results. To request a transfer, an operator stores the
+/// value that [`encode_request`] returns. That is allowed only while the counter is 0 or negative.
+/// The counter then stays positive until the consensus module stores the result: see
+/// [`decode_result`]. The key of the counter is the cluster id.
 pub const CONTROL_TYPE: CounterTypeId = CounterTypeId(920);
 /// Type of the counter of how often this member has handed over its leadership.
 pub const COUNT_TYPE: CounterTypeId = CounterTypeId(921);

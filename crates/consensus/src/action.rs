@@ -371,7 +371,7 @@ impl ActionQueues {
 
     /// Whether a message that waits to be sent needs an [`Introduction`](crate::Introduction). The
     /// introduction tells the receiver the random id of this member's cluster directory (its
-    /// incarnation), and which memberships it knows.
+    /// incarnation), and the memberships that this member knows.
     pub(crate) fn needs_introduction(&self) -> bool {
         let is_introducing = |action: &PeerAction| match action {
             PeerAction::Send { message, .. } => message.is_introducing(),

@@ -10,7 +10,7 @@ pub enum CloseReason {
 }
 
 impl CloseReason {
-    /// The reason for a code on the wire; `None` if the code is unknown, or means no reason.
+    /// Decodes a close reason. Returns `None` for an unknown code, and for the schema's null value.
     #[must_use]
     pub const fn from_code(code: i32) -> Option<Self> {
         match code {

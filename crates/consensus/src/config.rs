@@ -193,7 +193,8 @@ pub struct Rules {
     pub vote_saved: bool,
     /// A member purges only the log that the snapshots of a quorum cover.
     pub purge_within_quorum: bool,
-    /// The entries of a copied snapshot name the recordings in this member's archive.
+    /// For a copied snapshot, recording.log contains the recording ids of this member's archive,
+    /// not those of the source's archive.
     pub copy_has_own_recording_ids: bool,
     /// A leader hands over its leadership only when its whole log is committed and applied.
     pub drain_before_hand_over: bool,

@@ -208,10 +208,10 @@ impl Context {
         ctx
     }
 
-    /// Called after the start with the position of the snapshot, up to which the log was committed.
-    /// Halts this member if its recording ends before that position. An empty recording is allowed:
-    /// the log then begins at that position. A known loss of log data is allowed too: the missing
-    /// part is then copied from the leader again.
+    /// Called after the start. `committed` is the position of the snapshot, so the log was
+    /// committed up to there. Halts this member if its recording ends before `committed`, except in
+    /// two cases. If the recording is empty, the log begins at `committed`. If a loss of log data
+    /// is already known, the missing part is copied from the leader again.
     pub(crate) fn expect_recorded(&mut self, committed: Position) {
         let recorded = self.log.recorded;
         if self.loss.is_some() {
@@ -392,8 +392,8 @@ impl Context {
     }
 
     /// Completes the actions that every service has acknowledged. Halts this member if an
-    /// acknowledgement is not the expected one, or if a service failed to start: the relevant id of
-    /// its first acknowledgement is then -1.
+    /// acknowledgement is not the expected one, or if a service failed to start. A service reports
+    /// a failed start with -1 in the field `relevantId` of its first acknowledgement.
     pub(crate) fn complete_barriers(&mut self) {
         loop {
             match self.state.services.poll_barrier() {

@@ -8,8 +8,10 @@ use crate::election::Election;
 impl Consensus {
     /// When to pass in the next tick. At that time a leader sends a heartbeat or a new commit
     /// position, and a follower reports its position or begins an election because the leader is
-    /// silent. Returns `None` unless this member leads or follows and its election is complete. The
-    /// caller must then pass in ticks at short intervals.
+    /// silent.
+    ///
+    /// Returns `None` while this member has not completed its election. During that time, the
+    /// caller must pass in ticks at short intervals.
     #[must_use]
     pub fn tick_due(&self) -> Option<Nanos> {
         self.election.tick_due(&self.ctx)

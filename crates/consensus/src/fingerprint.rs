@@ -134,8 +134,8 @@ impl Consensus {
         election.fingerprint(ctx, &mut writer);
     }
 
-    /// The highest term in which this member voted, was candidate or followed a leader. It may not
-    /// be durable yet.
+    /// The highest term in which this member voted, was candidate or followed a leader. This term
+    /// might not be stored durably yet.
     #[doc(hidden)]
     #[must_use]
     pub fn candidate_term(&self) -> LeadershipTermId {
@@ -297,8 +297,8 @@ impl Context {
     /// reported: the one that this member would propose, and those in which it needs a majority.
     /// They are left out while this member follows or leads.
     ///
-    /// In every phase, also adds the membership of this member itself, if it is a candidate or the
-    /// leader.
+    /// In every phase, also adds the membership that this member proposes as a candidate or leads,
+    /// if there is one.
     fn write_memberships(&self, has_leader: bool, writer: &mut FingerprintWriter<'_>) {
         if !has_leader {
             self.membership_in(LeadershipTermId::NONE).write_fingerprint(writer);

@@ -61,7 +61,8 @@ pub(crate) struct FollowerSnapshot {
     pub(crate) flags_to_append: Option<i32>,
     /// As the leader: where the last request ends in the log, once it is appended.
     pub(crate) appended: Option<Position>,
-    /// A request to this member in the input that is being handled: its end, and its term.
+    /// Set if the current input is a snapshot request for this member: the log position at which
+    /// the request ends, and the request's term.
     received: Option<(Position, LeadershipTermId)>,
     /// Whether all services accepted snapshot commands when they last joined a log.
     services_accept: bool,

@@ -1,5 +1,5 @@
 //! The inputs of the core, [`Consensus`](crate::Consensus). The agent, which does the I/O for the
-//! core, passes in one for each event.
+//! core, passes one input to the core for each event.
 //!
 //! Payloads are borrowed: the core copies what it keeps. Template numbers are the ids of messages
 //! in Aeron's schema: see docs/cluster-protocol.md. Timestamps and deadlines are in units of the
@@ -137,7 +137,7 @@ pub enum ServiceInput<'a> {
     /// Template 32.
     CancelTimer { correlation_id: CorrelationId },
     /// Template 33: the service has completed an action at this log position. After a snapshot,
-    /// `relevant_id` is the recording of the service's part. After a snapshot or a start, a
+    /// `relevant_id` is the recording id of the service's snapshot. After a snapshot or a start, a
     /// `relevant_id` of -1 means that the service failed.
     Ack { service: ServiceId, ack_id: i64, log_position: Position, relevant_id: i64 },
     /// The heartbeat counter of the service is gone, so its container has ended.

@@ -35,7 +35,8 @@ pub(crate) struct Leadership {
     pub(crate) term: LeadershipTermId,
     pub(crate) leader: Option<MemberId>,
     pub(crate) role: Role,
-    /// The commit position received from the followed leader (F4), or sent as the leader.
+    /// On a follower, this is the commit position that its leader has sent (F4). On the leader, it
+    /// is the commit position that the leader has sent to its followers.
     pub(crate) commit_position: Position,
     /// The last leader, if it closed its log in an orderly shutdown, or if its process has probably
     /// ended. Elections do not wait for its vote.

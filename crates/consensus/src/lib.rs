@@ -35,11 +35,11 @@
 //! |---|---|
 //! | [`ArchiveAction::LeaveLog`] | [`ArchiveInput::LogLeft`] |
 //! | `CreatePublication` | `PublicationReady` |
-//! | `RecordPublication`, `RecordImage` | `RecordingStarted`, then `Input::Recorded` as it grows |
+//! | `RecordPublication`, `RecordImage` | `RecordingStarted`, then `Input::Recorded` repeatedly |
 //! | `StartReplay` | `ImageJoined` |
 //! | `OpenLog` live | `ImageJoined` |
 //! | `OpenLog` with catch-up | `CatchupReady`; after the leader's replay began, `ImageJoined` |
-//! | `Replicate` | `Input::Recorded` as it grows, `Replicated` |
+//! | `Replicate` | `Input::Recorded` repeatedly, then `Replicated` |
 //! | `Truncate` | `Truncated` |
 //! | any of the above, if it fails | `Failed`; `Lost` if `LeaveLog` fails, or storage is gone |
 //! | `TakeSnapshot` | `SnapshotTaken`: also during an election, and also if the snapshot failed |
@@ -490,8 +490,8 @@ impl Consensus {
         self.ctx.out.drain_peers(perform)
     }
 
-    /// Calls `perform` for the actions for the archive, and for the log's publication, image and
-    /// replays.
+    /// Calls `perform` with each queued archive action. These actions also control the log's
+    /// publication, image and replays.
     pub fn drain_archive(&mut self, perform: impl FnMut(&ArchiveAction) -> Outcome) -> usize {
         self.ctx.out.drain_archive(perform)
     }

@@ -8,18 +8,19 @@
 //!   later leader have everything that they acknowledged. Each quorum that committed an entry
 //!   includes one of these voters, so the leader has all entries that were committed before its
 //!   term.
-//! - **H2** It has recovered once it has completed an election as a follower. By then it has the
-//!   leader's log up to the end that a message of the leader named. If the leader's term is the
-//!   last term of the lost log, that is not enough. The message may be a delayed one from before
-//!   the loss. The member may have acknowledged more between this message and the loss, and the
-//!   leader may have counted that. So the member then needs everything that it had acknowledged.
-//!   Leaders of later terms have not counted these acknowledgements.
+//! - **H2** It has recovered once two conditions hold. First, it has completed an election as a
+//!   follower, so it has the log up to the position that the leader announced. Second, if the
+//!   leader's term is the last term of the lost log, the member again has all entries that it had
+//!   acknowledged. The second condition is needed because the announcement may be a delayed message
+//!   from before the loss. The member may have acknowledged entries beyond the announced position,
+//!   and the leader may have counted these acknowledgements. Leaders of later terms have not
+//!   counted them.
 //! - **H3** The loss is stored on disk before the recording is truncated, and stays there until the
 //!   member has recovered. So a crash in between changes nothing.
 //! - **H4** It follows no leader whose term is below the highest one in which it voted, was
-//!   candidate or followed. Without a loss, two things ensure that: rule V1 of docs/election.md for
-//!   the terms in which it voted, and the newest term record in its log for the terms in which it
-//!   led or followed. After a loss, that record may be missing.
+//!   candidate or followed. A member without a loss needs no such rule. Rule V1 of docs/election.md
+//!   covers the terms in which it voted, and the newest term record in its log covers the terms in
+//!   which it led or followed. After a loss, that record may be missing.
 //!
 //! During the recovery the member reports its append position, and the leader may count that: the
 //! entries up to there are durable again.

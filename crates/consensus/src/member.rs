@@ -15,7 +15,8 @@ use crate::message::CatchupPosition;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) id: MemberId,
-    /// Term and end of its log, by its last canvass position or vote; `None` before the first one.
+    /// Term and end of its log, as reported in its last canvass position or vote; `None` before the
+    /// first one.
     pub(crate) reported_log: Option<(LeadershipTermId, Position)>,
     /// Its last vote: the candidate term of the ballot, and whether it voted for this member.
     pub(crate) vote: Option<(LeadershipTermId, bool)>,
@@ -187,13 +188,13 @@ impl Members {
         self.members.iter().filter(is_ready).count() >= quorum
     }
 
-    /// Whether `member` would vote for this one as a candidate with the log `own`, by its last
-    /// report. A member with another member list does not.
+    /// Whether the last report of `member` shows that it would vote for this member, whose log is
+    /// `own`. False if `member` is configured with a different member list.
     pub(crate) fn would_vote(&self, member: &Member, own: (LeadershipTermId, Position)) -> bool {
         self.has_no_newer_log(member, own) && !self.has_other_member_list(member.id)
     }
 
-    /// Whether the log of `member` is not newer than `own`, by its last report.
+    /// Whether the log that `member` last reported is not newer than `own`.
     fn has_no_newer_log(&self, member: &Member, own: (LeadershipTermId, Position)) -> bool {
         member.id == self.own || member.reported_log.is_some_and(|log| log <= own)
     }
@@ -204,14 +205,15 @@ impl Members {
         let introduction = self.get(id).and_then(|member| member.introduction.as_ref());
         let listed = introduction.map(|introduction| &introduction.members);
         listed.is_some_and(|listed| {
-            // `Introduction::SILENT` stands for a member that sends none. Its list is empty.
+            // `Introduction::SILENT` stands for a missing introduction. Its member list is empty.
             let is_same = listed.len() == self.len() && listed.iter().all(|&id| self.contains(id));
             !listed.is_empty() && !is_same
         })
     }
 
     /// Whether every member except `except` has reported a log that is not newer than `own`, and
-    /// these are a quorum. `except` is the last leader, if it has shut down or probably crashed.
+    /// these members form a quorum. `except` is the last leader, if it has shut down or probably
+    /// crashed.
     ///
     /// If so, this member need not wait for the end of the canvass. Members with another member
     /// list count here, although they do not vote for this one: waiting would not change that. The
@@ -243,8 +245,8 @@ impl Members {
         !self.members.iter().any(is_before)
     }
 
-    /// Whether every member except `except` voted for this one in `term`, and these are a quorum.
-    /// `except` is the last leader, if it has shut down or probably crashed.
+    /// Whether every member except `except` voted for this one in `term`, and the voters form a
+    /// quorum. `except` is the last leader, if it has shut down or probably crashed.
     pub(crate) fn is_unanimous_leader(
         &self,
         term: LeadershipTermId,
@@ -271,7 +273,7 @@ impl Members {
             || self.members.iter().any(|member| member.vote == Some((term, false)))
     }
 
-    /// Whether `holds` is true for every member except `except`, and these are a quorum.
+    /// Whether `holds` is true for every member except `except`, and these members form a quorum.
     fn holds_for_all_except(
         &self,
         except: Option<MemberId>,

@@ -11,12 +11,13 @@
 //!   that it knows. It needs the votes of a majority of this membership, and of every other
 //!   membership that may be in force: the settled one, and those proposed since
 //!   ([`KnownMemberships::constraints`]).
-//! - **Storage.** The candidate and each voter first store the proposed membership, and with it all
-//!   others that may be in force as far as they know. Two successive elections both need a majority
-//!   of the settled membership, so they share a voter. From this voter the later candidate learns
-//!   of the memberships of the earlier election. If the candidate learns of a membership only from
-//!   a vote, its other voters may not have stored that membership, and a later candidate could not
-//!   learn of it from them. In that case the candidate begins a new election.
+//! - **Storage.** The candidate and each voter first store the proposed membership. They also store
+//!   every other membership that, to their knowledge, may be in force. Two successive elections
+//!   both need a majority of the settled membership, so they share a voter. From this voter the
+//!   later candidate learns of the memberships of the earlier election. If the candidate learns of
+//!   a membership only from a vote, its other voters may not have stored that membership, and a
+//!   later candidate could not learn of it from them. In that case the candidate begins a new
+//!   election.
 //! - **Settlement.** A leader's membership is settled once an entry of its term is committed. From
 //!   then on a majority of its members has everything that was committed before, and older
 //!   memberships are forgotten.
@@ -120,7 +121,7 @@ pub struct Introduction {
     pub membership: Option<Membership>,
     /// All memberships that may be in force, as far as it knows.
     pub known: KnownMemberships,
-    /// The members of its configuration. Empty if it sends no introduction.
+    /// The members in the sender's configuration. Empty in `Introduction::SILENT`.
     pub members: Vec<MemberId>,
 }
 
@@ -191,9 +192,9 @@ impl Membership {
     /// The voters must have everything that was committed under the membership, and its other
     /// members must be unable to commit more without the voters.
     ///
-    /// That is true for a majority. It is also true if all members vote, and those whose directory
-    /// was replaced are fewer than a majority. Members whose directory was never known
-    /// ([`Incarnation::UNKNOWN`]) need not vote.
+    /// The votes of a majority are enough. Without a majority, two conditions must hold: every
+    /// member whose incarnation is not [`Incarnation::UNKNOWN`] has voted, and the members whose
+    /// directory was replaced are fewer than a majority.
     #[must_use]
     pub fn allows(&self, votes: &[Seat]) -> bool {
         let is_missing =

@@ -30,17 +30,19 @@ pub enum PeerMessage {
     SnapshotPosition(SnapshotPosition),
 }
 
-/// Template 50: a member reports the end of its log, in an election or to a leader of an older term
-/// (rule V3 in docs/election.md).
+/// Template 50: a member reports the end of its log. The member sends this report during an
+/// election, and as an answer to a leader of an older term (rule V3 in docs/election.md).
 ///
-/// The member also sends this message as a probe, with other values. One kind of probe asks a
-/// leader where a term begins, to compare the leader's [`TermTable`](crate::TermTable) with the
-/// member's (F1). The other kind makes a leader step down (V2). The member sends that kind to a
-/// leader that it must not follow, because it has voted in a higher term.
+/// The message also serves as a probe, which does not describe the sender's log. There are two
+/// kinds of probe:
+///
+/// - The member asks a leader where a term begins, to compare the leader's
+///   [`TermTable`](crate::TermTable) with its own (F1). The probe names the preceding term.
+/// - The member has voted in a term above the leader's, and so must not follow that leader. The
+///   probe names a term above the leader's, which makes the leader step down (V2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CanvassPosition {
-    /// Term of the sender's last term record. In a probe: the term before the one whose beginning
-    /// is requested, or a term above the leader's, so that the leader steps down.
+    /// Term of the sender's last term record. In a probe, the term that the probe names.
     pub log_leadership_term_id: LeadershipTermId,
     /// Append position of the sender; 0 in a probe.
     pub log_position: Position,

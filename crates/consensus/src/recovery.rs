@@ -41,10 +41,14 @@ pub struct SnapshotSet {
 
 /// The newest complete snapshot among valid entries; `None` if there is none.
 ///
-/// A set that lacks the part of the module or of a service is ignored. A set beyond the end of the
-/// log's recording is returned too. The consensus core then halts with an error, because committed
-/// entries are missing. There are two exceptions. If the recording is empty, the log begins at the
-/// snapshot. After a known loss of log data, the missing part of the log is copied again.
+/// A snapshot that lacks the part of the module or of a service is ignored.
+///
+/// The returned snapshot may lie beyond the end of the log's recording. The consensus core handles
+/// that case:
+///
+/// - If the recording is empty, the log begins at the snapshot.
+/// - After a known loss of log data, the missing part of the log is copied again.
+/// - Otherwise the core halts with an error, because committed entries are missing.
 #[must_use]
 pub fn newest_snapshot(entries: &[SnapshotEntry], service_count: usize) -> Option<SnapshotSet> {
     let mut modules: Vec<&SnapshotEntry> =

@@ -24,8 +24,8 @@ struct ExpectedAck {
     ack_id: i64,
     position: Position,
     barrier: Barrier,
-    /// Whether this is a request to join the log that has become obsolete. Its acknowledgements are
-    /// still consumed before the next join.
+    /// Whether this action is an obsolete request to join the log. Its acknowledgements are still
+    /// consumed before the next join.
     is_abandoned: bool,
 }
 
@@ -293,10 +293,11 @@ impl PendingMessages {
 
     /// Restores the ids from a snapshot. [`Self::restore_message`] then restores its messages.
     ///
-    /// `saved_next_id` is the id after the last of these messages. Each restored message raises
-    /// `next_id` by one. So this method sets `next_id` to `log_id + 1`, the id of the first
-    /// message. If the snapshot has no messages, `saved_next_id` is at most `log_id + 1`, and
-    /// `next_id` is set to `saved_next_id`.
+    /// After all messages are restored, `next_id` must equal `saved_next_id`. Each restored message
+    /// raises `next_id` by one, so the start value of `next_id` depends on the snapshot:
+    ///
+    /// - With messages, `next_id` starts at `log_id + 1`, the id of the first message.
+    /// - Without messages, `next_id` starts at `saved_next_id`, which is then at most `log_id + 1`.
     pub(crate) fn restore(&mut self, saved_next_id: i64, log_id: i64) {
         self.queue.clear();
         self.bytes = 0;

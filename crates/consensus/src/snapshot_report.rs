@@ -75,8 +75,8 @@ pub struct SnapshotResult {
     pub missing: Vec<MemberId>,
 }
 
-/// The state of the newest snapshot in the log: on this member, and as the leader also on the other
-/// members.
+/// Tracks this member's state of the newest snapshot in the log. The leader also tracks the states
+/// that the other members report.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SnapshotReports {
     own: Option<OwnSnapshot>,

@@ -36,7 +36,7 @@ impl ReplicatedState {
     }
 
     /// Called when an election begins and this member closes its log. `position` is the commit
-    /// position. Undoes the changes that this member, as the leader, appended beyond it, and
+    /// position. Undoes the uncommitted changes that this member appended as the leader, and
     /// disconnects all clients. If the opening of a session is undone, its client gets the event
     /// `Closed`, which contains `info`.
     pub(crate) fn roll_back(&mut self, position: Position, info: ClusterInfo<'_>, now: Nanos) {

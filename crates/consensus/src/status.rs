@@ -26,7 +26,7 @@ impl Consensus {
         self.ctx.log.recorded
     }
 
-    /// Up to where the module has applied the log.
+    /// The position up to which the module has applied the log.
     #[must_use]
     pub fn log_position(&self) -> Position {
         self.ctx.log.position
@@ -116,8 +116,8 @@ impl Consensus {
     /// Returns three values for each member:
     ///
     /// - Its id.
-    /// - The last term and the end of its log, from its last canvass position or vote. `None` if
-    ///   none has arrived since this member last began a canvass.
+    /// - The last term of its log and the end position, as reported in its last canvass position or
+    ///   vote. `None` if no such report has arrived since this member last began a canvass.
     /// - When its last report of any kind arrived, or when this member last became leader,
     ///   whichever is later. `None` if neither has happened.
     pub fn member_views(

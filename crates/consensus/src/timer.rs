@@ -11,9 +11,10 @@
 //! timer was requested before the event in the log, and was due at the event's time**. A settled
 //! timer does not fire again.
 //!
-//! Coracle's services send their log position with each request, so the module knows which came
-//! first. Aeron's services do not. If a request without a position arrives after the event, the
-//! event settles it only if no timer with this id existed when the event was read.
+//! Coracle's services send their log position with each request, so the module knows whether the
+//! request or the event came first. Aeron's services send no position. If a request without a
+//! position arrives after the event, the event settles the requested timer only if no timer with
+//! this id existed when the event was read.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -150,7 +151,7 @@ impl Timers {
     }
 
     /// Called when all services have taken a snapshot. They have reached the module's log position,
-    /// so no request can arrive any more that was made before one of the stored events.
+    /// so all their future requests come after the stored events.
     pub(crate) fn on_snapshot(&mut self) {
         self.events.clear();
         self.positions.clear();

@@ -86,7 +86,7 @@ struct Attempt {
     step_began: Nanos,
 }
 
-/// All steps after the search contain the successor.
+/// A step of a transfer. In each step after `Search`, the `MemberId` is the chosen successor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     /// Waits until a follower has caught up.
@@ -354,7 +354,7 @@ impl Consensus {
             Some(Attempt { term, requested, deadline, step: Step::Search, step_began });
     }
 
-    /// Takes the steps of a transfer, and of the preparation for a shutdown, that are due.
+    /// Advances the transfer and the preparation for a shutdown, if they are under way.
     pub(crate) fn advance_transfer(&mut self) {
         if !self.transfers.is_active() {
             return;

@@ -19,12 +19,12 @@ impl Votes {
         self.candidate
     }
 
-    /// The highest term in which this member voted for another candidate. This member refuses
-    /// leaders of lower terms (rule V1 in docs/election.md).
+    /// The promised term: this member refuses leaders of lower terms (rule V1 in docs/election.md).
     ///
-    /// The promised term can also be higher than the term of that vote. After a restart, it is the
-    /// stored candidate term, because votes are not stored separately. After a part of the log was
-    /// lost, it is raised to the candidate term: see [`Votes::promise_candidate_term`].
+    /// After a restart, the promised term begins at the stored candidate term, because votes are
+    /// not stored separately. A vote for another candidate raises it to the term of that vote. The
+    /// loss of a part of the log raises it to the candidate term: see
+    /// [`Votes::promise_candidate_term`].
     pub(crate) const fn promised(&self) -> LeadershipTermId {
         self.promised
     }

@@ -14,7 +14,8 @@ const FAILURES_MAX: u32 = 5;
 /// Timeouts do not grow beyond this. A longer configured timeout stays as it is.
 const BACKOFF_MAX: Nanos = Nanos::from_secs(10);
 
-/// After this many failed copies of a leader's log, the pause doubles with each further failure.
+/// After this many failed copies of a leader's log, the pause between copies doubles with each
+/// further failure.
 const FAILURES_BEFORE_BACKOFF: u32 = 3;
 /// The pause between copies does not grow beyond this. A longer configured interval stays as it is.
 const COPY_PAUSE_MAX: Nanos = Nanos::from_secs(1);
@@ -36,7 +37,8 @@ pub(crate) enum Wait {
     /// may become candidate with the reports of a quorum.
     LeaderInCanvass,
     /// Pause after a failed copy of a leader's log. The leader may have purged the missing part, or
-    /// refuse this member's secret, and then each attempt fails. [`FailedCopies`] makes it longer.
+    /// refuse this member's secret, and then each attempt fails. The pause grows after repeated
+    /// failures: see [`FailedCopies`].
     CopyRetry,
     /// Time between elections that this member forces (rule V2 in docs/election.md).
     ForcedElection,
@@ -65,7 +67,8 @@ pub(crate) enum Wait {
     /// and than recent pauses between heartbeats.
     UnreachableRunningLeader,
     /// Time between requests for a catch-up, until the replay arrives. Leaders with an earlier
-    /// version of Coracle start the replay again at each request, so it must have time to arrive.
+    /// version of Coracle start the replay again at each request. So this wait must be long enough
+    /// for the replay to arrive.
     CatchupRequest,
     /// How long a recording may stay behind the commit position without progress.
     StuckRecording,
@@ -204,9 +207,9 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Whether a follower at `position` has reached what was the `end` of the log between
-    /// [`PACE_LAG`] and [`PACE_LAG_MAX`] ago. Call this often: it is true at most once in
-    /// [`PACE_LAG`].
+    /// Whether a follower at `position` has reached the `end` that was passed to an earlier call.
+    /// That call must be between [`PACE_LAG`] and [`PACE_LAG_MAX`] old. Call this function often.
+    /// It returns true at most once per [`PACE_LAG`].
     pub(crate) fn has_kept_up(&mut self, position: Position, end: Position, now: Nanos) -> bool {
         let (marked_end, marked_at) = *self.mark.get_or_insert((end, now));
         let is_recent = now <= marked_at + PACE_LAG_MAX;

@@ -281,8 +281,8 @@ impl ArchiveSession {
     }
 
     /// Describes at most `count` recordings, beginning with the first id that is not below
-    /// `recording_id_min`. The archive refuses a listing while another thread waits for a listing
-    /// of the same session.
+    /// `recording_id_min`. A session can run only one listing at a time: the archive refuses this
+    /// request while another thread's listing is running.
     ///
     /// # Errors
     /// See [`RequestError`].

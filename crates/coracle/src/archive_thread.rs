@@ -64,8 +64,9 @@ impl Archive {
         Self::spawn(config, aeron, authenticator, &os::ports(None)?, thread.idle)
     }
 
-    /// Like [`Archive::launch`], with the caller's [`Ports`] and an authenticator for sessions. The
-    /// archive still sends its secret to the archives from which it copies.
+    /// Like [`Archive::launch`], with the caller's [`Ports`] and authenticator. The authenticator
+    /// decides which clients may open a session. The secret in `config.access` is still read,
+    /// because a replication may need it as credentials for the source archive.
     ///
     /// # Errors
     /// As [`Archive::launch`].

@@ -32,7 +32,7 @@ pub struct BackupFlags {
     pub directory: Option<PathBuf>,
     /// Address at which the members reach the backup.
     pub host: Option<String>,
-    /// The backup's ports are at most four above this one. Requires `host`.
+    /// The backup uses ports in the range from `base_port + 1` to `base_port + 4`. Requires `host`.
     pub base_port: Option<u16>,
     /// How often to look for a new snapshot.
     pub interval: Option<Nanos>,

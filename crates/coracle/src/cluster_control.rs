@@ -48,7 +48,7 @@ pub enum ControlError {
 /// Why the leader refused a request while its control toggle had the value `toggle`.
 ///
 /// `neutral` means that the cluster is running: it then refuses only [`Toggle::Resume`].
-/// `suspend` means that the cluster is suspended: it then refuses every other request.
+/// `suspend` means that the cluster is suspended: it then accepts only `Toggle::Resume`.
 fn describe_busy(toggle: &str) -> String {
     match toggle {
         "neutral" => "the cluster is not suspended".to_string(),
@@ -60,7 +60,7 @@ fn describe_busy(toggle: &str) -> String {
     }
 }
 
-/// A member of a cluster, of Coracle or Aeron, accessed through its driver's directory.
+/// Accesses a cluster member through its driver's directory. The member may run Coracle or Aeron.
 pub struct ClusterControl {
     path: PathBuf,
     directory: DriverDirectory,
@@ -125,8 +125,8 @@ impl ClusterControl {
     /// Sends a request to this member. The member must be the leader, and must not be executing
     /// another request.
     ///
-    /// A suspended cluster accepts only [`Toggle::Resume`], and a running cluster accepts every
-    /// other request. To see whether the request is done, read [`Gauge::ControlToggle`] with
+    /// A suspended cluster accepts only [`Toggle::Resume`], and a running cluster accepts all the
+    /// other requests. To see whether the request is done, read [`Gauge::ControlToggle`] with
     /// [`ClusterControl::value`]: the leader sets the toggle to [`Toggle::Neutral`] once the
     /// request is done. There are two exceptions. After [`Toggle::Suspend`] the toggle keeps that
     /// value until the cluster is resumed. [`Toggle::Shutdown`] and [`Toggle::Abort`] end all

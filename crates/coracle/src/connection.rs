@@ -48,7 +48,7 @@ use worker::WorkerThread;
 /// Clones share the connection, and any number of threads and tasks may use it at the same time.
 /// Dropping the last clone closes it without waiting for answers.
 ///
-/// The methods that block give up after [`ConnectOptions::timeout`]. Their `_async` counterparts
+/// The blocking methods time out after [`ConnectOptions::timeout`]. Their `_async` counterparts
 /// have no time limit: use the timeout function of your runtime.
 #[derive(Clone)]
 pub struct ClusterConnection {

@@ -40,7 +40,8 @@ pub struct Driver {
 
 impl Driver {
     /// Starts a driver. Clients may connect as soon as this function returns. As in Aeron, the
-    /// umask decides which users can access its files, unless `coracle.dir.follows.umask` is false.
+    /// umask decides which users can access the driver's files, unless `coracle.dir.follows.umask`
+    /// is false.
     ///
     /// # Errors
     /// Another driver runs in the directory, an option is invalid, or the system does not provide

@@ -1,5 +1,5 @@
-//! [`NodeConfiguration`]: a node as its configuration file, its flags, property files and the
-//! environment describe it.
+//! [`NodeConfiguration`]: the options of a node, read from its configuration file, command-line
+//! flags, property files and the environment.
 
 mod keys;
 pub(crate) mod merged;

@@ -198,7 +198,8 @@ struct PropertyNames {
 /// `path:line` of each key and property of a configuration file, by name.
 pub(crate) type OriginsByName = BTreeMap<String, String>;
 
-/// Sets a property in the parts of a node, or the id of its member or cluster.
+/// Sets a property in the configuration of a node. Also accepts the properties for the member id
+/// and the cluster id.
 pub(crate) fn set_property(
     config: &mut Config,
     name: &str,
@@ -363,8 +364,8 @@ impl NodeOptions {
         Ok(())
     }
 
-    /// The names of the services that the node runs, in the order of their ids. A service without a
-    /// name has an empty one. If `services` is set, `service` has no effect.
+    /// The names of the services that the node runs, in the order of their ids. An unnamed service
+    /// is listed as an empty string. If `services` is set, `service` has no effect.
     ///
     /// If neither key is set, the node runs one service, or none if its members come from the
     /// property `aeron.cluster.members`.
@@ -412,7 +413,8 @@ impl NodeOptions {
     /// The configuration of all parts of the node. Chooses the driver's directory if none is set.
     ///
     /// The second value is a remark for the user: why the chosen directory is on disk and not in
-    /// shared memory. `None` if it is in shared memory, or was set.
+    /// shared memory. There is no remark if the directory is in shared memory, or if the user has
+    /// set the directory.
     ///
     /// # Errors
     /// As [`NodeOptions::settings`]. It also fails if the settings are invalid, if the system does

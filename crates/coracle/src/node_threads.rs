@@ -87,8 +87,8 @@ impl Node {
         mut config: Config,
         services: Vec<Box<dyn ClusteredService>>,
     ) -> Result<Self, NodeStartError> {
-        // The authenticator needs the secrets. The call in `launch_on` then has no effect, because
-        // `read_secrets` reads each file only once.
+        // The authenticator needs the secrets, so they are read here. `launch_with` calls
+        // `read_secrets` again, but each file is read only once.
         config.read_secrets(&os::read_only::read)?;
         let authenticator = config.cluster_access.authenticator();
         Self::launch_on(config, services, authenticator, &os::ports(None)?)
@@ -286,8 +286,8 @@ pub fn run_service(service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitC
     run_services(|| [service()])
 }
 
-/// Like [`run_service`], for a program that runs several services on one node, in the order of
-/// their ids. The key `services` of the file can name them.
+/// Like [`run_service`], for a program that runs several services on one node. The closure returns
+/// the services in the order of their ids. The key `services` in the TOML file can give them names.
 pub fn run_services<const COUNT: usize>(
     services: impl FnOnce() -> [Box<dyn ClusteredService>; COUNT],
 ) -> ExitCode {

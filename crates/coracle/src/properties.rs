@@ -340,7 +340,8 @@ pub fn set_in_all(
     known.unwrap_or_else(|| Err(SettingError::Unknown(name.to_string())))
 }
 
-/// The options of a program with these parts. An option of several parts is listed once.
+/// Combines the options of a program's parts into one list. If several parts have the same option,
+/// the list contains that option once.
 #[must_use]
 pub fn options_of_all(parts: impl IntoIterator<Item = Vec<OptionRow>>) -> Vec<OptionRow> {
     let mut rows: Vec<OptionRow> = Vec::new();

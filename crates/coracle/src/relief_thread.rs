@@ -1,10 +1,11 @@
-//! [`ReliefThread`]: runs the other parts of a node while a service keeps their thread busy.
+//! [`ReliefThread`]: runs the other parts of a node while a service keeps the node's own thread
+//! busy.
 //!
-//! Without this thread, a leader with a busy service would send no heartbeats. It would be
+//! Without the relief thread, a leader with a busy service would send no heartbeats. It would be
 //! replaced, and clients would lose their connections. The other parts are the driver, the archive,
 //! the consensus module, and the Aeron clients through which the services use the driver. If driver
-//! and archive have threads of their own, only the consensus module and these Aeron clients are run
-//! by this thread.
+//! and archive have threads of their own, the relief thread runs only the consensus module and
+//! these Aeron clients.
 
 use std::io;
 use std::sync::Arc;

@@ -30,7 +30,7 @@ const IDLE_STRATEGY: &str = "aeron.cluster.idle.strategy";
 /// Interval at which [`ServiceContainer::wait_unless`] checks whether the container has ended or
 /// must stop.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(100);
-/// Interval at which [`ClientThread`] steps the container's client of the driver.
+/// Interval at which [`ClientThread`] steps the container's Aeron client.
 const CLIENT_INTERVAL: Nanos = Nanos::from_millis(100);
 
 /// Why the container of a service could not be started.
@@ -53,7 +53,7 @@ pub enum ServiceStartError {
 /// ends. A node of Coracle that runs no services itself then restarts its consensus module.
 pub struct ServiceContainer {
     thread: Option<AgentThread>,
-    /// Keeps the client of the driver alive while a call of the service takes long.
+    /// Keeps the Aeron client alive while a callback of the service runs for a long time.
     _client: ClientThread,
 }
 
@@ -130,8 +130,8 @@ impl Drop for ServiceContainer {
     }
 }
 
-/// A thread that steps a container's client of the driver. Without it, the driver would remove the
-/// client during a long call of the service, and the container would end.
+/// A thread that steps a container's Aeron client. Without this thread, the client would time out
+/// in the driver during a slow callback of the service, and the container would end.
 struct ClientThread {
     stop: Arc<AtomicBool>,
     handle: Option<JoinHandle<()>>,
@@ -208,7 +208,7 @@ pub(crate) fn run_container(
 #[derive(Default)]
 struct ContainerOptions {
     service: Config,
-    /// Options of the container's client of the driver.
+    /// Options of the container's Aeron client.
     aeron: client::Config,
     events: EventOptions,
     idle: Option<IdleStrategy>,
@@ -263,7 +263,7 @@ fn configure(
                 option.name != "aeron.cluster.dir" || matches!(option.origin, Origin::Flag(_))
             });
         }
-        // `options_of_node` needs these properties in addition to the keys.
+        // `options_of_node` needs these properties in addition to the keys of the TOML file.
         let names = [MEMBERS, MEMBER_ID, "aeron.cluster.services.dir"];
         let properties = names.iter().filter_map(|name| given.last(name));
         keys.properties = properties.map(|it| (it.name.clone(), it.value.clone())).collect();

@@ -372,8 +372,8 @@ config! {
         status_poll_ratio: u32 = 6, "aeron.send.to.status.poll.ratio";
         /// Largest number of datagrams of one publication in one system call.
         send_batch: usize = 64, "coracle.sender.batch";
-        /// Largest number of datagrams taken from one socket in one pass, for each 32 of its
-        /// images.
+        /// Largest number of datagrams taken from one socket in one pass. For a socket with more
+        /// than 32 images, this number is multiplied by `images / 32`, rounded up.
         receive_batch: usize = 64, "coracle.receiver.batch";
         /// Largest number of sessions of one stream that subscriptions on one channel receive.
         stream_session_limit: i32 = i32::MAX, "aeron.driver.stream.session.limit";

@@ -147,7 +147,7 @@ impl DriverNames {
         }
     }
 
-    /// Forgets drivers that have announced no name for the timeout.
+    /// Forgets each driver whose last announcement is at least `timeout` old.
     pub(crate) fn remove_silent(&mut self, now: Nanos) {
         let timeout = self.timeout;
         self.drivers.retain(|_, driver| now - driver.announced_at < timeout);

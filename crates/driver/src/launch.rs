@@ -1,8 +1,8 @@
 //! Starts a driver: locks its directory, and creates the shared files and the agents.
 //!
 //! A driver takes over the directory of an earlier one only if the earlier one has ended. A Coracle
-//! driver has ended if its lock is free, and an Aeron driver if its heartbeat has stopped. With
-//! `aeron.dir.delete.on.start`, the heartbeat is not checked.
+//! driver has ended if its lock is free. An Aeron driver has ended if its heartbeat has stopped.
+//! With `aeron.dir.delete.on.start`, the heartbeat is not checked.
 
 pub(crate) mod directory;
 
@@ -172,9 +172,9 @@ fn create_reserved(
     Ok(mapping)
 }
 
-/// Removes the `cnc.dat` of a failed start. If a node (the process that embeds this driver) finds a
-/// `cnc.dat` in its directory in shared memory, it uses that directory again, even if there is too
-/// little space. Once the file is removed, the node can choose a directory on disk at its next
+/// Removes the `cnc.dat` of a failed start. This matters to a node, a process that embeds this
+/// driver. If shared memory is short of space, a node normally puts the driver's directory on disk.
+/// A leftover `cnc.dat` in shared memory would make the node use shared memory again at its next
 /// start.
 fn remove_cnc_file(ports: &Ports, path: &Path) {
     let _removed = ports.files.remove(path);

@@ -85,8 +85,8 @@ pub(crate) enum ImageChange {
     },
     /// Remove a subscriber.
     RemoveSubscriber { subscription: i64 },
-    /// No subscriber is left: store no more data, and notify the publisher's driver in status
-    /// messages that this receiver leaves.
+    /// No subscriber is left: store no more data. From now on, status messages notify the
+    /// publisher's driver that this receiver is leaving.
     Drain,
     /// Release the image and confirm it with `ImageReleased`.
     Release,
@@ -132,8 +132,8 @@ pub(crate) enum ConductorEvent {
     Error(String),
 }
 
-/// The content of an error frame from a receiver, and the publication that the receiver rejects.
-/// Also reports that the receiver's host refuses datagrams (`sender/refusals.rs`).
+/// An error of a publication. Either a receiver has rejected the publication with an error frame,
+/// or the receiver's host refuses datagrams (`sender/refusals.rs`).
 pub(crate) struct ReceivedError {
     /// Registration id of the publication.
     pub(crate) registration_id: i64,

@@ -1,5 +1,5 @@
-//! Bounded queues between the agents, each with an [`Outbox`] and an [`Inbox`]. Neither blocks or
-//! holds a lock.
+//! Bounded queues between the agents, each with an [`Outbox`] and an [`Inbox`]. Sending and
+//! receiving never block, and hold no lock.
 //!
 //! Messages that do not fit into the queue wait in an overflow list in the outbox. The
 //! agent that owns the outbox sends them at the start of its next pass. The conductor takes no

@@ -56,7 +56,7 @@ pub(crate) struct TimeStamps {
     /// When the host received the current datagrams. `None` if the host has not recorded this time.
     /// No arrival time stamp is written then.
     arrival: Option<EpochNanos>,
-    /// Copies of the datagrams. Only kept between calls to reuse the memory.
+    /// Copies of the datagrams. Each call of `stamp` clears this buffer and reuses its memory.
     copies: Vec<u8>,
 }
 

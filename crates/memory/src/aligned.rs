@@ -8,8 +8,9 @@ const ALIGNMENT: usize = 64;
 /// A byte buffer that begins at a cache line boundary.
 ///
 /// A large `Vec<u8>` usually begins 16 bytes after a cache line boundary, while frames begin at
-/// multiples of 32 bytes. With this difference, the instruction for long copies that the kernel and
-/// the C library use (`rep movsb`) is several times slower on AMD processors.
+/// multiples of 32 bytes. The kernel and the C library use the instruction `rep movsb` for long
+/// copies. On AMD processors, this instruction is several times slower if source and destination
+/// differ in alignment like this.
 #[derive(Debug, Default)]
 pub struct AlignedBytes {
     storage: Vec<u8>,

@@ -13,8 +13,9 @@ compile_error!(
      little-endian target"
 );
 
-/// A long copy is cut into pieces of this many bytes. A copy into a buffer is not cut if the
-/// distance between its source and target addresses is a multiple of [`FAST_DISTANCE`].
+/// Length in bytes of the pieces into which long copies are cut. Copies out of a buffer are always
+/// cut. Copies into a buffer are cut unless the distance between the source and target addresses is
+/// a multiple of [`FAST_DISTANCE`].
 ///
 /// From about 2 KiB up the C library may copy with a single x86 string instruction (`rep movsb`).
 /// For some distances between source and target, this instruction copies at a twentieth of the
@@ -38,8 +39,8 @@ const HEADER_LENGTH: usize = 32;
 ///    within.
 /// 2. *Alive*: the `Arc<Region>` keeps the memory for as long as this value exists.
 /// 3. *Aligned*: `base` is 8-aligned and offsets of atomics are multiples of their size.
-/// 4. *No references*: bytes are loaded, stored and copied, never borrowed. There are two
-///    exceptions. `borrow_published` borrows the bytes of a published frame: an acquire load has
+/// 4. *Restricted references*: only two methods borrow bytes; all others load, store or copy
+///    them. `borrow_published` borrows the bytes of a published frame: an acquire load has
 ///    returned a positive length for the frame. The publisher limit, and the rules for cleaning
 ///    terms, ensure that these bytes are not written again before every reader that borrows them
 ///    has passed the frame. `with_unpublished_mut` lends bytes that only the log's single publisher

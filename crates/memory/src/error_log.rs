@@ -14,7 +14,7 @@ use wire::error_log::{
 
 use crate::buffer::AtomicBuffer;
 
-/// Writes errors. There is one per log.
+/// The writer of an error log. Each log has only one writer.
 #[derive(Debug)]
 pub struct ErrorLog {
     buffer: AtomicBuffer,

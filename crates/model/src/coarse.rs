@@ -1,5 +1,4 @@
-//! A coarse step combines several events, and ends once all members are stable. The *ghost* is the
-//! cluster's history, and a *late* message is a delayed one.
+//! A coarse step of the model check combines several events, and ends once all members are stable.
 //!
 //! A leader is stable once it has recorded all its entries. A follower is stable once it and its
 //! leader have received each other's messages. A member in a canvass is stable once its timeouts
@@ -8,7 +7,8 @@
 //! A ballot is one step, and so is the exchange of messages between a leader and a member that has
 //! no leader. Besides faults, the other steps are: data arrives, a leader appends an entry, a
 //! member leaves its leader, a message of another leader arrives. A crash at each disk write of a
-//! step is explored too. docs/model-check.md explains why no state is missed.
+//! step is explored too. docs/model-check.md explains why no state is missed. The *ghost* is the
+//! cluster's history. A *late* message arrives after its sender has changed state.
 
 use consensus::{CommitPosition, ElectionState, MemberId, PeerMessage};
 use wire::position::Position;
@@ -21,7 +21,7 @@ use crate::world::{EventKey, Label, State, Successors, UNUSED, World};
 const REQUESTS_MAX: usize = 32;
 /// Maximum number of messages that arrive because of one message, including that one.
 const ANSWERS_MAX: usize = 16;
-/// Maximum number of rounds until all members are stable. More are a violation.
+/// Maximum number of rounds until all members are stable. Needing more rounds is a violation.
 const ROUNDS_MAX: usize = 32;
 
 struct Outcome {
@@ -190,7 +190,7 @@ impl World {
     ) {
         out.event_number += 1;
         for outcome in self.outcomes(state, member, key) {
-            // A lost disk can cause a violation although the state stays the same: report it too.
+            // A lost disk can cause a violation even if the state stays the same.
             let is_disk_lost = matches!(key, EventKey::LoseDisk | EventKey::ReplaceDisk);
             if outcome.state != *state || is_disk_lost {
                 self.expand_outcome(out, state, &outcome);
@@ -442,8 +442,8 @@ impl World {
         })
     }
 
-    /// The message that a member without a leader sends to `leader`: a request for its term
-    /// comparison, or else its position report.
+    /// The message that a member without a leader sends to `leader`: a request that is part of a
+    /// term comparison, if there is one, or else the member's position report.
     fn next_request(&self, state: &State, member: usize, leader: usize) -> Option<u32> {
         let own = &self.member(state, member).node;
         let report = (own.core.terms().last(), own.core.append_position());
@@ -454,7 +454,7 @@ impl World {
             }
             _ => None,
         });
-        // `false` is less than `true`: such a request comes before the position report.
+        // `false` is less than `true`, so a comparison request is preferred to the position report.
         canvass.min().map(|(_, id)| id)
     }
 
@@ -469,8 +469,8 @@ impl World {
     }
 
     /// Adds the states after a ballot of `candidate`. A member can become candidate in any canvass,
-    /// because the others' first position reports, for empty logs, may arrive late. If
-    /// `with_introductions` is set, a report also names its sender's disk and known memberships.
+    /// because old position reports, in which the other members have empty logs, may arrive late.
+    /// With `with_introductions`, a report also names its sender's disk and known memberships.
     fn become_candidate(
         &mut self,
         out: &mut Successors,
@@ -533,8 +533,8 @@ impl World {
             .find(|&id| matches!(&self.message(id).body, Body::Peer(PeerMessage::RequestVote(_))))
     }
 
-    /// Delivers a vote request, then continues the ballot. At the first request (`is_first`), a
-    /// follower or leader only stops following or leading. It may vote at a second request.
+    /// Delivers a vote request, then continues the ballot. The first request (`is_first`) only
+    /// makes a follower or leader give up its role. That member may vote at a second request.
     fn deliver_vote_request(
         &mut self,
         out: &mut Successors,

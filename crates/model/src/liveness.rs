@@ -179,7 +179,7 @@ impl Cluster {
 
     fn handle(&mut self, member: usize, event: &Event) {
         let setup = self.setup;
-        // The first result is that of the complete event, without a crash.
+        // `Node::handle` returns all possible outcomes of the event. The first one has no crash.
         if let Some(step) = self.nodes[member].handle(&setup, event).into_iter().next() {
             self.nodes[member] = step.node;
             self.add_in_flight(step.sends);

@@ -81,7 +81,8 @@ struct Arguments {
     /// Maximum number of steps of a random walk.
     #[arg(long, default_value_t = 60)]
     depth: usize,
-    /// After the search, check from this many states that the cluster can serve again.
+    /// After the search, pick this many states, and check for each that the cluster can serve
+    /// again.
     #[arg(long, default_value_t = 0)]
     live: usize,
     /// Stop after this many minutes.
@@ -223,7 +224,8 @@ fn run_random_walks(arguments: &Arguments, setup: Setup) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Checks from `count` states that the cluster can serve again. Returns whether it always can.
+/// Picks about `count` states, and checks for each that the cluster can serve again. Returns
+/// whether it always can.
 fn check_liveness(search: &mut Search, count: usize) -> bool {
     let liveness = search.liveness(count);
     println!(

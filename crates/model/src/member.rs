@@ -157,7 +157,8 @@ impl MemberState {
         is_disk_lost: bool,
     ) -> Option<String> {
         if let Some(halt) = after.core.halted() {
-            // After a lost disk a member has to stop instead of truncating committed entries (F5).
+            // A halt is not a violation if the setup allows lost disks. After such a loss, a member
+            // may have to halt so that it does not truncate committed entries (F5).
             return (setup.lost_disks == 0).then(|| format!("stopped with an error: {halt:?}"));
         }
         if !is_disk_lost && after.disk.candidate_term < before.disk.candidate_term {

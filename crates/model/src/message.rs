@@ -63,7 +63,8 @@ impl Message {
         }
     }
 
-    /// The leadership term of the message; the candidate term of a vote or of a request for votes.
+    /// The candidate term if the message is a vote or a request for votes. Otherwise the leadership
+    /// term of the message.
     #[must_use]
     pub fn term(&self) -> i64 {
         match &self.body {

@@ -72,8 +72,8 @@ const SAMPLES: (usize, usize) = (2_000, 150);
 fn mutants() -> Vec<Mutant> {
     let mutant = |rule, expected, terms, entries| {
         let setup = Setup::new(terms, entries);
-        // `without` knows all rules below. With an unknown rule, no rule would be switched off, so
-        // the mutation test would find no failure and report that.
+        // `Setup::without` returns `None` only for an unknown rule name. All rules would then stay
+        // on, and the mutation test would report `NOT FOUND` for that name.
         let setup = setup.without(rule).unwrap_or(setup);
         Mutant { rule, expected, setup }
     };

@@ -103,7 +103,7 @@ pub struct Image {
 pub struct Replication {
     /// Member id of the leader.
     pub from: usize,
-    /// Log index of the first entry that is not copied.
+    /// The replication ends when the member has copied all entries before this log index.
     pub stop: usize,
     /// Leadership term of the copying member when it requested the replication.
     pub term: i64,

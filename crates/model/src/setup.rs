@@ -23,8 +23,8 @@ pub struct Setup {
     pub late_messages: usize,
     /// Members may crash, and restart, between any two durable operations.
     pub has_crashes: bool,
-    /// The image of the leader's log may close at a follower. If this is false, a follower that
-    /// loses its leader keeps the image open, and only receives no more data.
+    /// A follower's image of the leader's log may close. If this is false, a follower that loses
+    /// its leader receives no more data, but its image stays open.
     pub has_image_closures: bool,
     /// Members take snapshots at their commit position, and restart from them.
     pub has_snapshots: bool,
@@ -33,8 +33,8 @@ pub struct Setup {
     /// Maximum number of replaced disks: the member gets an empty disk, and all members notice that
     /// it is not the old one (docs/membership.md).
     pub replaced_disks: u32,
-    /// The configuration of member 0 names only itself at first. Later the member restarts with the
-    /// list of all members.
+    /// At first, the member list of member 0 contains only member 0. Later that member restarts
+    /// with the list of all members.
     pub has_growth: bool,
     /// Maximum number of times that a part of a recording becomes corrupt.
     pub corruptions: u32,

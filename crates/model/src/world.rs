@@ -54,7 +54,7 @@ pub enum EventKey {
     Restart,
     /// The member restarts with an empty disk, and does not notice the change.
     LoseDisk,
-    /// The member restarts with an empty disk, and all members notice that it is not the old one.
+    /// The member restarts with an empty disk, and all members notice that the disk was replaced.
     ReplaceDisk,
     /// The member restarts with the member list of a larger cluster.
     Grow,
@@ -303,7 +303,7 @@ impl World {
 
     /// Returns the number of a member state, and adds the state if it is new.
     fn intern(&mut self, node: Node) -> u32 {
-        // Whether members that differ only in their expired timeouts have different fingerprints.
+        // In fine steps, the fingerprint also shows which timeouts of a canvass have expired.
         let with_fine_steps = !self.setup.is_coarse;
         let hash = MemberState::hash(&node, with_fine_steps, &self.renamings[0]);
         if let Some(&id) = self.member_ids.get(&hash) {
@@ -340,8 +340,8 @@ impl World {
     }
 
     fn intern_ghost(&mut self, ghost: Ghost) -> u32 {
-        // The number of a history is looked up by a hash of all its parts. In coarse steps, the
-        // separate fingerprints for the search leave out the parts that make no difference: see
+        // `own` covers the whole history, and is the key in `ghost_ids`. The search compares states
+        // by `hashes` instead. In coarse steps, `hashes` cover only a part of the history: see
         // `Ghost::hash`.
         let own = ghost.hash(&self.renamings[0], true);
         if let Some(&id) = self.ghost_ids.get(&own) {
@@ -406,7 +406,8 @@ impl World {
             let deliverable_after = self.members[to as usize].deliverable.clone();
             let mut sent_once: Vec<u32> =
                 step.sends.into_iter().map(|message| self.intern_message(message)).collect();
-            // Messages in `deliverable` may arrive anyway while the member is in that state.
+            // Leaves out the messages that can be delivered anyway, in the member state before the
+            // event or in the one after it.
             sent_once
                 .retain(|id| !deliverable_before.contains(id) && !deliverable_after.contains(id));
             sent_once.sort_unstable();

@@ -32,8 +32,9 @@ pub enum BackupLaunchError {
 /// `host:port,...`. Every `interval`, the backup asks a member for new snapshots.
 ///
 /// `config` has the directories and endpoints of the backup, as if the backup were the only member
-/// of a cluster. `report` receives messages for the operator. Blocks while it reads and creates
-/// files.
+/// of a cluster. `report` receives messages for the operator.
+///
+/// This function blocks while it reads and creates files.
 ///
 /// # Errors
 /// See [`BackupLaunchError`].
@@ -70,7 +71,8 @@ pub fn agent_options(config: &Config) -> Result<cluster_backup::Config, ConfigEr
     })
 }
 
-/// Like [`launch`], with all options of the agent that makes the copies: see [`agent_options`].
+/// Like [`launch`], but the caller passes all options of the backup agent in `backup`.
+/// [`agent_options`] derives these options from `config`.
 ///
 /// # Errors
 /// See [`BackupLaunchError`].

@@ -269,9 +269,9 @@ impl Config {
         check("coracle.cluster.access", restricted, &cluster.secret, file)
     }
 
-    /// If old snapshots are to be removed, checks that the archive syncs its files to disk.
-    /// Otherwise a power cut could lose the newest snapshots after the older ones and the log were
-    /// deleted for good.
+    /// If old snapshots are to be removed, checks that the archive syncs its files to disk. Without
+    /// syncs, a power cut could lose the newest snapshots. The older snapshots and the log may
+    /// already be deleted by then.
     pub(crate) fn check_retention(&self) -> Result<(), SettingError> {
         let (keep, storage) = (self.cluster.snapshots.keep, &self.archive.storage);
         let levels = [storage.file_sync_level, storage.catalog_file_sync_level];

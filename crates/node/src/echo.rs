@@ -1,10 +1,10 @@
 //! [`EchoService`]: sends each message back to the client, to try out a cluster.
 //!
 //! Clients may number their messages, so that the service counts each of them once: see
-//! docs/exactly-once.md. The header of a numbered message has a *mark*, a checksum that
-//! distinguishes it from other bytes. It also has an *epoch*, which identifies the process of the
-//! client. Each process requests its epoch first, with the message `OpenEpoch`. The *first
-//! version* of the header has neither mark nor epoch.
+//! docs/exactly-once.md. The header of a numbered message exists in two versions. The current
+//! version has a *mark* and an *epoch*, and the *first version* has neither. The mark is a checksum
+//! that distinguishes the header from other bytes. The epoch identifies the process of the client.
+//! Each process requests its epoch first, with the message `OpenEpoch`.
 
 use std::mem;
 

@@ -102,9 +102,9 @@ pub struct Apart {
 /// may also wait for up to 3 s per part, to see whether an earlier process still writes heartbeats.
 /// The agents do not block.
 ///
-/// `services` are the first services of the cluster. If `aeron.cluster.service.count` exceeds their
-/// number, the consensus module waits for the containers of the others, which connect to this node
-/// from processes of their own.
+/// `services` run in this node, and have the lowest service ids. If `aeron.cluster.service.count`
+/// exceeds their number, the consensus module waits for the remaining services. Their containers
+/// connect to this node from processes of their own.
 ///
 /// `authenticator` decides which clients may use the cluster. To apply the options in
 /// [`Config::cluster_access`], pass `config.cluster_access.authenticator()`. The options of the
@@ -129,10 +129,10 @@ pub fn launch(
     let (archive_client, module_client) = (client("archive"), client("consensus module"));
     let mut driver = driver::launch(config.driver, ports, now)?;
     let mut archive = config.archive;
-    // With less free space than the threshold, the module refuses new sessions. With less than a
-    // quarter of the threshold, the module stops. As long as the module runs, the archive must be
-    // able to start recordings, or the next election would end the cluster. So the archive's
-    // threshold is a quarter of the module's.
+    // The module refuses new sessions if the free disk space is below the configured
+    // `low_storage_space_threshold`. Below a quarter of this threshold, the module stops. As long
+    // as the module runs, the archive must be able to start recordings, or the next election would
+    // end the cluster. So the archive's threshold is a quarter of the module's.
     archive.storage.low_storage_space_threshold /= 4;
     let archive_authenticator = archive.access.authenticator();
     let archive = archive::launch(archive, archive_client, archive_authenticator, ports, now);

@@ -2,8 +2,8 @@
 //!
 //! As in Aeron, the consensus module ends when one of its services ends. `RestartingModule` then
 //! starts a new module, so that a service can be restarted while driver and archive keep running.
-//! The old module cannot simply continue, because it could not tell the restarted service from
-//! which snapshot and position to start.
+//! The old module cannot simply continue, because it has no way to give the restarted service a
+//! snapshot and a log position to start from.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -97,8 +97,9 @@ impl Agent for RestartingModule {
         self.module.on_start(now)
     }
 
-    /// Blocks on file access when the module starts again. The member has no role in the cluster at
-    /// that time, but a driver on the same thread pauses too.
+    /// Blocks on file access when the module starts again. This delays no consensus work, because
+    /// the member has no role in the cluster at that time. It does pause the driver, if the driver
+    /// runs on the same thread.
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         let result = self.module.do_work(now);
         let halted = self.module.core().and_then(Consensus::halted);

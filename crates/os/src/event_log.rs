@@ -41,10 +41,11 @@ pub struct EventLogWriter {
     end: Receiver<()>,
 }
 
-/// Starts the event log of this process, which agents reach through the result of [`crate::ports`].
-/// Only results that are created afterwards have this log. So call this before you launch a driver,
-/// an archive or a node. From then on, SIGUSR1 switches the log on and off. A program that launches
-/// one node after another calls this before each of them.
+/// Starts the event log of this process. From then on, SIGUSR1 switches the log on and off.
+///
+/// An agent gets the log from its ports ([`crate::ports`]) when the agent starts. So call this
+/// function before you launch a driver, an archive or a node. A program that launches one node
+/// after another calls this function before each launch.
 ///
 /// # Errors
 /// The file in the options cannot be opened, or the system provides no thread or no signal handler.

@@ -14,14 +14,14 @@ pub(crate) const EXT4: u64 = 0xef53;
 pub(crate) const XFS: u64 = 0x5846_5342;
 pub(crate) const TMPFS: u64 = 0x0102_1994;
 
-/// The type of the file system with this directory.
+/// The type of the file system that contains this directory.
 pub(crate) fn type_at(directory: &Path) -> io::Result<u64> {
     let path = CString::new(directory.as_os_str().as_bytes())?;
     // SAFETY: the path ends with a zero byte, and the other pointer is valid for a write.
     type_from(|statistics| unsafe { libc::statfs(path.as_ptr(), statistics) })
 }
 
-/// The type of the file system with this open file.
+/// The type of the file system that contains this open file.
 pub(crate) fn type_of(file: &fs::File) -> io::Result<u64> {
     // SAFETY: the descriptor is open, and the pointer is valid for a write.
     type_from(|statistics| unsafe { libc::fstatfs(file.as_raw_fd(), statistics) })

@@ -87,7 +87,7 @@ impl Files for OsFiles {
             .and_then(|()| if allocate { reserve(&file, length) } else { Ok(()) })
             .and_then(|()| mmap::map(&file));
         if mapping.is_err() {
-            // An error of the removal would hide why the file could not be created.
+            // Ignores an error of the removal, which would hide why the file could not be created.
             let _ = fs::remove_file(path);
         }
         mapping
@@ -217,7 +217,7 @@ impl Files for OsFiles {
 }
 
 /// Repeats the removal of a directory if a file was created in it meanwhile. For example, a driver
-/// that ends removes its directory while its background thread may still create log files.
+/// removes its directory at shutdown, while its background thread may still create log files.
 fn repeat_removal(mut remove: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     for _ in 1..REMOVAL_ATTEMPTS {
         match remove() {

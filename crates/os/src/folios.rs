@@ -6,8 +6,8 @@ use std::path::Path;
 
 use crate::file_system::{self, EXT4, XFS};
 
-/// File systems, each with the major and minor version of the first kernel that allocates large
-/// folios for writes to it.
+/// Pairs of a file system and a kernel version (major, minor). Since that version, writes to the
+/// file system get large folios.
 const FIRST_VERSIONS: [(u64, (u32, u32)); 2] = [(EXT4, (6, 16)), (XFS, (6, 6))];
 
 /// Whether long writes to files in this directory get large folios. False if that is unknown.

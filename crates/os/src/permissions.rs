@@ -28,7 +28,7 @@ pub(crate) fn file_mode(path: &Path) -> u32 {
     if follows_umask(path) { 0o666 } else { PRIVATE_FILE_MODE }
 }
 
-/// Mode with which a directory is created at this path, and its missing parents.
+/// Mode with which a directory is created at this path. Missing parents get the same mode.
 pub(crate) fn directory_mode(path: &Path) -> u32 {
     if follows_umask(path) { 0o777 } else { 0o700 }
 }

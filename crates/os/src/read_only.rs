@@ -37,7 +37,7 @@ pub fn read(path: &Path, length_max: u64) -> io::Result<Vec<u8>> {
 #[must_use]
 pub fn is_unlocked(path: &Path) -> bool {
     let Ok(file) = File::open(path) else { return false };
-    // The lock ends with the descriptor. `flock` does not block with this flag.
+    // Closing `file` releases the lock. With `LOCK_NB`, `flock` does not block.
     // SAFETY: the descriptor is open; the call accesses no memory of this process.
     let result = unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_SH | libc::LOCK_NB) };
     check(result).is_ok()

@@ -123,8 +123,9 @@ fn create_socket(options: &SocketOptions) -> io::Result<socket2::Socket> {
     if options.send_buffer_length > 0 {
         socket.set_send_buffer_size(options.send_buffer_length)?;
     }
-    // Linux before 4.20 lacks this option for IPv6, and emulators of Linux lack it for IPv4 too. A
-    // socket then receives datagrams for every group that any socket of the host has joined.
+    // Switches `IP_MULTICAST_ALL` off, and ignores a failure: Linux before 4.20 lacks this option
+    // for IPv6, and emulators of Linux lack it for IPv4 too. After a failure, the socket receives
+    // datagrams for every group that any socket of the host has joined.
     #[cfg(target_os = "linux")]
     let _ = if options.local.is_ipv4() {
         socket.set_multicast_all_v4(false)

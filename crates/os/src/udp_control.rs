@@ -39,8 +39,8 @@ const HEADER_LENGTH: usize = size_of::<libc::cmsghdr>();
 /// Control messages begin at multiples of this length, which is that of a machine word.
 const ALIGNMENT: usize = size_of::<usize>();
 
-/// Memory for the control messages of a received message, if its socket records when datagrams
-/// arrive. There is room for the time (32 bytes) and for the length of joined datagrams (24 bytes).
+/// Memory for the control messages that a socket with receive timestamps returns. There is room for
+/// two control messages: the timestamp (32 bytes) and the UDP_GRO segment length (24 bytes).
 #[repr(C, align(8))]
 #[derive(Clone, Copy)]
 pub(crate) struct TimestampControls([u8; 56]);

@@ -87,10 +87,11 @@ pub(crate) struct BatchSocket {
     /// Number of messages to request in the next call. It is 1 after a quiet period, because a
     /// datagram then mostly comes alone.
     batch: usize,
-    /// Whether messages may be left in the socket. True if the last call requested several messages
-    /// and got all of them. A successful request for only one message does not set it, because that
-    /// message mostly comes alone. It is also true if an error other than
-    /// [`SocketErrorKind::RetryLater`] ended the read after some messages.
+    /// Whether messages may be left in the socket. True in two cases:
+    ///
+    /// - The last call requested several messages and got all of them. A call that requested only
+    ///   one message does not count, because that message usually arrives alone.
+    /// - An error other than [`SocketErrorKind::RetryLater`] ended the read after some messages.
     has_more: bool,
     /// Whether the kernel returns the time at which it received each message.
     has_timestamps: bool,

@@ -107,8 +107,9 @@ impl Socket for PlainSocket {
         for outgoing in batch {
             for bytes in outgoing.datagrams {
                 let mut result = self.send_one(outgoing.to, bytes);
-                // The kernel reports an ICMP error for an earlier datagram once, instead of sending
-                // this one: try again. A second such error ends the batch.
+                // If an earlier datagram caused an ICMP error, the kernel returns that error and
+                // does not send this datagram. It returns each error only once, so the send is
+                // repeated. A second such error ends the batch.
                 let is_retried =
                     |class| matches!(class, SocketErrorKind::RetryNow | SocketErrorKind::Refused);
                 let class = result.as_ref().err().map(classify_error);

@@ -1,7 +1,7 @@
 //! Ensures that only one process at a time uses a directory.
 //!
-//! Processes of Coracle hold the lock of a lock file. The operating system releases the lock when
-//! its process ends. Processes of Aeron do not know this lock. They use the heartbeat in the mark
+//! A process of Coracle holds the lock of a lock file. The operating system releases the lock when
+//! that process ends. Processes of Aeron do not know this lock. They use the heartbeat in the mark
 //! file: a process counts as alive while its last heartbeat is less than ten seconds old. Therefore
 //! a new owner takes the lock, checks the old mark file, and then replaces it by a new one:
 //!

@@ -353,9 +353,9 @@ fn write_again(file: &dyn File) -> io::Result<()> {
         if count == 0 {
             return Ok(());
         }
-        // Skips holes, which would take space on the disk once they are written. All other zeros
-        // are written too, because the disk may still have older bytes in their place. A part with
-        // any byte that is not zero is always written, even if `is_hole` returned true.
+        // Skips a part only if it is a hole and was read as all zeros: writing it would take space
+        // on the disk. Zeros outside holes are written, because the disk may still have older bytes
+        // in their place.
         if !is_hole || part[..count].iter().any(|byte| *byte != 0) {
             write_all_at(file, &part[..count], offset)?;
         }

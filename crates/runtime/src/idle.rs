@@ -4,7 +4,7 @@ use wire::time::Nanos;
 
 use crate::config::Setting;
 
-/// A pass with work is short if it took less than this. [`IdleStrategy::GiveWay`] yields after it.
+/// [`IdleStrategy::GiveWay`] yields after a pass with work if the pass took less than this time.
 /// After a longer pass, more work is probably waiting already, so the next pass follows at once.
 const SHORT_PASS: Nanos = Nanos::from_micros(10);
 
@@ -68,8 +68,8 @@ impl IdleStrategy {
     /// count its core as idle, and so moves no busy thread to it.
     pub const EAGER_WAIT: Self = Self::Wait { yields: 5, span_max: Nanos::from_millis(1) };
 
-    /// Aeron's `controllable`. A thread of a driver with this strategy idles as a system counter
-    /// requests: see [`ControlledIdle`]. Other threads sleep for 1 us.
+    /// Aeron's `controllable`. In a driver, the value of a system counter selects how the thread
+    /// idles: see [`ControlledIdle`]. Outside a driver, the thread sleeps for 1 us.
     pub const CONTROLLABLE: Self = Self::Wait { yields: 0, span_max: CONTROLLED_PARK };
 
     #[deprecated(note = "renamed to EAGER_WAIT")]

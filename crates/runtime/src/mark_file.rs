@@ -129,8 +129,8 @@ impl MarkFileWriter {
         }
     }
 
-    /// Writes the bytes from `begin` to `end` of the error log, which begin with a record. The
-    /// length of this record is written last, because readers stop at a record with length 0.
+    /// Writes the range `begin..end` of the error log to the file. A record must start at `begin`.
+    /// The length of this record is written last, because readers stop at a record with length 0.
     fn write_errors(&self, begin: usize, end: usize) -> io::Result<()> {
         const LENGTH: usize = size_of::<i32>();
         let mut bytes = vec![0; end - begin];

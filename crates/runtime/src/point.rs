@@ -40,7 +40,7 @@ points! {
     PollOne: "polls cut to one fragment",
     /// A poll of an image returns no fragment, as if the data had arrived a moment later.
     PollNothing: "polls that brought nothing",
-    /// A block poll of an image, as recordings use it, returns a shorter block than it could.
+    /// A block poll of an image returns a shorter block than it could. Recordings use block polls.
     BlockShort: "short blocks",
     /// The driver reads no more commands in this pass.
     CommandsLeft: "commands left for later",

@@ -8,7 +8,8 @@ use crate::files::Files;
 use crate::network::Network;
 use crate::random::Rng;
 
-/// Everything outside the process that its agents use, and the seed of its random numbers.
+/// The interfaces through which the agents of a process reach the outside world. Also holds the
+/// seed for random numbers.
 ///
 /// Time is not included: each pass receives it as `now`.
 #[derive(Clone)]

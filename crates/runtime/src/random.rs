@@ -19,8 +19,8 @@ impl Rng {
         let hash = place.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         });
-        // Mixes the seed into the state a second time. Otherwise all generators with the same `seed
-        // ^ hash` would draw the same numbers.
+        // Mixes the seed into the state a second time. Otherwise two generators would draw the same
+        // numbers if they had the same value of `seed ^ hash`.
         let mut rng = Self { state: seed ^ hash };
         rng.state = rng.next_u64() ^ seed.rotate_left(32);
         rng

@@ -1,7 +1,7 @@
 //! Checks that the answers of a service are neither missing nor repeated, and equal those of the
-//! user's model. The model is a function of the test that computes the expected answer to each
-//! request. Without a model, the check finds only repeated answers, and only if the clients number
-//! their requests for exactly-once delivery.
+//! user's model. The model is a function that computes the expected answer to each request. Without
+//! a model, the check finds only repeated answers, and only if the clients number their requests
+//! for exactly-once delivery.
 
 use cluster_service::trace::{LogEvent, Output, Payload};
 use cluster_service::{Admission, ClusterSessionId, ClusteredService, Deduplication};
@@ -59,7 +59,8 @@ impl RequestFilter {
     }
 }
 
-/// The number and the payload of each answer in `outputs` that `Deduplication::answer` has made.
+/// Finds the answers that `Deduplication::answer` has made. Returns the number and the payload of
+/// each one.
 pub(crate) fn numbered_answers(outputs: &[Output]) -> impl Iterator<Item = (i64, &[u8])> {
     outputs.iter().filter_map(|output| {
         let Output::Send(_, bytes) = output else { return None };

@@ -3,8 +3,8 @@
 //! A run on the simulated cluster produces a log. A new instance of the service executes this log
 //! as the leader: this is the *baseline*. Each *experiment* then executes the log on another
 //! instance, with one condition changed, and compares that instance with the baseline after every
-//! event. So the experiment that shows a difference identifies its cause. The difference is found
-//! even if no fault of the run happened to reveal it.
+//! event. If the two differ, the changed condition is the cause. The difference is found even if
+//! none of the faults that were injected in the run revealed it.
 
 use cluster_service::{Role, SendError};
 use runtime::{EpochNanos, Nanos, Now};
@@ -181,8 +181,9 @@ impl Experiment {
                 // work is due.
                 let mono = Nanos::from_secs(cluster.position().0 / 32);
                 let now = Now { mono, epoch: EpochNanos(mono.0) };
-                // Ignores failures: here the method may fail in a correct service, because no
-                // driver answers its requests. Real failures show in the simulated cluster.
+                // Ignores failures of `do_background_work`. Even a correct service may fail here,
+                // because no driver answers its requests. The run on the simulated cluster finds
+                // real failures.
                 let _ = instance.call("do_background_work", cluster, |service, cluster| {
                     let _ = service.do_background_work(cluster, now);
                 });

@@ -13,9 +13,9 @@ use crate::problem::{FailureKind, Problem};
 use crate::setup::{AnyService, Setup};
 use crate::state::{Records, State};
 
-/// A snapshot that needs more calls of `take_snapshot` counts as endless.
+/// A snapshot counts as endless if it needs more than this many calls of `take_snapshot`.
 const SNAPSHOT_STEPS_MAX: usize = 100_000;
-/// A snapshot of more bytes counts as endless.
+/// An unfinished snapshot counts as endless if it has more than this many bytes.
 const SNAPSHOT_LENGTH_MAX: usize = 64 << 20;
 
 pub(crate) struct Instance {
@@ -54,7 +54,7 @@ impl Instance {
         self.call("on_snapshot", cluster, |service, cluster| service.on_snapshot(cluster, record))
     }
 
-    /// Calls a method of the service that does not handle an event of the log, such as `on_start`.
+    /// Calls a method of the service, such as `on_start`. Not for methods that handle log events.
     pub(crate) fn call(
         &mut self,
         method: &str,

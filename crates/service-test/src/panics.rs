@@ -31,8 +31,8 @@ pub(crate) fn catch<T>(call: impl FnOnce() -> T) -> Result<T, String> {
     })
 }
 
-/// Panics outside of [`catch`] still reach the previous hook. If the user repeats one seed through
-/// the environment variable, all panics reach that hook, so that `RUST_BACKTRACE` works.
+/// Panics outside of [`catch`] still reach the previous hook. If the user sets `CORACLE_SEED` to
+/// repeat one run, all panics reach that hook, so that `RUST_BACKTRACE` works.
 fn install_hook() {
     let previous = panic::take_hook();
     let is_repeating = std::env::var_os(crate::sweep::SEED_VARIABLE).is_some();

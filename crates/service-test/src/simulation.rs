@@ -100,8 +100,8 @@ impl<S: ClusteredService + 'static> Simulation<S> {
         self
     }
 
-    /// Calls `check` after each event of the log. It reports a violation by a panic, as `assert!`
-    /// does. A simulation may have several invariants.
+    /// Calls `check` after each event of the log. To report a violation, `check` must panic, for
+    /// example with `assert!`. A simulation may have several invariants.
     pub fn invariant(mut self, check: impl Fn(&S) + Send + Sync + 'static) -> Self {
         self.setup.invariants.push(Arc::new(move |service| check(downcast(service))));
         self
@@ -164,8 +164,8 @@ impl<S: ClusteredService + 'static> Simulation<S> {
     }
 
     /// Runs the seeds on all cores, and prints a summary. If the environment variable
-    /// `CORACLE_SEED` is set, repeats the run of that seed instead. `CORACLE_STEPS` then selects
-    /// its steps.
+    /// `CORACLE_SEED` is set, repeats the run of that seed instead. `CORACLE_STEPS` can then limit
+    /// the run to some of its steps. A step sends one message or injects one fault.
     ///
     /// # Panics
     /// If a check fails. The message is the text of the [`Failure`].

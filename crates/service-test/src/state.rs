@@ -96,7 +96,7 @@ fn value_lines(value: &dyn StateValue, other: &dyn StateValue) -> Vec<String> {
     differing.into_iter().map(text).collect()
 }
 
-/// Returns `items` sorted. Each item of `removed` removes one equal item from the result.
+/// Returns `items` minus `removed`, sorted. Each item of `removed` cancels at most one equal item.
 fn multiset_difference<'a, T: Ord>(items: &'a [T], removed: &[T]) -> Vec<&'a T> {
     let (mut items, mut removed) = (Vec::from_iter(items), Vec::from_iter(removed));
     items.sort_unstable();

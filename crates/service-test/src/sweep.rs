@@ -102,8 +102,8 @@ pub(crate) fn run(setup: &Arc<Setup>, selection: &Selection) -> Result<Summary, 
         if problem.kind == FailureKind::Nondeterministic && !problem.needs_later_wall_clock {
             // A service that reads the wall clock may have failed only because a new second began
             // during the run. A shorter plan would then fail only if its run waits for the next
-            // second. So the plan is run again with such a wait. If the wait causes a failure, the
-            // problem has `needs_later_wall_clock` set.
+            // second. So the plan is run again with such a wait. If the wait causes a failure, that
+            // run returns a problem in which `needs_later_wall_clock` is set.
             problem = run::run(setup, seed, &plan, true).err().unwrap_or(problem);
         }
         let deadline = os::clock::now().mono + MINIMISE_TIMEOUT;

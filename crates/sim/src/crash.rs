@@ -2,8 +2,9 @@
 //!
 //! Everything that was synced is kept. Later changes are kept or lost, in any combination:
 //!
-//! - Each sector of 512 bytes has its content at the last sync, or after any later write.
-//! - Each file has its length at the last sync, or any later one.
+//! - Each sector of 512 bytes has the content that it had at the last sync, or after any later
+//!   write.
+//! - Each file has the length that it had at the last sync, or at any later time.
 //! - Each creation, renaming and removal of a path since the last sync of its directory is kept or
 //!   lost.
 //!
@@ -207,8 +208,9 @@ impl Disk {
         let Some(total) = total else {
             return (0..count).map(|index| sample_cut(&units, index, rng)).collect();
         };
-        // Each index below `total` stands for another combination: its remainder selects the state
-        // of the first unit, and the quotient selects those of the other units.
+        // Each index below `total` stands for a different combination. The index is divided by the
+        // number of states of the first unit. The remainder selects the state of that unit, and the
+        // quotient selects the states of the other units in the same way.
         let nth = |mut index: usize| {
             let choice = units.iter().map(|unit| {
                 let options = unit.0.len() + 1;
@@ -289,7 +291,8 @@ impl Disk {
 }
 
 /// Returns one possible result of a power cut. Index 0 loses all changes since the last sync, index
-/// 1 keeps all of them. Further results are random. They take turns in keeping:
+/// 1 keeps all of them. Further results are random. Depending on the index, such a result keeps one
+/// of the following:
 ///
 /// - all changes before one event,
 /// - all changes before one event, and some of the units that this event changed,

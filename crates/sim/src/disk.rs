@@ -132,7 +132,7 @@ impl Store {
         image
     }
 
-    /// Keeps everything on the disk that was synced, and a random part of the other changes.
+    /// Keeps all synced changes to the disk, and a random part of the changes that were not synced.
     /// Removes all files in shared memory. No process may be running on the host. `append_rng`
     /// decides about bytes that were appended to the last durable block of a file, and `rng` about
     /// everything else: see [`Inode::power_cut`].
@@ -167,7 +167,7 @@ impl Store {
         *paths = remaining;
     }
 
-    /// Makes everything durable, also if the disk has ignored the syncs.
+    /// Makes everything durable, even if the disk has ignored the syncs.
     pub(crate) fn make_all_durable(&self) {
         let paths = lock(&self.paths);
         for node in paths.values() {

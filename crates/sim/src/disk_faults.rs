@@ -5,16 +5,16 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use runtime::{EpochNanos, Nanos};
 
-/// Sets the faults of the disk of one host, and counts how often they occurred. There is a second
-/// object for the shared memory of the host.
+/// Sets the faults of the disk of one host, and counts how often they occurred. Each host has a
+/// second `DiskFaults` for its files in `/dev/shm`.
 #[derive(Debug)]
 pub struct DiskFaults {
     /// Size of the disk in bytes.
     space: AtomicU64,
     /// Bytes that all files take.
     used: AtomicU64,
-    // Each of the next fields, except `passing_syncs`, is the number of operations that will still
-    // get the fault in its name.
+    // The fields `failing_*`, `short_writes`, `misdirected_writes` and `corrupt_reads` hold the
+    // number of operations that will still get that fault.
     failing_syncs: AtomicU32,
     /// How many syncs succeed before those that fail.
     passing_syncs: AtomicU32,
@@ -70,8 +70,7 @@ impl Default for DiskFaults {
     }
 }
 
-/// Distance in bytes from the requested offset of a misdirected write to the offset that it
-/// changes.
+/// A misdirected write begins this many bytes after the requested offset.
 const MISDIRECTED_WRITE_SHIFT: u64 = 4_096;
 /// Maximum length in bytes to which a file can grow. Only a bug makes a file longer, and such a
 /// file would use up the memory of the test. Files that are created as a mapping may be longer.

@@ -51,7 +51,7 @@ impl World {
         self.hosts[host.0].store.restore(root, image);
     }
 
-    /// Makes everything on the disk of a host durable, also if the disk has ignored the syncs.
+    /// Makes everything on the disk of a host durable, even if the disk has ignored the syncs.
     pub fn make_disk_durable(&mut self, host: HostId) {
         self.hosts[host.0].store.make_all_durable();
     }

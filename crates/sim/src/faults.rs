@@ -77,8 +77,8 @@ impl<N: Network> Lossy<N> {
     }
 }
 
-/// `has_news` is not forwarded, so it always returns true. A socket may still have held-back
-/// datagrams to deliver when the inner network has nothing to read.
+/// `has_news` keeps its default, which always returns true. It cannot ask the inner network,
+/// because that network does not know about the datagrams that a socket has held back.
 impl<N: Network> Network for Lossy<N> {
     fn bind(&self, options: &SocketOptions) -> io::Result<Box<dyn Socket>> {
         let number = self.sockets.fetch_add(1, Ordering::Relaxed);

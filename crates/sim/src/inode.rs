@@ -17,7 +17,7 @@ use crate::lock;
 
 /// The current content, as processes see it. It is a plain vector until a process maps the file.
 enum Content {
-    /// Shared with the image from which the file was loaded, until the content changes.
+    /// Shared with the disk image from which the file was loaded, until the content changes.
     Plain(Arc<Vec<u8>>),
     Mapped(AtomicBuffer),
 }

@@ -76,7 +76,7 @@ pub(crate) struct Host {
     pub(crate) change_count: u64,
 }
 
-/// An agent, when it is stepped next, and how often it was stepped.
+/// An agent, with the time of its next step and the counts of its passes.
 pub(crate) struct ScheduledAgent {
     pub(crate) invoker: Invoker,
     /// [`AgentProfile`] explains `passes`, `busy` and `overdue`.
@@ -135,8 +135,9 @@ pub struct World {
     pub(crate) background: Arc<Mutex<BackgroundCore>>,
     pub(crate) trace: Trace,
     pub(crate) passes: u64,
-    /// The agents that are stepped at the present time, in the order of their steps. Each is given
-    /// by the indices of its process and of the agent in it. Stored here only to reuse the memory.
+    /// The agents that are stepped at the present time, in the order of their steps. Each entry
+    /// holds the index of a process, and the index of an agent of that process. The vector is a
+    /// field only so that its memory is reused.
     pub(crate) order: Vec<(usize, usize)>,
     /// The agent that is being stepped.
     pub(crate) current: CurrentAgent,

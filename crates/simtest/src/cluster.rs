@@ -76,8 +76,8 @@ const LEADERLESS_TIMEOUTS_MAX: i64 = 3;
 /// members have the same log and state.
 const RECOVERY_TIME_MAX: Nanos = Nanos::from_secs(30);
 
-/// Names of event counts, each with the average per seed that it must reach when many seeds are
-/// run. With lower averages the test would hardly test anything.
+/// Pairs of an event's name and its minimum count per seed, as an average over many seeds. Lower
+/// averages mean that the runs do too little to find bugs.
 pub const TOTALS_PER_SEED_MIN: [(&str, u64); 2] = [("leaders", 2), ("messages acknowledged", 200)];
 
 /// A bug that is injected into a simulation test.

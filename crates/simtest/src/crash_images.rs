@@ -5,9 +5,11 @@
 //! the test builds all crash images, or a random sample of them. The production code then recovers
 //! each image.
 //!
-//! For each image the test checks three things. The directory must open, at the latest when the
-//! heartbeat of the old process has expired. The directory must have all data that was
-//! acknowledged, and only data that was written.
+//! For each image the test checks the directory of the archive or member:
+//!
+//! - A new process can open it, either at once or after the old process's heartbeat has expired.
+//! - It contains all data that was acknowledged.
+//! - It contains only data that was written.
 
 mod cluster_records;
 mod fixture;

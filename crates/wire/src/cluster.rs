@@ -45,8 +45,8 @@ pub mod transfer;
 use crate::bytes::SemanticVersion;
 use crate::open_enum::open_enum;
 
-/// Version of the protocol between clients and cluster. A member refuses a client whose major part
-/// differs.
+/// Version of the protocol between clients and cluster. A member refuses a client that has another
+/// major version.
 pub const CLIENT_PROTOCOL_VERSION: SemanticVersion = SemanticVersion::new(0, 3, 0);
 /// Version of the protocol between members. Members send it, but do not compare it.
 pub const CONSENSUS_PROTOCOL_VERSION: SemanticVersion = SemanticVersion::new(1, 0, 0);

@@ -28,8 +28,8 @@ pub struct ClientId(pub i64);
 
 /// Identifies a command. If the command adds a publication, subscription, counter or destination,
 /// this is also the registration id of that resource, except for static counters, whose
-/// registration id the client chooses. For each image, the driver takes an id from the same
-/// sequence as the commands.
+/// registration id the client chooses. Images have such ids too: the driver takes them from the
+/// counter that also provides the ids of commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CorrelationId(pub i64);
 

@@ -47,8 +47,8 @@ pub fn records(log: &[u8]) -> impl Iterator<Item = ErrorRecord<'_>> {
     core::iter::from_fn(move || {
         let length = usize::try_from(i32_at(rest, LENGTH_OFFSET)?).ok()?;
         let record = rest.get(..length)?;
-        // A record of less than 24 bytes lacks one of these fields, and so ends the iteration. That
-        // includes the length of 0 after the last record.
+        // A record of less than 24 bytes lacks one of these fields, and so ends the iteration. The
+        // end of the log is detected in the same way, because the length there is 0.
         let error = ErrorRecord {
             observations: i32_at(record, OBSERVATION_COUNT_OFFSET)?,
             last_timestamp_ms: i64_at(record, LAST_TIMESTAMP_OFFSET)?,

@@ -91,8 +91,8 @@ pub const TETHER_OFFSET: usize = 495;
 pub const IS_PUBLICATION_REVOKED_OFFSET: usize = 496;
 /// Offset of the kind of log (`u8`), see [`LogKind`].
 pub const KIND_OFFSET: usize = 497;
-/// Offset of the linger timeout of untethered subscribers (`i64`, nanoseconds). It is not a
-/// multiple of 8, so the field cannot be accessed as an atomic.
+/// Offset of the linger timeout of untethered subscribers (`i64`, nanoseconds). This offset is not
+/// a multiple of 8, so the field cannot be accessed as an atomic.
 pub const UNTETHERED_LINGER_TIMEOUT_OFFSET: usize = 500;
 
 /// Smallest page size of a file, in bytes.

@@ -49,7 +49,8 @@ const UNMARKED_NUMBER_MAX: i64 = 1 << 48;
 /// The largest valid difference between the number and the acknowledged number in a header without
 /// a mark. Most messages without a header exceed this limit, so they are not decoded as if they had
 /// a header. For example, even two characters of text, padded with zeros to 8 bytes, decode to a
-/// number above the limit.
+/// number above the limit. If more zeros follow, the acknowledged number is 0, so the difference is
+/// above the limit too.
 const UNMARKED_WINDOW_MAX: i64 = 1 << 13;
 
 /// The header of a client's message.
@@ -101,7 +102,8 @@ pub struct AnswerHeader {
     pub status: AnswerStatus,
 }
 
-/// The header of a message or an answer with a mark, and the epoch in which the message was sent.
+/// A request header or an answer header in the format that has a mark. This format also contains
+/// the epoch in which the client sent its message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marked<Header> {
     /// The epoch, from 1. Each epoch belongs to one process of the client.

@@ -1,4 +1,4 @@
-//! [`ArchiveLink`]: a session with an archive, which is opened again when it has ended.
+//! [`ArchiveLink`]: holds a session with an archive, and opens a new session if the old one ends.
 
 use client::Handle;
 use runtime::{Nanos, Now};

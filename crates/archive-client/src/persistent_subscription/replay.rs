@@ -1,9 +1,9 @@
 //! [`ReplayStart`]: requests a replay, and subscribes to it.
 //!
-//! An archive needs the port to which it sends. If the channel has port 0, the subscription is
-//! added first, so that the driver chooses a port. Otherwise the replay is requested first, so that
-//! the subscription can name the session id of the replay. For a response channel the subscription
-//! is added first too, because the request refers to it.
+//! The request must name the port to which the archive sends the replay. If the channel has port 0,
+//! the subscription is added first, so that the driver chooses a port. Otherwise the replay is
+//! requested first, so that the subscription can name the session id of the replay. For a response
+//! channel the subscription is added first too, because the request refers to it.
 
 use client::Handle;
 use runtime::{Nanos, Now};
@@ -35,7 +35,7 @@ pub(super) struct ReplayStart {
     position: Position,
     channel: ChannelUri,
     stream_id: StreamId,
-    /// The subscription, if it is added before the replay is requested. `new` then sets it.
+    /// The subscription to the replay. `None` if the replay is requested first.
     stream: Option<Stream>,
     request: Option<ReplayRequest>,
     /// Time by which the driver must have added the subscription and opened its port.

@@ -25,9 +25,10 @@ pub struct CatalogEntry {
 }
 
 impl CatalogEntry {
-    /// Whether ids, lengths and positions are in range, and the texts have no zero bytes. If this
-    /// is false for an entry in state VALID, an archive refuses to start. The exception is the last
-    /// entry of the file, which the archive removes at its start.
+    /// Whether ids, lengths and positions are in range, and the texts have no zero bytes. When an
+    /// archive starts, it checks the entries in state VALID in the same way. If the last entry of
+    /// the file fails the check, the archive removes that entry. If an earlier entry fails, the
+    /// archive refuses to start.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let Recording { stripped_channel, original_channel, source_identity, .. } = &self.recording;

@@ -126,7 +126,7 @@ fn later_entries_are_moved_if_an_entry_becomes_longer() {
 }
 
 /// If an entry outgrows its space, the whole file is rewritten. The rewrite must fail if the disk
-/// returns wrong bits. Otherwise these would become permanent.
+/// returns wrong bits. Otherwise it would store the wrong bits permanently.
 #[test]
 fn a_rewrite_is_refused_if_the_disk_returns_wrong_bits() {
     let long = format!("aeron:ipc?alias={}", "x".repeat(500));

@@ -307,8 +307,8 @@ impl Conductor {
     }
 
     /// The secret of this archive, to be sent as credentials to the source archive. Empty if the
-    /// requester has not sent the secret itself. Otherwise a client could learn the secret by
-    /// naming a source archive that the client controls.
+    /// requester has not sent the secret itself. Without this rule, a client could learn the secret
+    /// by naming a source archive that the client controls.
     fn shared_secret(&self, requester: Requester) -> Vec<u8> {
         let secret = &self.config.access.secret;
         let session = self.sessions.get(&requester.session_id);

@@ -105,10 +105,11 @@ impl Conductor {
         self.sessions.get_mut(&id).filter(|session| session.image() == image)
     }
 
-    /// Whether a request may be handled. Its session must be authenticated, and the request must
-    /// arrive on the image of its session. The exception is a replay request with a valid token,
-    /// which may arrive on another image. A request that is not admitted is dropped without a
-    /// response, unless it has an invalid token: then the client gets an error response.
+    /// Whether a request may be handled. Its session must be authenticated. The request must also
+    /// either arrive on the image of its session, or be a replay request with a valid token.
+    ///
+    /// If a request arrives on another image with an invalid token, the client gets an error
+    /// response. All other requests that are not admitted are dropped without a response.
     fn is_admitted(&mut self, requester: Requester, request: &Request<'_>, now: Now) -> bool {
         let has_valid_token = self.has_valid_token(request, now);
         let Some(session) = self.sessions.get_mut(&requester.session_id) else { return false };

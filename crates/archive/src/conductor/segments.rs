@@ -1,12 +1,12 @@
 //! Operations on segment files: truncate, purge, detach, attach, delete and migrate.
 //!
-//! The catalog is changed first (and synced, if syncs are enabled), then the files. A crash in
-//! between leaves files that no recording needs, or bytes beyond a stop position. Before a
-//! recording is extended, [`Writer::open`](crate::writer::Writer::open) removes everything beyond
-//! its stop position.
+//! All operations except migration change the catalog first (and sync it, if syncs are enabled),
+//! and then the files. A crash in between leaves files that no recording needs, or bytes beyond a
+//! stop position. Before a recording is extended, [`Writer::open`](crate::writer::Writer::open)
+//! removes everything beyond its stop position.
 //!
-//! A migration, however, moves the files before it changes the catalog. If a crash interrupts a
-//! migration, the next start completes or undoes it (see `inventory.rs`).
+//! A migration moves the files before it changes the catalog. If a crash interrupts a migration,
+//! the next start completes or undoes it (see `inventory.rs`).
 
 use std::path::PathBuf;
 

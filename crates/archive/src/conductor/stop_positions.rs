@@ -29,7 +29,7 @@ struct Stop {
 }
 
 impl Conductor {
-    /// Writes the stop position of a recording that has ended into the catalog.
+    /// Called when a recording has ended. Writes its stop position into the catalog.
     pub(super) fn write_stop(&mut self, recording_id: i64, position: i64, now: Now) {
         let stop = Stop { position, timestamp: now.epoch_millis() };
         if let Err(error) = self.try_write_stop(recording_id, stop) {

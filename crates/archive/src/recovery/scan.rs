@@ -135,10 +135,10 @@ impl<'a> Scanner<'a> {
             let payload = check.check(frame, &header);
             if payload == PayloadStatus::Unknown {
                 // The session id field has neither the payload's checksum nor a known session id.
-                // Usually the frame is damaged. In an extended recording, the field may instead
-                // have the session id of an earlier image, because Aeron's archive stores only the
-                // last one. That is impossible if the header has a checksum: Coracle has then
-                // recorded the frame, and Coracle stores all session ids.
+                // There are two possible causes. Usually the frame is damaged. Or the frame belongs
+                // to an earlier image of an extended recording, and Aeron's archive has stored only
+                // the session id of the last image. A header checksum rules out the second cause:
+                // it shows that Coracle recorded the frame, and Coracle stores all session ids.
                 let is_damaged = !check.may_have_unknown_session_ids()
                     || checksums.is_some_and(|it| it.has_checksum(position));
                 let is_after_unknown = matches!(last, Some((.., PayloadStatus::Unknown)));

@@ -23,8 +23,8 @@ use crate::writer::Store;
 
 /// The next part of a recording.
 pub(crate) enum Part {
-    /// Complete data frames, with this length in bytes. They are at the start of the buffer that
-    /// was read into.
+    /// Complete data frames, with this total length in bytes. They are at the start of the read
+    /// buffer.
     Block(usize),
     /// A padding frame of this length in bytes, header included.
     Padding(i64),
@@ -84,8 +84,8 @@ impl Reader {
     }
 
     /// Reads from `position` on: either complete data frames of at most `length` bytes, or one
-    /// padding frame. `length` must not extend beyond the term or the recorded data. Frames that
-    /// begin at `end` or later are left out, but the last one may extend beyond `end`.
+    /// padding frame. `length` must not extend beyond the term or the recorded data. Only frames
+    /// that begin before `end` are returned. The last returned frame may extend beyond `end`.
     ///
     /// If the bytes look corrupt, reads them again: perhaps only the read was wrong, not the stored
     /// data.

@@ -17,8 +17,8 @@ use crate::counters::IoTotals;
 use crate::frame::{HEADER_LENGTH, Header};
 use crate::writer::Store;
 
-/// How long to wait before the publication is requested again if the driver has no space for its
-/// log. The driver logs an error for each attempt.
+/// If the driver has no space for the publication's log buffer, the replay requests the publication
+/// again after this time. The driver logs an error for each attempt.
 const NO_SPACE_RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
 
 /// Maximum number of bytes that are read directly into the log buffer of the publication at a time.

@@ -1,4 +1,4 @@
-//! Draws latencies over rates as an SVG image. Both axes are logarithmic.
+//! Plots latency against message rate as an SVG image. Both axes are logarithmic.
 
 use std::fmt::Write as _;
 
@@ -125,7 +125,7 @@ fn grid_line(svg: &mut String, (x1, y1): (f64, f64), (x2, y2): (f64, f64)) {
     );
 }
 
-/// Connects positions in the style of a line.
+/// Draws a polyline through `positions`, with the color and the dashes of `line`.
 fn stroke(svg: &mut String, line: &Line, positions: &[(f64, f64)]) {
     let dashes = if line.is_dashed { " stroke-dasharray='6 4'" } else { "" };
     let color = line.color;

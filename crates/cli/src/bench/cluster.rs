@@ -231,8 +231,8 @@ fn tuned_driver() -> OptionList {
 }
 
 /// A port that another benchmark on this machine is unlikely to use: the process id selects one of
-/// 300 ranges of 40 ports. All are below 32768, because Linux assigns the ports from there on to
-/// other programs.
+/// 300 ranges of 40 ports. All these ports are below 32768, where Linux's range of ephemeral ports
+/// begins.
 fn port(member: u32, index: u32) -> u32 {
     20_000 + std::process::id() % 300 * 40 + member * PORTS_PER_MEMBER + index
 }

@@ -1,5 +1,5 @@
-//! Measures the CPU time of a benchmark's processes. Also measures how much of the machine other
-//! processes and other virtual machines use meanwhile.
+//! Measures the CPU time of a benchmark's processes. Also measures the CPU time of other processes
+//! and of other virtual machines during the benchmark.
 
 use std::io;
 

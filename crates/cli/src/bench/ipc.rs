@@ -63,7 +63,7 @@ fn throughput(runner: &mut Runner<'_>, publisher: &str) -> Result<Run, Failure> 
     start_driver(runner)?;
     let durations = runner.duration_options();
     let subscriber = runner.start_and_wait("subscribe", &options_for_client(runner, &durations))?;
-    // The role `publish` ignores the option.
+    // Only the role `publish-batches` uses the option `batch`. The role `publish` ignores it.
     let batch = [("batch", "64".to_string())];
     runner.start(publisher, &options_for_client(runner, &batch))?;
     Ok(runner.measure(subscriber)?.rate())

@@ -131,8 +131,8 @@ impl Options {
     }
 
     /// Passes the name and the value of each property to `set`, which configures one part, such as
-    /// the driver. All processes of a benchmark get the user's properties, so a property that only
-    /// another part has is ignored.
+    /// the driver. Ignores properties that belong only to other parts, because every process of a
+    /// benchmark gets all of the user's properties.
     ///
     /// # Errors
     /// No part has the property, or the value is invalid.

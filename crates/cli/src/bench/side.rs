@@ -139,8 +139,8 @@ impl Side<'_> {
 pub(crate) struct Process {
     name: String,
     child: Child,
-    /// Standard input of the process. Aeron's roles end when this pipe is closed, also if this
-    /// program is killed.
+    /// Standard input of the process. Aeron's roles end when this pipe is closed, so they also end
+    /// if this program is killed.
     _input: Option<ChildStdin>,
     lines: Lines<BufReader<ChildStdout>>,
 }

@@ -223,7 +223,8 @@ pub(super) fn invalidate_latest_snapshot(
         return Err("nothing was changed: the log begins with this snapshot".into());
     }
     let previous = positions.last().copied().unwrap_or(0);
-    // The archive of a member of Aeron may be elsewhere. Then the start of the log is unknown.
+    // A member that runs Aeron may keep its archive outside `archive_directory`. The start position
+    // of the log is then unknown, and the following check is skipped.
     let archive = locked.member.archive_directory.as_deref();
     let recorded = archive.and_then(|archive| log_end::read(locked.directory, archive).ok());
     if let Some((_, recording)) = recorded.flatten()

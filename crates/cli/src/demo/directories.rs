@@ -32,7 +32,7 @@ impl DemoDirectories {
         let (memory, note) = memory_directory(&name, &disk, free_bytes);
         let directories = Self { disk, memory, keep, note };
         for directory in [&directories.disk, &directories.memory] {
-            // An earlier process with the same id may have left the directory.
+            // An earlier process with the same id may not have removed this directory.
             OsFiles.remove_tree(directory)?;
             OsFiles.create_directory(directory)?;
         }

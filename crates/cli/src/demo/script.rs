@@ -200,8 +200,8 @@ impl Script {
 
     /// Returns the next stage and its action if the current stage is complete.
     ///
-    /// `RequestSnapshot` and `FillWindow` repeat an action until it succeeds or they time out. For
-    /// that, they return themselves as the next stage.
+    /// `RequestSnapshot` and `FillWindow` repeat an action until it succeeds or they time out. To
+    /// repeat the action, this function returns the current stage as the next stage.
     fn advance(&mut self, observed: &Observation<'_>) -> Option<(Stage, Option<Action>)> {
         let has_sent = |percent| observed.sent * 100 >= observed.total * percent;
         match self.stage {

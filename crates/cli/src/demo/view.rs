@@ -104,7 +104,7 @@ impl View {
     }
 }
 
-/// Increases per second.
+/// How much each count grows per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Rates {
     acknowledged: u64,

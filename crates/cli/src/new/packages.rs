@@ -7,7 +7,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The packages must have the version of this program, because its templates are written for it.
+/// The version of this program. The packages must have the same version, because the project
+/// templates are written for that version.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Unpacks the package `coracle` and the `coracle-*` packages that it depends on. Reads them from

@@ -142,7 +142,8 @@ impl Source {
         recording: &Recording,
         range: Range<i64>,
     ) -> Result<Messages<'_>, Failure> {
-        // The end of `range` may lie within a frame, so the reader gets the end of the recording.
+        // The end of `range` may lie within a frame, so the reader is allowed to read up to the end
+        // of the recording. `Messages` itself stops at the end of `range`.
         let end = tools::end(&self.store, recording).map_err(|error| format!("{name}: {error}"))?;
         let frames = FrameReader::new(&self.store, recording, range.start..end, true);
         let Range { start: position, end } = range;
@@ -177,7 +178,8 @@ pub(super) struct Messages<'a> {
 impl Messages<'_> {
     /// The next message, and the position after it.
     pub(super) fn next(&mut self) -> Result<Option<(i64, &[u8])>, Failure> {
-        // A leader may have failed in the middle of a message. Such fragments are dropped.
+        // A leader may have failed in the middle of a message. The fragments of such an incomplete
+        // message are dropped.
         let mut has_begun = false;
         while self.position < self.end {
             let frame = self.frames.next_frame().map_err(|it| format!("{}: {it}", self.name))?;

@@ -1,5 +1,5 @@
-//! The counters that this crate keeps for a service. Each is a gauge (a counter that tools can
-//! read), and is added when the first occurrence is counted.
+//! The counters that this crate keeps for a service. Each is stored as a gauge, so that tools can
+//! read it. The gauge is created when the counter is first incremented.
 
 use super::{Cluster, GaugeId};
 

@@ -14,8 +14,8 @@ use crate::trace::Output;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recording {
-    /// First the messages to open sessions, whether they could be sent or not. Then the requests to
-    /// the cluster, and then the failure, if there is one.
+    /// The messages to clients come first, then the requests to the cluster, then the failure, if
+    /// there is one. The list includes messages that could not be sent, if their session is open.
     pub outputs: Vec<Output>,
     /// The last error that the service got for a message to an open session.
     pub send_error: Option<SendError>,
@@ -28,8 +28,9 @@ impl Cluster<'_> {
         *self.event
     }
 
-    /// Runs `call` with a handle that passes all messages and requests on to this one, and returns
-    /// a copy of them. Every message is copied, so this is meant for tools that wrap a service.
+    /// Runs `call` with a second handle, which forwards all messages and requests to `self`.
+    /// Returns a copy of these messages and requests. Every message is copied, so this method is
+    /// meant for tools that wrap a service.
     pub fn record(&mut self, call: impl FnOnce(&mut Cluster<'_>)) -> Recording {
         let mut requests = Requests::default();
         requests.set_longest_message(self.requests.longest_message());

@@ -19,6 +19,7 @@ impl Deduplication {
         if let Some((request, payload)) = Marked::<RequestHeader>::decode(message) {
             return self.admit_marked(request, payload);
         }
+        // The first version of the request header has no mark.
         let is_first_version =
             !self.is_marked_only && RequestHeader::decode_unmarked(message).is_some();
         if is_first_version || OpenEpoch::decode(message).is_some() {

@@ -69,8 +69,8 @@ fn answer_key(answer: &[u8]) -> Option<(i64, i64)> {
 
 impl Deduplication {
     /// The state as records for a snapshot, in a fixed order. Each client has a record of at most
-    /// 65 bytes, followed by a record for each answer, which is 9 bytes longer than the answer with
-    /// its header.
+    /// 65 bytes, followed by a record for each answer. The record of an answer consists of a prefix
+    /// of 9 bytes and the answer, including the answer's header.
     pub fn records(&self) -> impl Iterator<Item = Vec<u8>> {
         self.records_from(None)
     }

@@ -162,8 +162,7 @@ fn a_process_that_is_superseded_learns_what_was_executed() {
 }
 
 /// A state with every kind of record. Client 5 has messages without epochs, and messages in two
-/// epochs. The name of a client is a number: the other two clients have a negative name and the
-/// highest possible one.
+/// epochs. The other two clients, -6 and `i64::MAX`, test unusual client ids.
 fn with_all_kinds_of_records() -> Deduplication {
     let mut deduplication = with_small_limits();
     assert!(execute(&mut deduplication, &request(5, 1, 0)));
@@ -235,8 +234,8 @@ fn a_refused_message_does_not_change_the_state() {
 fn records_after_returns_the_records_that_follow() {
     let deduplication = with_all_kinds_of_records();
     let records: Vec<_> = deduplication.records().collect();
-    // One for the last epoch. Then, for each client, one for itself and one for each answer:
-    // clients -6 and 5 of the first version, clients 5 and i64::MAX with epochs.
+    // The first record contains the last epoch. Then each client has one record, plus one for each
+    // answer. The order is: clients -6 and 5 without epochs, then 5 and i64::MAX with epochs.
     assert_eq!(records.len(), 1 + 2 + 3 + 4 + 1);
     for (index, record) in records.iter().enumerate() {
         assert!(deduplication.records_after(record).eq(records[index + 1..].iter().cloned()));

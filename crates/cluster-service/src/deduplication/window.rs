@@ -27,7 +27,7 @@ pub(super) struct Window {
     pub(super) earlier: Option<EarlierEpoch>,
 }
 
-/// Of the epochs before the current one, the last in which a message was executed.
+/// The most recent epoch that has ended and in which a message was executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct EarlierEpoch {
     pub(super) epoch: i64,

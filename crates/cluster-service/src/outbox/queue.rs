@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::service::ClusterSessionId;
 use crate::state_hash::StateHasher;
 
-/// Length of the frame, session and report headers of a sent report, rounded up.
+/// Total length of a sent report's three headers (frame, session and report), rounded up.
 pub(super) const OVERHEAD_BYTES: usize = 96;
 
 /// The reports share one buffer, so that a new report needs no allocation. An *offset* counts the
@@ -34,7 +34,7 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// An empty queue whose first report gets the number after this one.
+    /// An empty queue whose first report will be numbered `number + 1`.
     pub(super) fn starting_after(number: i64) -> Self {
         Self { acknowledged: number, first: number + 1, ..Self::default() }
     }
@@ -87,7 +87,7 @@ impl Queue {
         }
     }
 
-    /// Makes the reports after this number due to be sent.
+    /// Marks the reports after `number` as unsent, so that they are sent again.
     pub(super) fn resend_after(&mut self, number: i64) {
         self.sent = self.count_up_to(number);
     }

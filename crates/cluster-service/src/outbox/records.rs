@@ -19,8 +19,8 @@ const RECIPIENT: u8 = 1;
 const REPORT: u8 = 2;
 
 impl Outbox {
-    /// The records for a snapshot that follow `record`; all records if `record` is empty. Call this
-    /// method in the closure for [`SnapshotWriter::section`](crate::SnapshotWriter::section).
+    /// Returns the snapshot records that follow `record`, or all records if `record` is empty. Call
+    /// this method in the closure for [`SnapshotWriter::section`](crate::SnapshotWriter::section).
     pub fn records_after<'a>(&'a self, record: &[u8]) -> impl Iterator<Item = Vec<u8>> + use<'a> {
         let has_removed = record.is_empty() && self.last_removed_number > 0;
         let removed = has_removed.then(|| encode(REMOVED, &[self.last_removed_number], &[]));

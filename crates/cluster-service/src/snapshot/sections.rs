@@ -1,5 +1,5 @@
-//! Sections of a snapshot: with them, the writer remembers where a service stopped, so that the
-//! service needs no cursor.
+//! Sections of a snapshot. A service may need several calls of `take_snapshot` to write its state.
+//! The writer remembers how far each section is written, so that the service needs no cursor.
 
 use std::any::Any;
 use std::collections::BTreeMap;

@@ -14,12 +14,12 @@ runtime::config! {
         /// File with the secret that clients send as credentials, and that members must know.
         secret: Secret = Secret::default(), "coracle.cluster.secret.file";
         /// What clients without the secret may do. `all`: everything. `read-only`: send messages,
-        /// but request no snapshots (it has this name because `coracle.archive.access` has the same
-        /// values). `secret`: nothing, and members without the secret are refused too. If unset:
-        /// `secret` if there is a secret file, otherwise `read-only`.
+        /// but request no snapshots (the name `read-only` comes from `coracle.archive.access`).
+        /// `secret`: nothing, and members without the secret are refused too. If unset: `secret` if
+        /// there is a secret file, otherwise `read-only`.
         access: Option<Access> = None, "coracle.cluster.access";
-        /// Ids of the members that are accepted without the secret, joined by commas. Name those
-        /// that run Aeron, which cannot prove that they know it.
+        /// Ids of the members that are accepted without the secret, joined by commas. List the
+        /// members that run Aeron, because they cannot prove that they know the secret.
         exempt_members: MemberIds = MemberIds::default(), "coracle.cluster.secret.exempt.members";
     }
 }

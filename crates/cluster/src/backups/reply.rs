@@ -18,7 +18,7 @@ use crate::recording_log::RecordingLog;
 /// Service id of the consensus module in a snapshot.
 const MODULE_SERVICE_ID: i32 = -1;
 
-/// The state of this member that replies contain.
+/// The information about this member that is needed to encode a reply.
 pub struct MemberStatus<'a> {
     /// Id of this member.
     pub member_id: MemberId,

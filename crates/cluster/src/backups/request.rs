@@ -78,8 +78,8 @@ impl Request {
     }
 }
 
-/// Converts a message. Returns `None` for messages of members, and for a response channel that is
-/// not valid UTF-8.
+/// Converts a request or a challenge response. Returns `None` for any other type of message, such
+/// as a vote. Also returns `None` if the response channel is not valid UTF-8.
 #[must_use]
 pub fn from_wire(message: &Peer<'_>) -> Option<FromBackup> {
     let (correlation_id, kind, version, channel, stream_id, credentials) = match message {

@@ -63,8 +63,8 @@ impl Session {
     }
 
     /// Returns the reply if it can be sent now. Call this only while the sender can receive the
-    /// reply: the authenticator may create a challenge in this call, and may accept the answer only
-    /// for a short time.
+    /// reply: the authenticator may create a challenge in this call, and a challenge may expire
+    /// after a short time.
     pub(super) fn poll(
         &mut self,
         authenticator: &mut dyn Authenticator,

@@ -24,8 +24,8 @@ const COPIES_MAX: usize = 256;
 /// Copies the log. First looks for an earlier copy, to continue it.
 pub(super) struct LogCopy {
     state: State,
-    /// Whether to begin a new recording if the earlier copy cannot be continued, because the member
-    /// has deleted the part of the log that follows it.
+    /// Whether to begin a new recording if the earlier copy cannot be continued. That is the case
+    /// if the member has deleted the part of the log that follows the earlier copy.
     may_start_new_copy: bool,
 }
 

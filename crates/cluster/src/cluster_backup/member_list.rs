@@ -53,7 +53,7 @@ pub(super) struct MemberList {
 }
 
 impl MemberList {
-    /// Also removes a request to end that was meant for an earlier process.
+    /// Also removes a stop request that was meant for an earlier process.
     pub(super) fn open(files: &Arc<dyn Files>, directory: &Path) -> io::Result<Self> {
         let members = read_members(&**files, directory)?;
         let (files, directory) = (files.clone(), directory.to_path_buf());
@@ -64,7 +64,7 @@ impl MemberList {
 
     /// The consensus endpoints to ask: the configured ones, then any others in the stored list,
     /// such as that of a machine that has replaced a member. If fewer endpoints are configured than
-    /// the cluster has members, only the configured ones.
+    /// the cluster has members, only the configured endpoints are returned.
     pub(super) fn endpoints<'a>(
         &'a self,
         configured: impl Iterator<Item = &'a str>,

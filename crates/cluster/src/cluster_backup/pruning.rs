@@ -2,8 +2,9 @@
 //! [`Config::keep_snapshots`](super::Config::keep_snapshots), the log before the oldest snapshot
 //! that stays, and a log that a newer copy has replaced.
 //!
-//! `recording.log` is changed first. Then each recording that it does not name is deleted, so the
-//! next round completes what a crash has interrupted.
+//! The backup first updates `recording.log`. Then a round of deletions removes the recordings that
+//! this file no longer lists as valid. If a crash interrupts the round, the next round finds the
+//! remaining recordings in the same way.
 
 use std::io;
 

@@ -55,8 +55,8 @@ impl Query {
         Self::with_reply_channel(replies, endpoint, credentials, handle, deadline)
     }
 
-    /// Like [`Query::begin`], for a caller without the options of a backup. The member replies on
-    /// this channel and stream. The query is sent on the same stream.
+    /// Like [`Query::begin`], but does not need the `Config` of a backup. The member replies on the
+    /// channel `replies`. The query and the reply both use `stream_id`.
     pub(crate) fn with_reply_channel(
         (replies, stream_id): (&ChannelUri, StreamId),
         endpoint: &str,

@@ -153,7 +153,8 @@ impl Running {
                 self.reset(now);
             }
         }
-        // The scan of a long log must not wait between its passes.
+        // Counts the fragments that the scan has read as work, so that the thread does not sleep
+        // while a long log is scanned.
         let read = if let Phase::Scan(scan) = &self.phase { scan.work_count() } else { 0 };
         let fed = self.feed_services(now)?;
         Ok(work.and(polled).and(Work::done(read + fed)).due(now.mono + POLL_INTERVAL))
@@ -265,9 +266,9 @@ impl Running {
         let (source, addresses, _) = *connecting;
         (self.report)(&format!("copying from member {}", source.member.id.0));
         let missing = source.missing_snapshots(&self.recording_log.snapshots());
-        // A backup that keeps everything never replaces its copy of the log. A standby, or a backup
-        // that deletes old snapshots, may replace its copy, but only after it has asked all
-        // members, because one of them may still have the missing part of the log.
+        // The member may have deleted the part of the log that the copy needs next. Only a standby,
+        // or a backup that deletes old snapshots, may then start a new copy of the log. It asks all
+        // members first, because one of them may still have that part.
         let may_start_new_copy = (self.feed.is_some() || self.config.keep_snapshots > 0)
             && self.attempts.failure_count + 1 >= self.member_count();
         let log = LogCopy::new(&mut self.archive, &self.config, may_start_new_copy);

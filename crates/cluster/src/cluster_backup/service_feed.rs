@@ -8,8 +8,8 @@
 //!                         +--- the copy of the log paused ---+
 //! ```
 //! The copy has only committed entries, so the services may execute all of it. The standby's
-//! archive replays it. A replay ends whenever the copy stops, as it does in each election. The next
-//! replay begins at the same position.
+//! archive replays the copy. Copying pauses in each election, for example, and every pause ends the
+//! replay. The next replay begins where the previous one ended.
 
 use archive_client::{ArchiveClient, Recording, ReplayParameters, ReplaySession, Request};
 use client::{Counter, Handle, Pending, Publication, Subscription};
@@ -94,15 +94,15 @@ pub(super) struct ServiceFeed {
     /// The recording that the services read; `None` until they start.
     log: Option<RecordingId>,
     position: Position,
-    /// Number of services that have yet to acknowledge their start, or that they have joined the
-    /// replay.
+    /// Number of services whose acknowledgement is still missing. Each service sends one when it
+    /// has started, and one whenever it has joined a replay.
     missing_acks: usize,
     state: State,
 }
 
 enum State {
-    /// The services have not started. Once they may, this holds the request for the descriptor of
-    /// the log's recording.
+    /// The services have not started. Once they are allowed to start, this variant holds the
+    /// request for the descriptor of the log's recording.
     Waiting(Option<Request<Option<Recording>>>),
     /// The services load the snapshot that the key of this counter names.
     Starting(Resource<Counter>),

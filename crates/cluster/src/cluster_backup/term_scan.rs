@@ -119,7 +119,7 @@ impl TermScan {
     }
 }
 
-/// The term that a message of the log begins, if it is the first message of a term.
+/// If `message` is the first message of a term, returns that term.
 fn term_started_by(message: &[u8]) -> Option<TermRecord> {
     let event = NewLeadershipTermEvent::decode(message).ok()?;
     Some(TermRecord {

@@ -1,4 +1,4 @@
-//! Sends clients the notices of a transfer of leadership.
+//! Notifies clients of a transfer of leadership.
 
 use consensus::{ClientNotice, ClusterSessionId, LeadershipTermId, Outcome};
 use wire::cluster::egress::NewLeaderEvent;

@@ -198,7 +198,7 @@ impl PendingStreams {
 }
 
 impl Resources {
-    /// Lets the client of the driver work, and renews the heartbeat in the mark file. The later
+    /// Runs one pass of the driver client, and renews the heartbeat in the mark file. The later
     /// stages of the start call this in each pass.
     pub(super) fn step(&mut self, now: Now) -> Result<Work, StartError> {
         let work = self.client.do_work(now)?;

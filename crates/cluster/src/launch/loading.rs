@@ -77,8 +77,8 @@ impl ConsensusModule {
         Ok(Work::done(1))
     }
 
-    /// Begins to check the next snapshot of a service. After the last of them, begins to load the
-    /// snapshot of the module.
+    /// Begins to check the snapshot of the next service. If the snapshots of all services are
+    /// checked, begins to load the snapshot of the module instead.
     fn load_next(
         &self,
         resources: &Resources,

@@ -27,8 +27,8 @@ enum LookUpStep {
     List(Request<Option<Recording>>),
     /// The archive is asked to stop the recording, which is still active.
     Stop(Request<bool>),
-    /// The recording is corrupt, so the archive does not list it. It is truncated where the
-    /// corruption begins: then the archive lists it again.
+    /// The archive is asked to truncate a corrupt recording where the corruption begins. The
+    /// archive does not list the recording until this is done.
     Truncate(Request<i64>),
     /// Lists the recording again at this time.
     Pause {

@@ -2,7 +2,8 @@
 //! until its services have ended. Then the module starts again, and installs the snapshot.
 //!
 //! The services end because this stage frees the commit position counter. The next module must not
-//! begin earlier: it would mistake late messages of the old services for those of the new ones.
+//! start before they have ended: it would mistake late messages of the old services for messages of
+//! the new ones.
 
 use client::Client;
 use runtime::files::FileLock;

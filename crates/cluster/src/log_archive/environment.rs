@@ -82,8 +82,8 @@ pub(crate) struct Cleanup {
 }
 
 impl Cleanup {
-    /// Stops a requested replay once the archive has answered the request. Without the session id
-    /// in the answer, the replay cannot be stopped.
+    /// Stops a requested replay once the archive has answered the request. The answer contains the
+    /// session id that is needed to stop the replay.
     pub(crate) fn stop_once_started(&mut self, request: Request<ReplaySession>) {
         self.replays.push(request);
     }

@@ -89,8 +89,8 @@ pub enum LogArchiveError {
     /// The log's publication is to be recorded, but does not exist.
     #[error("the log's publication is not open")]
     NoPublication,
-    /// There is no subscription to the leader's log. The action needs one, because it records the
-    /// image, or adds or removes a destination.
+    /// The action needs the subscription to the leader's log, but there is none. Such actions
+    /// record the subscription's image, add a destination, or remove one.
     #[error("the log of the leader is not open")]
     NoLog,
     /// The recording is to be replayed or truncated, but does not exist.

@@ -39,8 +39,8 @@ impl LogArchive {
         let Some(replay) = &mut self.own_replay else { return };
         match replay.poll(&mut self.environment, now) {
             Ok(None) => {}
-            // The end of a replay does not mean that the leader has closed its publication, so it
-            // is not reported as the end of the stream.
+            // `is_end_of_stream` is always false here, because the end of a replay does not mean
+            // that the leader has closed its publication.
             Ok(Some(ArchiveInput::ImageClosed { .. })) => {
                 self.report(ArchiveInput::ImageClosed { is_end_of_stream: false });
             }

@@ -28,7 +28,7 @@ pub(super) struct Replication {
 enum State {
     Requested(Request<i64>),
     Running(Running),
-    /// The replication has ended: requests the description of this member's recording.
+    /// The replication has ended. This member queries the description of its recording.
     Describing(DescriptionQuery),
     /// There is nothing to poll: the request failed, the archive created no recording, or an
     /// election has begun and [`Leave`](super::leave::Leave) has taken over the request for the
@@ -79,8 +79,8 @@ impl Replication {
             channels::destination(&settings.leader_archive, &leader.archive).to_string();
         let mut channel = settings.replication.clone();
         let mut response_channel = String::new();
-        // If the leader's archive uses response channels, the copy comes from its address for
-        // responses, and this member needs no endpoint of its own.
+        // If the leader's archive uses response channels, this member receives the copy through
+        // that archive's control address for responses, and needs no endpoint of its own.
         if let Some(address) = &leader.archive_response {
             channel.remove(key::ENDPOINT);
             channel.set(key::CONTROL, address);

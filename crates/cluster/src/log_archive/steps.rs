@@ -216,8 +216,9 @@ impl LogArchive {
         Ok(())
     }
 
-    /// Reports that the recording has stopped. If it stopped because its stream has ended, nothing
-    /// is reported here: [`Self::step_source`] reports the end of the image instead.
+    /// Handles the stop of the recording. If the stream has ended at the same position,
+    /// [`Self::step_source`] reports the end of the image later. Otherwise this method reports the
+    /// stop.
     fn on_recording_stopped(&mut self, position: Position) {
         let reader = self.source.as_mut().and_then(Source::reader);
         let is_end = reader.is_some_and(|reader| reader.on_recording_stopped(position));

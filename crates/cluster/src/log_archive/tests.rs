@@ -43,8 +43,8 @@ impl Fixture {
     /// Runs until `poll` returns a value. Panics after 5 s of simulated time.
     ///
     /// [`LogArchive`] reports an error if it waits 10 s for an event of the archive. The limit here
-    /// is shorter on purpose: a test fails if [`LogArchive`] misses a refusal of the archive, and
-    /// only reports its own timeout.
+    /// is shorter on purpose. Otherwise a test could pass because of that timeout error, even if
+    /// [`LogArchive`] had missed a refusal from the archive.
     fn until<T>(&mut self, mut poll: impl FnMut(Now) -> Option<T>) -> T {
         for _ in 0..5_000 {
             self.world.run_for(Nanos::from_millis(1));

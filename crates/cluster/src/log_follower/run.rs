@@ -1,5 +1,5 @@
-//! Passes a run, that is, consecutive messages of one client in the log, to the core (crate
-//! `consensus`) as a single event.
+//! A *run* is a series of consecutive messages of one client in the log. This module passes each
+//! run to the core (crate `consensus`) as a single event.
 //!
 //! From a client's message, the core learns only that the session is active, and the time and the
 //! position of the log. So the last message of such a run has the same effect as all of them.

@@ -1,5 +1,5 @@
-//! Passes the requests of backups and standbys to [`Backups`](crate::backups::Backups), with the
-//! state of this member that the replies contain.
+//! Passes the requests of backups and standbys to [`Backups`](crate::backups::Backups). Also passes
+//! this member's state, which is needed for the replies.
 
 use consensus::{ElectionState, MemberId, ModuleState};
 use runtime::{Nanos, Now, Work};

@@ -221,8 +221,8 @@ impl ClientMessageHandler<'_> {
         }
     }
 
-    /// Returns the session of a request, if it is open and the request names the current term. The
-    /// caller then links the session to the image on which the request arrived.
+    /// Returns the session of a request, if the session is open and the request names the current
+    /// term. The caller then links the session to the image on which the request arrived.
     ///
     /// A request of an earlier term must not link the session to its image. When the client learns
     /// of the new term, it replaces its ingress publication. That closes the old image, and the end

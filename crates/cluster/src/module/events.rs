@@ -25,9 +25,10 @@ impl Module {
             true => log.poll(now, |input| held.push_back(input)),
             false => log.poll_recording(now, |input| held.push_back(input)),
         };
-        // Once the core knows a position of the log's recording, the cluster counts the entries up
-        // to there as stored here. So recording.log must durably name the recording first:
-        // otherwise this member would not find it after a crash, and would lack these entries.
+        // Once the core knows a recorded position of the log, the cluster assumes that this member
+        // has stored all entries up to that position. So the id of the recording must first be
+        // durable in recording.log. Otherwise this member would not find the recording after a
+        // crash, and would lack these entries.
         if persister.bind(log.recording_id()).map_err(failed)? == Outcome::Done {
             if let Some(id) = log.recording_id() {
                 core.set_recording_id(id);

@@ -1,5 +1,5 @@
-//! When a new machine replaces a member's old one, passes the new endpoints to every part of the
-//! running consensus module that uses them.
+//! Handles the replacement of a member's machine: passes the member's new endpoints to the parts of
+//! the running consensus module that use them.
 
 use runtime::{Halt, Now};
 

@@ -38,8 +38,9 @@ pub(crate) struct SnapshotJoinState {
     failed_attempts: usize,
     /// No fetch begins before this time.
     next_fetch: Nanos,
-    /// Until this time the leader's log may be copied into an empty recording, because the last
-    /// fetch did not find that the leader has purged a part that this member needs.
+    /// Until this time, the leader's log may be copied into an empty recording. A fetch sets this
+    /// time when it ends. The time is 0 if the fetch found that the leader has purged a part of the
+    /// log that this member needs.
     checked_until: Nanos,
 }
 
@@ -62,13 +63,12 @@ impl SnapshotJoinState {
         }
     }
 
-    /// Whether an action of the core has to wait, because it would copy the leader's log. Such a
-    /// copy waits while a snapshot is being fetched, and may wait if this member's recording is
-    /// empty.
+    /// Whether an action of the core has to wait. Only an action that copies the leader's log can
+    /// be delayed. It waits while a snapshot is being fetched.
     ///
-    /// A copy into an empty recording begins where the leader's recording begins, which would leave
-    /// a gap if the leader has purged its log. So that copy waits until a fetch has checked where
-    /// the leader's log begins.
+    /// If this member's recording is empty, the action also waits until a fetch has checked where
+    /// the leader's log begins. The copy would begin there, and so would leave a gap if the leader
+    /// has purged its log.
     pub(super) fn must_delay(&self, action: &ArchiveAction, log: &LogArchive, now: Now) -> bool {
         let is_checked = now.mono < self.checked_until;
         matches!(action, ArchiveAction::Replicate { .. })

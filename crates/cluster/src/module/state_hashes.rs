@@ -25,7 +25,7 @@ const SEND_INTERVAL: Nanos = Nanos::from_millis(100);
 pub(super) struct StateHashes {
     comparison: StateComparison,
     counters: [OptionalCounter; COUNTERS.len()],
-    /// The newest hash of each service, by its id, until it is sent.
+    /// The newest hash of each service, if that hash was not sent yet. The key is the service id.
     unsent: BTreeMap<i32, StateHash>,
     next_send: Nanos,
 }

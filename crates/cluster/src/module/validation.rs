@@ -33,9 +33,9 @@ struct ToggleUpdate {
     starts_check: bool,
 }
 
-/// `is_active` is true while the member's election is complete and its module is active. Until
-/// then, a command stays in the toggle. From then on, every value is replaced by [`NEUTRAL`] at
-/// once, including the initial value 0.
+/// `is_active` is true while the member's election is complete and its module is active. If
+/// `is_active` is false, a command stays in the toggle. Otherwise every value is replaced by
+/// [`NEUTRAL`] at once, including the initial value 0.
 fn on_toggle(value: i64, is_active: bool) -> ToggleUpdate {
     let new_value = if is_active { NEUTRAL } else { value };
     ToggleUpdate { new_value, starts_check: is_active && value == VALIDATE }

@@ -148,8 +148,9 @@ fn new_term_to_wire(
     }
 }
 
-/// Converts a message for the core. Returns `None` for other messages, such as those of backups,
-/// and for a catch-up position whose endpoint is not valid UTF-8.
+/// Converts a message to the core's type. Returns `None` if the core does not handle the message,
+/// for example a backup's query. Also returns `None` for a catch-up position whose endpoint is not
+/// valid UTF-8.
 #[must_use]
 pub fn from_wire(message: &Peer<'_>) -> Option<PeerMessage> {
     Some(match message {

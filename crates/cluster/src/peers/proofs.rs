@@ -127,8 +127,8 @@ impl Proofs {
     }
 
     /// Like [`Proofs::accept`], for a notice about replaced machines. A member with a secret
-    /// demands a proof for every notice. That includes the members that are otherwise exempt from
-    /// proofs. They are not affected, because they run Aeron, which sends no such notices.
+    /// demands a proof for every notice. The list `exempt` is not checked: its members run Aeron,
+    /// which sends no such notices.
     pub(super) fn accept_notice(
         &mut self,
         from: MemberId,

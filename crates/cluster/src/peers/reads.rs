@@ -18,7 +18,8 @@ impl Peers {
         !self.read_messages.is_empty()
     }
 
-    /// Removes and returns the oldest message for read positions that [`Peers::receive`] has read.
+    /// Removes and returns the oldest message about read positions. [`Peers::receive`] queues these
+    /// messages.
     pub(crate) fn next_read_message(&mut self) -> Option<MemberRead> {
         self.read_messages.pop_front()
     }
@@ -35,8 +36,8 @@ impl Peers {
 }
 
 /// Adds a message to `queue` if it is about read positions. If the members must authenticate their
-/// messages, it also needs a valid proof (an HMAC with the shared secret as its key). `session_id`
-/// is that of the sender's publication.
+/// messages, the message is added only if it has a valid proof (an HMAC with the shared secret as
+/// its key). `session_id` is that of the sender's publication.
 pub(super) fn queue(
     bytes: &[u8],
     session_id: SessionId,

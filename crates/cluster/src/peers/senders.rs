@@ -20,14 +20,14 @@ pub(super) struct Senders(BTreeMap<MemberId, Sender>);
 
 #[derive(Default)]
 struct Sender {
-    /// The member's consensus endpoint in this member's list.
+    /// The sender's consensus endpoint according to the local list of members.
     endpoint: String,
-    /// Whether `endpoint` comes from the announcement of a replacement. If it comes from the
-    /// configuration, the machine may know its host by another name.
+    /// Whether `endpoint` comes from the announcement of a replacement. If not, it comes from the
+    /// local configuration, and the sender's configuration may have another name for the same host.
     is_announced: bool,
     /// The last publication whose introduction was accepted, and the endpoint that it named.
     accepted: Option<(SessionId, Option<String>)>,
-    /// When a publication that has named `endpoint` last sent a message.
+    /// Time of the last message from a publication whose introduction named `endpoint`.
     last_message_at: Option<Nanos>,
     /// The last publication that was refused, and whether that was reported.
     refused: Option<(SessionId, bool)>,
@@ -37,7 +37,7 @@ struct Sender {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     Accept,
-    /// `is_first` is true once for each publication, so that it is reported only once.
+    /// `is_first` is true for the first refusal of a publication. Only that refusal is reported.
     Refuse {
         is_first: bool,
     },

@@ -12,8 +12,8 @@ impl Peers {
         self.snapshot_statuses.pop_first().map(|(_, status)| status)
     }
 
-    /// Sends an encoded status to all other members. Like [`Peers::send`], drops it if it cannot be
-    /// sent now.
+    /// Sends an encoded status to each other member that is authenticated or needs no
+    /// authentication. Like [`Peers::send`], drops the message if it cannot be sent now.
     pub(crate) fn send_snapshot_status(&mut self, bytes: &[u8]) {
         let mut members: Vec<MemberId> = self.links.keys().copied().collect();
         members.retain(|&member| self.proofs.is_trusted(member));

@@ -9,7 +9,7 @@ use super::{PeerError, Peers};
 pub(super) const RECEIVED_MAX: usize = 32;
 
 impl Peers {
-    /// Removes and returns the oldest message for a transfer that [`Peers::receive`] has read.
+    /// Removes and returns the oldest transfer message that [`Peers::receive`] has read.
     pub(crate) fn next_transfer_message(&mut self) -> Option<MemberTransfer> {
         self.transfer_messages.pop_front()
     }

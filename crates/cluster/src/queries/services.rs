@@ -1,7 +1,8 @@
 //! Holds queries until they have a read position: the log position that a service must reach before
-//! it answers. Then passes them to the services, and receives the answers. The streams are separate
-//! from those for the module's commands to the services, so that waiting queries cannot delay an
-//! election or a snapshot.
+//! it answers. Then passes the queries to the services, and receives the answers.
+//!
+//! Queries do not share a stream with the module's commands to the services. So waiting queries
+//! cannot delay an election or a snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 

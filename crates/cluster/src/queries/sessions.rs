@@ -20,8 +20,8 @@ use crate::config::{ChannelsConfig, Settings};
 
 /// Time limit for connecting to a client and authenticating it.
 const OPENING_TIMEOUT: Nanos = Nanos::from_secs(5);
-/// Maximum number of clients beyond the session limit that are being sent a refusal. Further
-/// clients get no response.
+/// When the session limit is reached, new clients get a refusal. At most this many refusals are
+/// pending at a time. Further clients get no response.
 const REFUSALS_MAX: usize = 16;
 /// While this many bytes wait for a slow client, further answers to it are dropped. The client then
 /// repeats its queries.

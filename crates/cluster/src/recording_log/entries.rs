@@ -99,8 +99,8 @@ impl Entries {
     }
 }
 
-/// Calls `on_entry` with the offset and the content of each entry that was not removed. Returns the
-/// offset of the first incomplete entry, or the end of the last one.
+/// Calls `on_entry` with the offset and the content of each entry that was not removed. Stops at
+/// the first incomplete entry. Returns the offset at which the complete entries end.
 pub(super) fn read_entries<'a>(
     file: &'a [u8],
     mut on_entry: impl FnMut(u64, &Entry<'a>),
@@ -173,8 +173,8 @@ fn find_corruption(changed: &[u8], logged: &[u8]) -> Option<String> {
     }
     let (mut known, mut found) = (Vec::new(), Vec::new());
     // `changed` is valid here. If `logged` is not valid, the write-ahead log was created from a
-    // corrupt file. The member refused to start with it, and an operator has repaired the file
-    // since then. So the present file is accepted.
+    // corrupt file. The member refused to start with that file, and an operator has since repaired
+    // it. So the present file is accepted.
     read_entries(logged, |offset, entry| known.push((offset, *entry))).ok()?;
     read_entries(changed, |_, entry| found.push(*entry)).ok()?;
     let begins_new_log = found.iter().any(|it| {

@@ -13,7 +13,7 @@ use wire::position::Position;
 use super::RecordingLog;
 
 impl RecordingLog {
-    /// Whether an entry of a snapshot names this recording, even an invalid one.
+    /// Whether any snapshot entry, valid or invalid, names this recording.
     pub(crate) fn has_snapshot_entry(&self, recording_id: RecordingId) -> bool {
         self.snapshots.iter().any(|snapshot| snapshot.entry.recording_id == recording_id)
     }

@@ -1,5 +1,5 @@
-//! Changes `recording.log` of a stopped member for command-line tools: sorts the entries, or begins
-//! a new log from a snapshot.
+//! Lets command-line tools change the `recording.log` of a stopped member. They can sort the
+//! entries, or begin a new log from a snapshot.
 
 use std::cmp::Reverse;
 use std::io;

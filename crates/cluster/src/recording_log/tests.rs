@@ -291,8 +291,8 @@ fn a_corrupt_file_with_a_new_modification_time_is_restored() {
     }
 }
 
-/// A start without write-ahead logs removes the existing one. That log has the only valid copy of
-/// the entries, so the start must restore the file first.
+/// If write-ahead logs are disabled, `open` removes an existing write-ahead log. In this test, that
+/// log has the only valid copy of the entries, so `open` must restore the file first.
 #[test]
 fn a_corrupt_file_is_restored_even_if_write_ahead_logs_are_now_disabled() {
     let (terms, _, findings) = reopen_after_change(|bytes| bytes.truncate(64), false).unwrap();

@@ -10,10 +10,10 @@ use crate::members::ClusterMember;
 
 /// An answer is valid for this time. The request is repeated, so running members answer again.
 const ANSWER_LIFETIME: Nanos = Nanos::from_secs(2);
-/// Once enough members consent, the others have this time to object.
+/// Once enough members consent, the request waits this long for objections from the other members.
 const OBJECTION_WAIT: Nanos = Nanos::from_secs(2);
-/// The request fails if members keep objecting for this long. This time is well above the time
-/// after which a member notices that a machine has ended: 6 s with the default options.
+/// The request fails if members keep objecting for this long. A member needs much less time to
+/// notice that the old machine has stopped: 6 s with the default options.
 const REFUSAL_TIMEOUT: Nanos = Nanos::from_secs(15);
 /// When the first report about missing answers is due, and the interval of further ones.
 const REPORT_DELAY: Nanos = Nanos::from_secs(3);

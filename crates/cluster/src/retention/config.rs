@@ -25,8 +25,8 @@ runtime::config! {
     /// When snapshots are taken, by which members, and how many are kept.
     #[non_exhaustive]
     pub struct SnapshotConfig {
-        /// The leader requests a snapshot when the last one is this old and the log has grown, such
-        /// as 10m; 0 means never.
+        /// Time between snapshots, such as 10m. The leader requests a snapshot when the last one is
+        /// this old and the log has grown; 0 means never.
         interval: Interval = Interval(Nanos(0)), "coracle.cluster.snapshot.interval";
         /// The leader requests a snapshot when the log has grown by this many bytes since the last
         /// one; 0 means never.

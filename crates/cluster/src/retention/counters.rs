@@ -26,10 +26,12 @@ pub enum SnapshotCounter {
     TakenAlone = 913,
     /// Number of snapshots that this member has copied from another one.
     Copied = 914,
-    /// Requests a snapshot by a follower: see [`TOGGLE_REQUESTED`].
+    /// An operator sets this toggle on the leader to make a follower take a snapshot: see
+    /// [`TOGGLE_REQUESTED`].
     FollowerToggle = 915,
-    /// The result of the last request in the toggle: the position of the snapshot if a quorum has
-    /// it, otherwise -1. It is 0 until the first result after this member became the leader.
+    /// The result of the last request that was made with `FollowerToggle`: the position of the
+    /// snapshot if a quorum has the snapshot, otherwise -1. On a new leader, the value is 0 until
+    /// the first request has a result.
     FollowerResult = 916,
 }
 

@@ -32,7 +32,7 @@ const DELETION_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// Pause after the archive has refused a request. The usual cause is a replay that still needs the
 /// data.
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
-/// A refusal is reported once there were this many in a row.
+/// An error is reported each time the archive has refused this many requests in a row.
 const REFUSALS_UNTIL_REPORT: u32 = 60;
 /// How often the archive is searched for snapshots that recording.log does not name.
 const SEARCH_INTERVAL: Nanos = Nanos::from_secs(5);

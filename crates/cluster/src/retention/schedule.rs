@@ -1,4 +1,4 @@
-//! Decides on the leader when a snapshot is due, and which members take it. Does no I/O.
+//! Decides when a snapshot is due, and which members take it. Runs on the leader. Does no I/O.
 //!
 //! ```text
 //! Idle --> Choosing --> Taking --> Copying --> Idle
@@ -17,8 +17,8 @@ use super::status::Status;
 
 /// How long the leader waits for a follower that can take the snapshot.
 const CHOICE_TIMEOUT: Nanos = Nanos::from_secs(3);
-/// The request for a snapshot is an entry in the log. Until the chosen follower has reached that
-/// entry, it may make no progress in the log for at most this long.
+/// The chosen follower must first read the log up to the request for the snapshot. The leader stops
+/// waiting for the follower if the follower's position does not advance for this long.
 const READING_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// How long the chosen follower may take to write its snapshot. At the default rate, that is enough
 /// for about 112 GiB.
@@ -39,7 +39,7 @@ pub(super) struct LeaderState<'a> {
     pub(super) followers: &'a [&'a Status],
     pub(super) member_count: usize,
     pub(super) quorum: usize,
-    /// Whether the leader accepts requests: it executes no other one, and is not suspended.
+    /// Whether the leader accepts requests: it is neither executing a request nor suspended.
     pub(super) accepts_requests: bool,
     /// Whether an operator waits for a snapshot by a follower.
     pub(super) is_requested: bool,

@@ -1,4 +1,5 @@
-//! The status that members send each other about their snapshots, and the last status of each.
+//! Members send each other a `Status` about their snapshots. `Statuses` keeps the last status of
+//! each other member.
 
 use std::collections::BTreeMap;
 

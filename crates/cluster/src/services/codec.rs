@@ -154,9 +154,9 @@ pub fn encode_members(
     encode_into(&message.into(), buffer)
 }
 
-/// A member with the term and end of its log, as it last reported them in an election.
-/// `time_of_last_append_ns` is when its last report of any kind arrived, or when this member last
-/// became leader, whichever is later. Unknown values are -1.
+/// Describes `member`, with the term and the log position that it last reported in an election.
+/// `time_of_last_append_ns` is the later of two times: when any report of `member` last arrived,
+/// and when the local member (`core`) last became leader. Unknown values are -1.
 fn with_last_report<'a>(member: &'a ClusterMember, core: &Consensus) -> WireMember<'a> {
     let report = core.member_views().find(|(id, ..)| *id == member.id);
     let (reported_log, last_report_at) =

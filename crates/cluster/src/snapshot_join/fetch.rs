@@ -25,8 +25,8 @@ pub(crate) enum FetchResult {
     Failed(JoinError),
 }
 
-/// One attempt to fetch a snapshot. Polling blocks on file access when the copy begins and when it
-/// ends, to write the journal.
+/// One attempt to fetch a snapshot. `poll` writes the journal when the copy begins and when it
+/// ends. These writes block the thread.
 pub(crate) struct Fetch {
     leader: NewLeadershipTerm,
     /// Where this member's log ends; `None` if the member needs a snapshot in any case.
@@ -45,7 +45,7 @@ struct ChosenSnapshot {
     terms: Vec<TermRecord>,
 }
 
-/// A copy that is under way, with a separate session with this member's archive.
+/// A copy that is under way. It uses its own session with this member's archive.
 struct Copying {
     archive: ArchiveClient,
     copy: SnapshotCopy,
@@ -109,7 +109,7 @@ impl Fetch {
     }
 
     /// Returns the result once the fetch has ended. `ids_in_use` returns the ids of the recordings
-    /// in recording.log. The caller polls the client of the driver.
+    /// in recording.log. This method does not poll the Aeron client, so the caller must do that.
     pub(crate) fn poll(
         &mut self,
         context: &mut JoinContext<'_>,
@@ -230,8 +230,8 @@ impl Copying {
                 self.archive.close();
                 Step::Finished(FetchResult::Fetched)
             }
-            // The journal may describe the snapshot although its write has failed. So the copies
-            // stay, and the next attempt or the next start deletes or installs them.
+            // Even after a failed write, the journal on disk may describe the snapshot. So the
+            // copies are kept. The next attempt or the next start deletes or installs them.
             Err(error @ JoinError::Journal(_)) => Step::Finished(FetchResult::Failed(error)),
             Err(error) => self.abort(FetchResult::Failed(error)),
         }

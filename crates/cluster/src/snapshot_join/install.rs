@@ -4,10 +4,11 @@
 //! it keep the old state valid. Votes, incarnation and memberships stay as they are.
 //!
 //! The snapshot's position is committed. There are three cases. If that position lies beyond the
-//! end of the old log, the snapshot covers everything that the member has acknowledged and that can
-//! still be committed. If the old log continues from the snapshot, the member keeps that log, and
-//! only adds the snapshot. Otherwise the member first records a loss, and so does not vote until it
-//! has recovered the lost part of the log (rules H1 to H4 in docs/election.md).
+//! end of the old log, the member gives up that log: the snapshot covers everything that the member
+//! has acknowledged and that can still be committed. If the old log continues from the snapshot,
+//! the member keeps that log, and only adds the snapshot. Otherwise the member records a loss
+//! before it gives up the old log. It then does not vote until it has recovered the lost part of
+//! the log (rules H1 to H4 in docs/election.md).
 
 use std::io;
 use std::path::Path;
@@ -102,7 +103,7 @@ fn prepare_new_log(
 ) -> io::Result<()> {
     // Giving up the old log may lose acknowledged entries after `position`. The loss is recorded
     // even if that log ends exactly at `position`: a later leadership term may begin there, and the
-    // member may have acknowledged the start of that term as it does an entry.
+    // member may have acknowledged the start of that term, which counts as an entry.
     if let Some(end) = old_log.and_then(|log| log.stop_position).filter(|&end| end >= position) {
         directory.record_loss(position, end)?;
     }

@@ -2,9 +2,9 @@
 //!
 //! The recording ends at the position of the snapshot, and consists of one padding frame. It must
 //! not be empty: a replication into an empty recording begins at the start of the source instead.
-//! Readers of the log skip padding. The frame hides no entry from another member: every entry is
-//! longer than the frame, so another member's log can end at the start of the frame only if the
-//! leader's log has padding there too.
+//! Readers of the log skip padding. Another member that copies the frame misses no log entry. Every
+//! entry is longer than the frame, so that member's log can end at the start of the frame only if
+//! the leader's log has padding there too.
 
 use archive_client::{ArchiveClient, Recording, RecordingSignal, Request, SourceLocation};
 use client::{ExclusivePublication, Handle, OfferError, Pending};
@@ -64,8 +64,8 @@ impl NewLogRecording {
         Self { channel, stream_id, end, step: Step::Publish(pending) }
     }
 
-    /// Returns the id of the recording, and the position at which it will stop, once the frame is
-    /// on its way to the archive.
+    /// Returns `None` until the padding frame is published. Then returns the id of the recording,
+    /// and the position at which the recording will stop.
     pub(super) fn poll(
         &mut self,
         archive: &mut ArchiveClient,

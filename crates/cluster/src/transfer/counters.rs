@@ -1,5 +1,5 @@
-//! Reads an operator's request for a transfer from a counter, and publishes results and the number
-//! of transfers.
+//! The counters for transfers of leadership. An operator writes a request into the control counter,
+//! and the member writes the result there. A second counter shows the number of transfers.
 
 use client::{AddError, Counter, Handle, Pending};
 use consensus::{Consensus, MemberId, TransferError};

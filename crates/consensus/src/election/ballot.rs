@@ -150,8 +150,9 @@ fn send_vote(ctx: &mut Context, request: &RequestVote, vote: bool) {
 
 /// Handles a vote request while this member follows no leader.
 ///
-/// Returns the next phase if the candidate got the vote. Only the first request in a term can get
-/// it: this member votes against every further one, also of the same candidate.
+/// Returns the next phase if this member votes for the candidate. Only the first request in a term
+/// can get a positive vote. Later requests in that term get a negative vote, even if they come from
+/// the same candidate.
 pub(crate) fn on_request(ctx: &mut Context, request: &RequestVote) -> Option<Election> {
     let term = request.candidate_term_id;
     if !ctx.is_plausible(term) {
@@ -244,8 +245,8 @@ impl CandidateBallot {
     pub(crate) fn advance(mut self, ctx: &mut Context) -> Election {
         let (term, quorum) = (ctx.votes.candidate(), ctx.config.quorum());
         let is_elected = is_elected(ctx);
-        // At first the votes of all members are needed. But if the last leader has ended
-        // (`closed_leader`), its vote is not needed.
+        // The candidate wins at once if it has the votes of all members except `closed_leader`.
+        // That member is the last leader, if it has shut down or has probably crashed.
         if is_elected && ctx.members.is_unanimous_leader(term, ctx.leadership.closed_leader, quorum)
         {
             return leader::win(ctx);

@@ -32,8 +32,8 @@ pub(crate) use adoption::adopt;
 #[derive(Clone, Debug)]
 enum Step {
     /// FOLLOWER_LOG_REPLICATION: copies the leader's log up to `stop`. `record_after` is `None`
-    /// except in tests that switch off F2. There it is the copied term and its base, which are then
-    /// recorded after the copy instead of before it.
+    /// except in tests that switch off F2. In those tests it contains the copied term and its base.
+    /// The term record is then written after the copy instead of before it.
     Replication {
         stop: Position,
         record_after: Option<(LeadershipTermId, Position)>,
@@ -120,10 +120,9 @@ impl Follower {
     /// Adds the phase to the fingerprint by which the model check recognises equivalent states.
     /// Writes the phase's number, 8, and then its data.
     ///
-    /// A fingerprint contains no times, at most whether a timeout has expired. For a follower even
-    /// that is left out: in the model check, all timeouts of a member expire together, and that
-    /// ends this phase. `is_settled` is left out too: it follows from the commit position, which is
-    /// in the fingerprint.
+    /// A follower's times and timeouts are left out. In the model check all timeouts of a member
+    /// expire together, and their expiry ends this phase. `is_settled` is left out too: it follows
+    /// from the commit position, which is in the fingerprint.
     pub(crate) fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
         let Self {
             leader,
@@ -190,9 +189,9 @@ impl Follower {
         }
     }
 
-    /// The leader's commit position, once that has reached the base of the leader's term (F4).
-    /// Before that, the position up to which this member has read the log, so that it reads no
-    /// further.
+    /// Returns the leader's commit position if it has reached the base of the leader's term (F4).
+    /// Otherwise returns the position up to which this member has already read the log, so that the
+    /// member reads no further.
     fn readable_position(&self, ctx: &Context) -> Position {
         let is_commit_usable = ctx.leadership.commit_position >= self.base
             || !ctx.config.rules.f4_commit_of_adopted_leader;

@@ -122,10 +122,12 @@ impl Leader {
     /// Adds this phase to the fingerprint of the core's state ([`crate::fingerprint`]): the phase's
     /// number 7, then its data.
     ///
-    /// Quorum positions that have the same effect give the same fingerprint. The positions below
-    /// the base are one such group, except when the model check runs one event per step (`--fine`),
-    /// and in tests that switch off rules. After the election, the positions from the base to the
-    /// commit position are a second group.
+    /// Quorum positions that have the same effect give the same fingerprint:
+    ///
+    /// - After the election, all positions from the base to the commit position have the same
+    ///   effect.
+    /// - With the default rules and without the model check's option `--fine`, all positions below
+    ///   the base have the same effect.
     pub(crate) fn fingerprint(&self, ctx: &Context, writer: &mut FingerprintWriter<'_>) {
         let Self {
             base,
@@ -332,13 +334,15 @@ impl Leader {
         if member.catchup.is_none() && !report.is_catchup {
             return;
         }
-        // The live log can retransmit only a small gap. A follower adds the live log once it is
-        // within `live_add_window` of the end, so at half that distance it has had time to do so.
+        // The live log can retransmit only a small gap, so the catch-up must not stop too early. A
+        // follower joins the live log when it is at most `live_add_window` bytes behind. A follower
+        // that is only half as far behind has had time to join.
         let is_near = published.0 - report.log_position.0 <= ctx.config.live_add_window() / 2;
         let pace = self.paces.entry(report.follower_member_id).or_default();
         let has_kept_up = pace.has_kept_up(report.log_position, published, now) && is_near;
-        // The follower has caught up. If `StopCatchup` is lost, the follower's next reports have
-        // the catch-up flag again, and one of them gets the same answer.
+        // Stops the catch-up if the follower has caught up. If `StopCatchup` is lost, the
+        // follower's next reports still have the catch-up flag, and the leader sends `StopCatchup`
+        // again.
         if report.log_position >= published || has_kept_up {
             if member.catchup.take().is_some() {
                 ctx.out.archive(ArchiveAction::StopCatchup { member: report.follower_member_id });

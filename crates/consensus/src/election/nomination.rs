@@ -30,8 +30,8 @@ impl Nominate {
             Input::Peer(PeerMessage::RequestVote(m)) => {
                 ballot::on_request(ctx, m).unwrap_or(Election::Nominate(self))
             }
-            // This member may follow the leader unless it has a higher term in its log, or has
-            // voted for another candidate in a higher term.
+            // This member may follow the leader only if the leader's term is at least as high as
+            // this member's last log term and the term of its last vote for another candidate.
             Input::Peer(PeerMessage::NewLeadershipTerm(m))
                 if m.leadership_term_id >= ctx.log.terms.last()
                     && m.leadership_term_id >= ctx.votes.promised() =>

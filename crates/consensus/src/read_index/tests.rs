@@ -13,7 +13,8 @@ struct Member {
     /// As the leader: the commit position.
     commit: i64,
     index: ReadIndex,
-    /// Each ticket with the cluster's highest commit position when its query arrived.
+    /// For each query: its ticket, and the cluster's highest commit position at the query's
+    /// arrival.
     queries: Vec<(ReadTicket, i64)>,
 }
 
@@ -46,7 +47,8 @@ impl Cluster {
         self.members.iter().map(|member| member.commit).max().unwrap()
     }
 
-    /// The first voter leads a new term and commits in it. The other members do not learn of that.
+    /// The first voter leads a new term and commits in it. Only the members in `voters` learn of
+    /// the new term.
     fn elect(&mut self, voters: &[usize]) {
         let term = self.members.iter().map(|member| member.term).max().unwrap() + 1;
         for &voter in voters {

@@ -73,9 +73,9 @@ impl Sessions {
         for id in ids {
             let Some(session) = self.sessions.get_mut(&id) else { continue };
             session.last_activity = now;
-            // A session may have timed out when this member led before, without a committed close
-            // event. Such a session is treated as open, because its client may have been active
-            // under another leader since.
+            // A session may have timed out in an earlier term of this leader, and its close event
+            // may never have been committed. Such a session is treated as open, because its client
+            // may have been active under another leader since.
             if matches!(session.stage, Stage::Open | Stage::Closing(CloseReason::Timeout)) {
                 session.stage = if session.is_closed_by_service {
                     Stage::Closing(CloseReason::ServiceAction)
@@ -100,11 +100,11 @@ impl Sessions {
         }
     }
 
-    /// Disconnects the clients of ended sessions that have not taken their last event.
+    /// Disconnects each client whose session has ended, but whose last event is still queued.
     ///
-    /// If the open event of a session was not committed, a new session may get the same id. The
-    /// deadline for the earlier client's last event would then disconnect the client of the new
-    /// session.
+    /// If the open event of a session was not committed, a new session may get the same id. Without
+    /// this function, the deadline for the earlier client's last event would disconnect the client
+    /// of the new session.
     fn disconnect_leaving(&mut self) {
         // Negative ids belong to clients without a session, and are not used again.
         let ids: Vec<ClusterSessionId> =

@@ -224,8 +224,9 @@ fn remaining_fragments_do_not_reopen_a_session_from_an_earlier_leadership() {
     assert!(sessions.session(id).is_none());
 }
 
-/// The sessions must stay open, because their clients may have been active under another leader
-/// before this member leads again.
+/// Two sessions time out, but this member loses its leadership before their close events are
+/// committed. When the member leads again, the sessions must be open, because their clients may
+/// have been active under another leader in the meantime.
 #[test]
 fn a_timeout_that_was_not_committed_does_not_close_the_session_in_a_later_leadership() {
     let mut sessions = Sessions::new(10, TIMEOUT);
@@ -266,8 +267,9 @@ fn a_reelected_leader_sends_an_ok_event_that_was_still_queued_before_the_electio
     assert_eq!(codes(&mut sessions), [EventCode::Ok]);
 }
 
-/// The first client never takes its last event, so a deadline is set for it. The new leadership has
-/// to cancel this deadline, because the next client gets the same id.
+/// The first client never takes its last event, so the member plans to disconnect that client at a
+/// deadline. When the member leads again, it must cancel the deadline, because the next client gets
+/// the same session id.
 #[test]
 fn the_deadline_of_a_client_does_not_disconnect_the_next_client_with_its_id() {
     let mut sessions = Sessions::new(10, TIMEOUT);

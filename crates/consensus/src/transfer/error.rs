@@ -32,8 +32,8 @@ pub enum TransferError {
     LeadershipLost = 12,
     /// The leader has stepped down, and did not follow a new leader in time.
     NoNewLeader = 13,
-    /// The leader has stepped down, but it was elected again, or a member other than the requested
-    /// one was.
+    /// The leader has stepped down. Then the election was won by the same leader again, or by a
+    /// member other than the requested successor.
     OtherLeader = 14,
 }
 

@@ -1,8 +1,8 @@
 //! The election after a leader has named its successor.
 //!
-//! The rules of the election stay the same; only waits change. The successor becomes candidate as
-//! soon as a quorum has sent canvass positions, and wins as soon as a quorum has voted, as if its
-//! timeouts had expired. The other members wait longer before they become candidates.
+//! The rules of the election stay the same; only waits change. The successor does not wait for its
+//! timeouts. It becomes candidate as soon as a quorum has sent canvass positions, and wins as soon
+//! as a quorum has voted. The other members wait longer before they become candidates.
 
 use wire::time::Nanos;
 
@@ -27,8 +27,8 @@ impl Context {
         self.leadership.succession = Some(Succession { successor, term, expires_at });
     }
 
-    /// The member that is to become candidate first. `None` if no leader has named one recently, or
-    /// if this member has known a newer leader since.
+    /// The member that should become candidate first. `None` if no leader has named a successor
+    /// recently, or if this member already knows the leader of a later term.
     pub(crate) fn successor(&self) -> Option<MemberId> {
         let succession = self.leadership.succession?;
         let is_valid =

@@ -16,9 +16,9 @@ use crate::id::{LeadershipTermId, MemberId};
 use crate::leadership::Role;
 use crate::waits::is_due;
 
-/// A member that answers no query for this long is down, or does not support the queries. This is
-/// longer than Aeron's default heartbeat interval, so that each follower reports its append
-/// position meanwhile.
+/// A member that answers no query for this long is down, or does not support the queries. The
+/// timeout is longer than Aeron's default heartbeat interval. So every running follower reports its
+/// append position before the timeout ends, even if it does not support the queries.
 pub(super) const SILENCE_TIMEOUT: Nanos = Nanos::from_millis(250);
 /// How long a member counts as ready after it has reported `Ready`, even if it reports `Behind`
 /// meanwhile. Under load, a member that keeps up alternates between the two.
@@ -43,7 +43,7 @@ struct LastReport {
     ready: Option<(Nanos, Position)>,
 }
 
-/// The report of the member `own` that answers `query`.
+/// Builds the report that answers `query`. `own` is the id of this member.
 pub(super) const fn answer(
     query: &ReadinessQuery,
     own: MemberId,

@@ -66,7 +66,8 @@ pub enum ConnectionError {
     /// `cause` has the state of each member.
     #[error("no member answered the query within {waited:?}: {cause}")]
     QueryTimeout { waited: Duration, cause: String },
-    /// The connection was closed, or the answer was already returned.
+    /// The connection was closed, or the caller waited again for an answer that it had already
+    /// received.
     #[error("the connection is closed")]
     Closed,
     /// The connection cannot continue, for example because its media driver cannot start.

@@ -23,8 +23,8 @@ const BACK_PRESSURE_INTERVAL: Nanos = Nanos::from_millis(1);
 const UNRELATED_REPLIES_MAX: u32 = 3;
 
 pub(super) struct Exchange {
-    /// Messages accepted from callers that have not yet been offered to the cluster or put into the
-    /// window of `numbering`.
+    /// Messages that the connection has accepted from callers. They wait here until they are
+    /// offered to the cluster or put into the window of `numbering`.
     pub(super) unsent: VecDeque<Vec<u8>>,
     /// Events for the mailbox, in the order in which they occurred.
     pub(super) events: Vec<WorkerEvent>,
@@ -96,7 +96,8 @@ impl Exchange {
     /// Offers the messages that are due, until `offer` refuses one.
     ///
     /// # Errors
-    /// An accepted message is too long, so the cluster's limit is lower than it was.
+    /// A message is too long, because the cluster lowered its length limit after the connection had
+    /// accepted the message.
     pub(super) fn send(
         &mut self,
         now: Nanos,

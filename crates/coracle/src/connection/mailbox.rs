@@ -1,10 +1,10 @@
 //! [`Mailbox`]: the state that the callers of a connection share with its worker thread.
 //!
 //! The *window* limits the number of unfinished messages. Each message occupies one *slot* of the
-//! window from the moment it is accepted until it is finished. A message is finished when it is
-//! answered. If the connection does not number its messages, it is finished when the driver has
-//! taken it. Callers get free slots in the order in which they asked. A message is accepted within
-//! one poll of its future, so dropping a future never leaves half an operation behind.
+//! window from the moment it is accepted until it is finished. A numbered message is finished when
+//! it is answered. A message without a number is finished when the driver has taken it. Callers get
+//! free slots in the order in which they asked. A message is accepted within one poll of its
+//! future, so dropping a future never leaves half an operation behind.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -320,7 +320,7 @@ impl Call {
         context: &Context<'_>,
     ) -> Poll<Result<Vec<u8>, ConnectionError>> {
         self.poll(context, |state| match &mut state.calls.get_mut(&self.id)?.answer {
-            // An error replaces the answer, so that a second wait does not block.
+            // Takes the answer and stores an error, so that a second wait fails at once.
             Some(answer) => Some(mem::replace(answer, Err(ConnectionError::Closed))),
             None => state.error_if_ended(),
         })

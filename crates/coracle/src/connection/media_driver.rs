@@ -19,7 +19,7 @@ const DIRECTORY_PREFIX: &str = "coracle-embedded-";
 /// temporary directory. With the default length of term buffers, ingress and egress each take up to
 /// 48 MiB, and twice that for some seconds after an election.
 const SHARED_MEMORY_BYTES_MIN: u64 = 256 << 20;
-/// A driver whose heartbeat is older counts as dead, as in Aeron.
+/// A driver counts as dead if its heartbeat is older than this, as in Aeron.
 const HEARTBEAT_AGE_MAX_MS: i64 = 10_000;
 /// A directory that is older than this and has no `cnc.dat` counts as abandoned: no driver needs
 /// this long to create that file.
@@ -133,8 +133,9 @@ fn default_parent(ports: &Ports) -> PathBuf {
     }
 }
 
-/// Removes the directories of embedded drivers whose processes were killed. Detects these by their
-/// free lock files. Process ids would not work, because containers may share the parent directory.
+/// Removes the directories of embedded drivers whose processes were killed. In such a directory, no
+/// process holds the lock on the lock file. A check of process ids would not work, because
+/// containers may share the parent directory.
 fn remove_abandoned_directories(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let is_embedded = entry.file_name().to_string_lossy().starts_with(DIRECTORY_PREFIX)
@@ -146,7 +147,8 @@ fn remove_abandoned_directories(parent: &Path) {
 }
 
 fn is_abandoned(directory: &Path) -> bool {
-    // A driver takes its lock before it creates `cnc.dat`. Without that file, it may be starting.
+    // A driver takes its lock before it creates `cnc.dat`. If `cnc.dat` is missing, the driver may
+    // still be starting, and may not have taken the lock yet.
     if directory.join(wire::cnc::FILE_NAME).exists() {
         return is_unlocked(directory);
     }

@@ -7,8 +7,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use super::ConnectionError;
 use super::options::invalid;
 
-/// If the nodes are configured with the option `hosts`, member `n` has the ingress port `base_port
-/// + 100 * n + 2`.
+/// If the nodes are configured with the option `hosts`, member `n` has the ingress port
+/// `base_port + 100 * n + 2`.
 const PORTS_PER_MEMBER: u32 = 100;
 const INGRESS_PORT_OFFSET: u32 = 2;
 

@@ -10,7 +10,8 @@ use wire::position::is_term_length;
 
 use super::ConnectionError;
 
-/// The default of `DeduplicationLimits::window`: a service stores no more answers for one client.
+/// Largest value of the option `window`. It equals the default of `DeduplicationLimits::window`,
+/// which limits the number of answers that a service stores for one client.
 const WINDOW_MAX: usize = 4_096;
 
 /// Which media driver a connection uses.

@@ -31,7 +31,7 @@ impl ClusterConnection {
     /// Like [`ClusterConnection::query`]. Dropping the future cancels the query.
     ///
     /// # Errors
-    /// As [`ClusterConnection::query`], except for the timeout.
+    /// The same errors as [`ClusterConnection::query`], but this method never times out.
     pub async fn query_async(&self, query: &[u8]) -> Result<Vec<u8>, ConnectionError> {
         self.start_query(query)?.await
     }

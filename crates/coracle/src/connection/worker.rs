@@ -48,7 +48,7 @@ pub(super) struct WorkerThread {
     thread: Mutex<Option<JoinHandle<()>>>,
     /// Set once the thread has resolved the members' names, and before it creates any file.
     has_resolved: Arc<AtomicBool>,
-    /// The process that has the thread. A forked child has only a copy of this value.
+    /// The process in which the thread runs. A forked child inherits this struct, but no thread.
     process_id: u32,
 }
 
@@ -345,8 +345,8 @@ impl Worker {
         self.has_session = false;
     }
 
-    /// Closes the session, so that it does not count towards the cluster's limit until it times
-    /// out, and lets an embedded driver send the close request.
+    /// Closes the session, and gives an embedded driver time to send the close request. Without
+    /// that request, the session would count towards the cluster's session limit until its timeout.
     fn close(&mut self) {
         if let (Phase::Session(session), Some(receiver)) =
             (&mut self.phase, &self.exchange.report_receiver)

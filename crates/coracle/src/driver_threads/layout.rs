@@ -57,7 +57,8 @@ impl ThreadLayout {
         Ok(Self { mode, directory, agents, threads })
     }
 
-    /// Distributes the agents over threads, in the order in which the threads are stopped later.
+    /// Distributes the agents over threads. Returns the threads in the order in which they will be
+    /// stopped.
     pub(crate) fn distribute(&self, driver: DriverAgents) -> Vec<ThreadPlan> {
         let Self { agents, threads, .. } = self;
         let conductor = |agent| {
@@ -106,7 +107,8 @@ impl ThreadLayout {
     }
 }
 
-/// The CPU of the host that an option selects, or why no thread can be pinned to it.
+/// Translates the value of a CPU option into the host's CPU number. Fails if no thread can be
+/// pinned to that CPU.
 fn host_cpu(number: usize, is_index: bool) -> Result<usize, String> {
     let allowed = os::affinity::allowed_cpus()
         .map_err(|error| format!("this system cannot pin threads: {error}"))?;
@@ -123,7 +125,8 @@ mod tests {
     use super::*;
     use runtime::{Halt, Nanos, Now, Work};
 
-    /// An agent whose pass fails with the CPUs of its thread as the cause.
+    /// An agent that fails in its first pass. The error text lists the CPUs that its thread may
+    /// use.
     struct NamedAgent(&'static str);
 
     impl Agent for NamedAgent {

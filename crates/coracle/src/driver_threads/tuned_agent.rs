@@ -1,4 +1,5 @@
-//! [`TunedAgent`]: pins the thread of an agent to a CPU, and idles as a system counter requests.
+//! [`TunedAgent`]: pins the thread of an agent to a CPU, and implements the idle strategy
+//! `controllable`. With that strategy, a system counter selects how the thread idles.
 
 use std::path::{Path, PathBuf};
 

@@ -59,7 +59,7 @@ impl RecentEvents {
     }
 }
 
-/// Keeps the thread running until it is dropped.
+/// The handle of the thread. Dropping the handle stops the thread.
 pub(super) struct EventWriter {
     stop: Sender<()>,
     /// Nothing is sent: the thread closes this channel when it ends. The mutex only makes this type
@@ -191,7 +191,7 @@ impl ErrorLogWatcher {
             .retain(|_, time_ms| (0..ERROR_REPEAT_INTERVAL_MS).contains(&(now_ms - *time_ms)));
         let (previous_counts, mut events) = (std::mem::take(&mut self.counts), Vec::new());
         for (part, error) in observer.place().errors().unwrap_or_default() {
-            // An error of Aeron continues with a stack trace.
+            // Takes only the first line, because in Aeron's errors a stack trace follows.
             let line = error.text.lines().next().unwrap_or_default();
             let text: String = format!("{part}: {line}").chars().take(ERROR_LENGTH_MAX).collect();
             let key = (part, error.text);

@@ -235,7 +235,8 @@ mod tests {
 
     fn send(server: &Server, request: &[u8]) -> TcpStream {
         let mut socket = TcpStream::connect(server.address()).unwrap();
-        // Shorter than the lifetime of a connection, so that a test fails if it has to wait for it.
+        // Shorter than `CONNECTION_LIFETIME`, so that a test fails if the server closes a
+        // connection only at the end of that lifetime.
         socket.set_read_timeout(Some(Duration::from_secs(8))).unwrap();
         socket.write_all(request).unwrap();
         socket

@@ -23,7 +23,7 @@ const STREAM_ID_COUNT_MAX: usize = 100;
 const APPLICATION_COUNTER_COUNT_MAX: usize = 200;
 /// Applications use counter types from this one on.
 const APPLICATION_TYPE_MIN: i32 = 1000;
-/// The types in the range of applications that Coracle uses itself.
+/// Coracle itself uses these counter types, although they are in the range for applications.
 const CORACLE_TYPES: [i32; 2] = [1140, 1141];
 
 /// The names and values of the labels of a series.

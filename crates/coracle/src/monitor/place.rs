@@ -31,7 +31,7 @@ pub struct Place {
 
 impl Place {
     /// Finds the directories from one path: the directory of a node, a member, an archive or a
-    /// driver, or the configuration file of a node, whose name ends in `.toml`.
+    /// driver, or the configuration file of a node. The name of that file must end in `.toml`.
     ///
     /// # Errors
     /// The path is none of these, or cannot be read.

@@ -16,8 +16,8 @@ pub struct Status {
     pub time_ms: i64,
     /// Whether all parts run.
     pub is_healthy: bool,
-    /// Whether all parts run, and the member, if there is one, leads or follows a leader in a
-    /// cluster that is not suspended.
+    /// Whether all parts run and are ready. A member is ready if it is the leader or follows one,
+    /// and its cluster is not suspended. A driver or an archive is ready as soon as it runs.
     pub is_ready: bool,
     /// Why `is_ready` is false; `None` if it is true.
     pub problem: Option<String>,

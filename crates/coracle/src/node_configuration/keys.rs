@@ -5,7 +5,7 @@ use cluster::retention::config as retention;
 
 use crate::node_options::NodeOptions;
 
-/// A key of the configuration file, which is also a flag.
+/// A key of the configuration file. Each key can also be given as a command-line flag.
 #[derive(Debug)]
 pub(super) struct Key {
     pub(super) name: &'static str,

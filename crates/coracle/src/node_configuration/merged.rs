@@ -170,8 +170,8 @@ impl MergedOptions {
         Ok(config)
     }
 
-    /// Finds the errors in the options that would otherwise end the launch, so that
-    /// `--print-configuration` reports them too.
+    /// Checks the options for errors that would make the launch fail. The check runs here so that
+    /// `--print-configuration` reports these errors too.
     fn check_parts(&self, config: &Config) -> Result<(), OptionsError> {
         let mut archive = config.archive.clone();
         // The check of the access options needs the secret, which is read only at the launch.
@@ -190,8 +190,8 @@ impl MergedOptions {
         })
     }
 
-    /// Adds to an error where the offending option was set. If a key is missing, adds that
-    /// `aeron.cluster.members` can be given instead.
+    /// Extends the error message with the origin of the invalid option, such as a file and a line.
+    /// If a key is missing and no members are given, the message suggests `aeron.cluster.members`.
     fn add_context(&self, error: NodeOptionsError) -> OptionsError {
         let option = match &error {
             NodeOptionsError::Settings(SettingsError::Stranger(_)) => {
@@ -201,7 +201,8 @@ impl MergedOptions {
                 SettingsError::Members(_) | SettingsError::NoMembers | SettingsError::Endpoint(_),
             ) => self.given.last(MEMBERS),
             NodeOptionsError::Missing(_) if !self.options.has_members() => {
-                // A warning may show that the name of the property is misspelled.
+                // Appends the warnings, because one of them may show that the user has misspelled
+                // `aeron.cluster.members`.
                 let warnings = self.given.warnings.iter().map(|warning| format!("\n{warning}"));
                 let warnings: String = warnings.collect();
                 return OptionsError::Invalid(format!(

@@ -3,7 +3,7 @@
 //! replacement uses the copy to take the place of one lost member.
 //!
 //! Nothing is changed until the checks have passed, so a refused promotion leaves the standby
-//! running. The member's own start then turns the directory into that of a member.
+//! running. The directory is converted for use by a member later, when the member starts.
 
 use std::io;
 use std::path::Path;
@@ -76,9 +76,9 @@ pub(crate) fn prepare(
 ) -> io::Result<()> {
     let member = &config.cluster.member;
     let directory = member.directory.as_path();
-    // The members of the cluster that the standby copies. The consensus module removes this file
-    // once the node is a member. So the file still exists after a replacement that was refused or
-    // interrupted.
+    // A file in the directory lists the members of the cluster whose log the standby copies. The
+    // consensus module removes this file once the node is a member. So the file still exists after
+    // a replacement that was refused or interrupted.
     let mut old_members = read_members(&OsFiles, directory)?;
     if promotion == Promotion::Off && !member.replace {
         let is_only_member = members::parse(&member.members).is_ok_and(|all| all.len() == 1);

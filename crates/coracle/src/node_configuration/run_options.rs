@@ -36,8 +36,8 @@ runtime::config! {
         standby_of: Option<String> = None, "coracle.standby.of";
         /// How often a standby looks for a new snapshot.
         standby_interval: Nanos = Nanos::from_secs(10), "coracle.standby.interval";
-        /// true makes a standby the only member of a new cluster, unless the old cluster answers.
-        /// force does so in any case.
+        /// With `true`, a standby becomes the only member of a new cluster, unless the old cluster
+        /// answers. With `force`, the standby does so even if the old cluster answers.
         promotion: Promotion = Promotion::Off, "coracle.standby.promote";
     }
 }

@@ -13,7 +13,7 @@ const MEMBERS: &str = "aeron.cluster.members=\
 const BASIC_TOML: &str = "directory = '/node'\nmember_id = 0\nhosts = ['127.0.0.1', '127.0.0.1']\n\
                     term_length = '64k'\n";
 
-/// The sources of a node. Empty texts stand for missing files.
+/// The sources of a node's configuration. Empty texts stand for missing files.
 #[derive(Default)]
 struct Input<'a> {
     variables: &'a [(&'a str, &'a str)],

@@ -15,8 +15,8 @@ use crate::node_configuration::run_options::RunOptions;
 use crate::own_name::with_reachable_names;
 use crate::relief_thread::ReliefThread;
 
-/// However long the whole process is paused, the clock of the agents advances by at most this much
-/// during the pause.
+/// During a pause of the whole process, the clock of the agents advances by at most this time, even
+/// if the pause is longer.
 const CLOCK_STEP_MAX: Nanos = Nanos::from_secs(1);
 
 impl Node {

@@ -1,7 +1,7 @@
 //! Options that Aeron has and Coracle does not, and what a program does with each of them.
 //!
 //! One property file can serve driver, archive, cluster and application. So a program ignores the
-//! options of other programs, and only warns about unknown names.
+//! options of other programs, and an unknown name causes a warning instead of an error.
 
 use runtime::config::variable_name;
 use runtime::event_log::EventOptions;

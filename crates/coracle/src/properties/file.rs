@@ -81,7 +81,7 @@ fn split(line: &str) -> (&str, &str) {
 
 /// Replaces each escape sequence by its character. `None` if a `\u` lacks its digits.
 fn unescape(text: &str) -> Option<String> {
-    // Java escapes units of UTF-16, two of which can be one character.
+    // Each `\u` escape is one UTF-16 code unit, and a character may need two such units.
     let mut units: Vec<u16> = Vec::new();
     let mut rest = text.chars();
     while let Some(character) = rest.next() {
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_utf_8_with_or_without_a_byte_order_mark_or_iso_8859_1() {
+    fn files_may_be_iso_8859_1_or_utf_8_with_an_optional_byte_order_mark() {
         for bytes in [&b"\xef\xbb\xbfname=\xc3\xa4"[..], b"name=\xc3\xa4", b"name=\xe4"] {
             assert_eq!(pairs(bytes), [("name".to_string(), "\u{e4}".to_string())]);
         }

@@ -100,7 +100,7 @@ fn given_in_file(text: &str) -> GivenOptions {
 }
 
 #[test]
-fn the_configuration_shows_where_each_value_comes_from_and_no_property_of_an_application() {
+fn the_configuration_shows_where_each_value_comes_from_and_omits_application_properties() {
     let mut given = given_in_file(
         "# options\naeron.mtu.length: 1400\ncoracle.archive.guards=true\n\
          aeron.cluster.id=3\ndatabase.password=swordfish\naeron.password=swordfish",

@@ -1,6 +1,6 @@
-//! The messages between `coracle replay` and the program whose service it runs over a recorded log.
-//! The two may be built from different versions of Coracle, so an incompatible change needs a new
-//! [`GREETING`].
+//! The messages between `coracle replay` and a program that contains a service. The command sends a
+//! recorded log to the program, and the service executes that log. Command and program may be built
+//! from different versions of Coracle, so an incompatible change needs a new [`GREETING`].
 //!
 //! The program first writes the greeting. Each request is a byte for its kind, the length of its
 //! body (u32, little-endian), and the body. Each reply is a line of JSON.

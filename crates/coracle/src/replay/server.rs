@@ -76,7 +76,7 @@ fn serve_selected(
 
 struct Server {
     replayer: Replayer,
-    /// The events since the last end of a batch.
+    /// The events of the current batch.
     batch: Vec<ReplayedEvent>,
     last_batch: Vec<ReplayedEvent>,
     /// The first error of a request that has no reply. The reply to the next `START` or `END_BATCH`

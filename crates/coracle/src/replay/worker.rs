@@ -35,7 +35,8 @@ pub enum WorkerError {
     Service(String),
 }
 
-/// A program that runs its service over the messages that it is given. Dropping this kills it.
+/// A program that runs its service over the messages that it is given. Dropping the `Worker` kills
+/// the program.
 ///
 /// Call [`Worker::on_snapshot`] for each message of the snapshot if there is one, then
 /// [`Worker::start`]. Then pass the log in batches: [`Worker::on_log`] for each message,

@@ -338,9 +338,9 @@ impl AddressResolver<'_> {
 /// Selects the address that channels use for a host name with these addresses. As in Aeron, this is
 /// the first IPv4 address or, if there is none, the first address.
 ///
-/// IPv4 loopback addresses are skipped, unless the first address is a loopback address too. They
-/// are skipped because Debian gives such an address to a machine's own name, and other hosts cannot
-/// reach it.
+/// An IPv4 loopback address is selected only if the list begins with a loopback address. The reason
+/// is that Debian maps a machine's own name to an IPv4 loopback address, which other hosts cannot
+/// reach.
 pub(crate) fn preferred_address(addresses: &[IpAddr]) -> Option<IpAddr> {
     let first = addresses.first().copied()?;
     let is_preferred =

@@ -112,10 +112,10 @@ impl PublicationPlan {
                 group: is_group,
                 is_response: parameters.is_response,
                 // The log of a publication reuses the field `rejoin` for another purpose: it tells
-                // clients that subscriptions are untethered by default. Clients read it for IPC and
-                // spy subscriptions whose channel has no `tether`. If the flag is set, they copy
-                // frames before they use them, because a publisher may overwrite the log while they
-                // read it.
+                // clients that subscriptions are untethered by default. Clients read this flag for
+                // IPC and spy subscriptions whose channel has no `tether`. If the flag is set, such
+                // a subscription copies each frame before using it, because a publisher may
+                // overwrite the frame at any time.
                 rejoin: !config.subscriptions.tether,
                 // As in Aeron, only the logs of images have this flag.
                 reliable: false,
@@ -370,9 +370,9 @@ impl Conductor {
         Ok(SessionId(id))
     }
 
-    /// Checks the parameters of a new publication, and fills in defaults. The caller has already
-    /// checked the channel, so the search for its endpoint cannot fail here. Afterwards the caller
-    /// sets the path and the endpoint of the plan.
+    /// Checks the parameters of a new publication, and fills in defaults. Errors of
+    /// `find_send_endpoint` are ignored here, because the caller has already checked the channel.
+    /// Afterwards the caller sets the path and the endpoint of the plan.
     fn plan(
         &mut self,
         command: &AddPublication<'_>,

@@ -50,8 +50,8 @@ impl Conductor {
         let (heartbeat, liveness) = (counter.reader(), LivenessTracker::new());
         self.clients.insert(client_id, ClientRecord { heartbeat, liveness, is_closed: false });
         let correlation_id = CorrelationId(client_id);
-        // Tells the client the id of its heartbeat counter. As in Aeron, the event carries the
-        // client id.
+        // Sends the client the id of its heartbeat counter. As in Aeron, the correlation id of the
+        // event is the client id.
         self.proxy.send(&Event::CounterReady { correlation_id, counter_id });
         Ok(())
     }

@@ -119,8 +119,8 @@ impl Conductor {
             Ok(command) => match self.execute(&command, now) {
                 Ok(Progress::Done) => None,
                 Ok(Progress::Waiting(reason)) => Some(reason),
-                // Only `Conductor::bind` refuses with this code, while the driver is still closing
-                // a socket on the same port.
+                // This code comes only from `Conductor::bind`. It means that the driver is still
+                // closing a socket on the same port.
                 Err(refusal) if refusal.code == ErrorCode::RESOURCE_TEMPORARILY_UNAVAILABLE => {
                     Some(WaitReason::Socket)
                 }

@@ -218,8 +218,8 @@ impl Conductor {
         Ok(Progress::Done)
     }
 
-    /// Finds a UDP destination of a subscription by its text or, as in Aeron, by another text with
-    /// the same addresses. Returns its index.
+    /// Returns the index of the subscription's UDP destination whose URI is `text`. If there is
+    /// none, looks for a destination with the same addresses, as Aeron does.
     fn find_udp_destination(
         &self,
         registration_id: i64,

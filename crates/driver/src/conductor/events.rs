@@ -10,8 +10,8 @@ use super::{BATCH, Conductor};
 use crate::channel::udp::preferred_address;
 use crate::messages::{ConductorEvent, EndpointId, ReceivedError, ReceiverCommand, SenderCommand};
 
-/// A host name of an endpoint that is being resolved again, because the host may have a new
-/// address.
+/// A pending lookup of an endpoint's host name. The name is resolved again because the host may
+/// have a new address.
 pub(crate) struct Reresolution {
     endpoint: EndpointId,
     /// `host:port`.
@@ -105,8 +105,8 @@ impl Conductor {
         }));
     }
 
-    /// Resolves a name of the form `host:port` again. Does nothing if this is already under way, or
-    /// if the configuration turns it off with an interval of 0.
+    /// Resolves a name of the form `host:port` again. Does nothing if the same lookup is already
+    /// pending, or if re-resolution is disabled (`reresolution_check` is 0).
     fn reresolve(&mut self, endpoint: EndpointId, name: String) {
         let is_resolving = self
             .reresolutions

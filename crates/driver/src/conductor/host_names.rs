@@ -110,8 +110,8 @@ impl Conductor {
     /// Starts to look up a host name for the current command, which then has to wait. `None` if
     /// such a lookup has failed already, or if a client has made the name unknown.
     pub(super) fn look_up_for_command(&mut self, name: &str) -> Option<Progress> {
-        // The map also has the results of successful lookups. But the command found no address for
-        // this name, so if the name is in the map, its lookup has failed.
+        // This function is called only for a name without an address. So if the name is in
+        // `resolved_hosts`, its lookup has already failed.
         if self.resolved_hosts.contains_key(name) {
             return None;
         }

@@ -134,7 +134,7 @@ impl Logs {
         Some(usable)
     }
 
-    /// Starts to reserve a part of the log of a publication or an image.
+    /// Starts to reserve disk space for `range` in the log file of the publication or image `id`.
     pub(crate) fn reserve(&mut self, id: i64, file: &LogFile, range: Range<u64>) {
         let job = space::job(&file.path, &file.mapping, range, self.is_space_scarce);
         self.reservations.insert(self.background.submit(job), id);

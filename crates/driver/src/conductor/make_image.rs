@@ -23,8 +23,8 @@ use crate::refusal::Refusal;
 use crate::shared::ImageShared;
 
 /// Lower limit for the delay of the first NAK, if that delay comes from the driver's options.
-/// `nak-delay` in a channel may be shorter, even 0. The delay of repeated NAKs is computed from at
-/// least this value, so that it is never 0.
+/// `nak-delay` in a channel may be shorter, even 0. The delay of repeated NAKs is a multiple of the
+/// first delay or of this limit, whichever is larger, so it is never 0.
 const NAK_DELAY_MIN: Nanos = Nanos(1000);
 
 impl Conductor {

@@ -398,8 +398,8 @@ impl Conductor {
         self.check_untethered_publications(now);
     }
 
-    /// Removes all subscribers of an IPC publication until the given time, because one of them has
-    /// rejected it.
+    /// Called when a subscriber has rejected an IPC publication. Removes all subscribers of the
+    /// publication. No subscriber may join before the time `until`.
     pub(super) fn reject_publication(&mut self, id: i64, until: Nanos) {
         if let Some(record) = self.publications.get_mut(&id) {
             record.cool_down_until = Some(until);

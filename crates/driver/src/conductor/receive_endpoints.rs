@@ -51,7 +51,8 @@ pub(crate) struct ReceiveEndpointRecord {
 
 impl ReceiveEndpointRecord {
     /// Checks which sockets of this endpoint prevent a socket with these options from being bound.
-    /// Returns `None` if there are none, else whether all of them are being closed.
+    /// Returns `None` if no socket conflicts. Otherwise returns whether all conflicting sockets are
+    /// being closed.
     pub(super) fn is_conflict_closing(&self, options: &SocketOptions) -> Option<bool> {
         let mut conflicting =
             self.sockets.values().filter(|socket| socket.bound.conflicts_with(options)).peekable();
@@ -136,8 +137,8 @@ impl Conductor {
         Ok(id)
     }
 
-    /// Checks that the receive buffer of an endpoint, which has the channel `udp`, can hold the
-    /// whole receiver window of a subscription.
+    /// Checks that the receive buffer of an endpoint can hold the whole receiver window of a
+    /// subscription. `udp` is the channel of the endpoint.
     fn check_window(
         &self,
         udp: &UdpChannel,
@@ -322,8 +323,9 @@ impl Conductor {
     }
 
     /// Records where a socket is bound, and publishes this address in a counter. `transport` is the
-    /// key of the socket: the registration id of its destination, or `OWN_TRANSPORT`. The counter
-    /// gets `registration_id`, that of the subscription or destination that opened the socket.
+    /// key of the socket: the registration id of its destination, or `OWN_TRANSPORT`.
+    /// `registration_id` identifies the subscription or destination that opened the socket, and is
+    /// stored with the counter.
     pub(super) fn add_local_address(
         &mut self,
         id: EndpointId,

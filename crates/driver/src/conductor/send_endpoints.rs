@@ -58,7 +58,8 @@ pub(super) fn name_to_reresolve(
     address: Option<SocketAddr>,
 ) -> Option<String> {
     let (text, address) = (text?, address?);
-    // Only IPv6 addresses are in brackets. `parse` rejects those with an interface name.
+    // `parse` rejects an IPv6 address that has an interface name. Such an address is recognised by
+    // its opening bracket, which a host name never has.
     let has_fixed_address = text.parse::<SocketAddr>().is_ok()
         || text.starts_with('[')
         || text.starts_with("localhost:");
@@ -131,8 +132,8 @@ impl Conductor {
         Ok(None)
     }
 
-    /// Checks whether a publication may be added on this channel. Returns the endpoint that it
-    /// shares.
+    /// Checks whether a publication may be added on this channel. Returns the existing endpoint
+    /// that the publication will share, if there is one.
     pub(super) fn check_send_channel(
         &self,
         udp: &UdpChannel,

@@ -78,7 +78,7 @@ pub enum Interceptor {
 pub struct InterceptorList(pub Vec<Interceptor>);
 
 impl Setting for InterceptorList {
-    /// Also accepts the names of Aeron's functions.
+    /// Also accepts the name of the C function with which Aeron loads an interceptor.
     fn parse(text: &str) -> Result<Self, String> {
         let interceptor = |name: &str| match name {
             "loss" | "aeron_udp_channel_interceptor_loss_load" => Ok(Interceptor::Loss),

@@ -422,10 +422,10 @@ struct DatagramHandler<'a> {
 }
 
 impl DatagramHandler<'_> {
-    /// Takes the datagram with its source by reference, because a copy would be slow. The address
-    /// was written in several small stores just before this call, and the processor cannot forward
-    /// these to the wider loads of a copy. The loads would wait until all earlier stores are
-    /// completed, including those of the previous datagram's data.
+    /// `received` is passed by reference, because copying its source address would be slow. The
+    /// address was written in several small stores just before this call, and the processor cannot
+    /// forward these to the wider loads of a copy. The loads would wait until all earlier stores
+    /// are completed, including those of the previous datagram's data.
     fn on_datagram(&mut self, received: &Datagram<'_>) {
         let source = &received.source;
         // Most datagrams are data, and `decode_data` is faster than `decode`.

@@ -173,8 +173,8 @@ impl ReceiverImage {
             ImageChange::SetResponseSession { session } => {
                 self.response_session = session;
                 if session.is_some() {
-                    // The session id is sent together with periodic status messages. This makes the
-                    // next one due at once.
+                    // The session id is sent together with periodic status messages. Clearing
+                    // `sent_at` makes the next periodic status message due at once.
                     self.status.sent_at = None;
                 }
             }
@@ -347,9 +347,9 @@ impl ReceiverImage {
                 return done + 1;
             }
         }
-        // `next_deadline` waits for the whole timeout. But if a pass runs for another reason in the
-        // last quarter of the timeout, it sends the status message early. So an idle thread wakes
-        // up less often.
+        // A periodic status message is due after `status_timeout`. A pass that runs in the last
+        // quarter of that time sends the message early, so that an idle thread does not have to
+        // wake up again just for this message.
         let interval_min = Nanos(self.settings.status_timeout.0 / 4 * 3);
         let is_periodic = self.status.sent_at.is_none_or(|sent| sent + interval_min <= now);
         if is_periodic || self.status.is_due {

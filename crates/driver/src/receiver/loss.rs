@@ -1,8 +1,8 @@
 //! Decides when to act on the first gap of an image. A gap is *due* once its delay is over. A
 //! reliable image then sends a NAK for the gap, and an unreliable one fills the gap with padding.
 //!
-//! The caller passes in all gaps and times. If the position or the length of the gap changes, the
-//! delay starts again.
+//! The caller scans the image, and passes in the first gap and the current time. If the position or
+//! the length of the gap changes, the delay starts again.
 
 use memory::log::gap::Gap;
 use runtime::Nanos;

@@ -26,8 +26,9 @@ use crate::time_stamps::TimeStamps;
 /// Term length, in bytes, for checking a frame whose publication is unknown. It is the longest that
 /// Aeron allows, so that no valid frame fails the check.
 const TERM_LENGTH_UNKNOWN: i32 = 1 << 30;
-/// Number of datagrams after which a poll stops reading, so that reading does not delay the sending
-/// of data. Endpoints with many publications read more.
+/// Number of datagrams in one batch. A poll reads a limited number of batches, so that reading does
+/// not delay the sending of data. The limit grows with the number of publications: see
+/// `datagrams_per_poll`.
 const RECEIVE_BATCH: usize = 64;
 
 /// Maximum number of destinations in one call of [`Socket::send`]. It sets the length of arrays on
@@ -314,7 +315,7 @@ impl SendEndpoint {
         count + usize::from(self.report_refusals(events))
     }
 
-    /// Reports that the host of the receiver refuses datagrams, for each publication that has a
+    /// If the receiver's host refuses datagrams, reports an error for each publication that has a
     /// receiver. Returns whether there was something to report.
     fn report_refusals(&mut self, events: &mut Outbox<ConductorEvent>) -> bool {
         let Destinations::Connected { address: Some(address) } = self.transport.destinations else {

@@ -38,8 +38,8 @@ pub(crate) trait DatagramSender {
     fn send(&mut self, datagrams: &[&[u8]]) -> usize;
 }
 
-/// Counters that the sender writes for one publication. Only flow control by the slowest receiver
-/// has the counter `receivers`.
+/// Counters that the sender writes for one publication. The counter `receivers` exists only if the
+/// flow control strategy is `Min`, which waits for the slowest receiver.
 pub(crate) struct SenderCounters {
     pub(crate) position: Counter,
     pub(crate) limit: Counter,

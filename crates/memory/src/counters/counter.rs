@@ -40,10 +40,10 @@ impl Counter {
         self.record.store_i64_release(VALUE_OFFSET, value);
     }
 
-    /// Replaces the value if it is `current`. Returns whether it was. This is meant for toggles:
-    /// counters through which a tool requests an action, such as a snapshot of a cluster. Two
-    /// processes may write a toggle at the same time: an operator's tool sets the toggle, and the
-    /// toggle's owner resets it.
+    /// Stores `new` if the value equals `current`, and returns whether `new` was stored. This is
+    /// meant for toggles: counters through which a tool requests an action, such as a snapshot of a
+    /// cluster. Two processes may write a toggle at the same time: an operator's tool sets the
+    /// toggle, and the toggle's owner resets it.
     #[inline]
     pub fn replace(&mut self, current: i64, new: i64) -> bool {
         self.record.compare_exchange_i64(VALUE_OFFSET, current, new)

@@ -30,10 +30,10 @@ impl LogBuffer {
     /// appended: at least one, unless `messages` is empty. Readers see them all at once. Any number
     /// of threads may call this at the same time.
     ///
-    /// A batch does not extend past the position `limit` or past the end of the term, and its
-    /// frames have at most [`LogBuffer::message_length_max`] bytes together. A message that needs
-    /// several frames is appended alone. As an exception, the first message may extend past
-    /// `limit`, as with [`LogBuffer::append`].
+    /// The first message may extend past the position `limit`, as with [`LogBuffer::append`].
+    /// Further messages are included while they fit before `limit` and into the term, and while all
+    /// frames together have at most [`LogBuffer::message_length_max`] bytes. A message that needs
+    /// several frames is appended alone.
     ///
     /// # Errors
     /// Nothing was appended: see [`AppendError`].

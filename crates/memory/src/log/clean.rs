@@ -18,9 +18,9 @@ impl LogBuffer {
     /// Zeroes the first word last, because it has the length of the first frame. So once a reader
     /// sees no frame there, the other bytes are zero too.
     ///
-    /// Changes the header of each frame before its payload. So a reader that does not hold back the
-    /// publisher can detect that a payload was zeroed during its copy: the reader loads the header
-    /// again after the copy, and finds it changed.
+    /// Changes the header of each frame first, and only then zeroes the payload. This matters to a
+    /// reader that does not hold back the publisher, because a payload may be zeroed while such a
+    /// reader copies it. The reader loads the header again after the copy, and sees the change.
     #[must_use]
     pub fn clean(&self, cleaned: Position, target: Position, length_max: usize) -> Position {
         self.clean_with(cleaned, target, length_max, zero_headers_first)
@@ -62,8 +62,8 @@ impl LogBuffer {
     }
 }
 
-/// Zeroes the bytes from `offset + 8` to `end`. Changes the header of each frame before its
-/// payload.
+/// Zeroes the bytes from `offset + 8` to `end`. Changes the header of each frame first, and only
+/// then zeroes the payload.
 fn zero_headers_first(term: &AtomicBuffer, offset: usize, end: usize) {
     // The header of the first frame, without its first word, which has the length.
     zero_words(term, offset + 8, end.min(offset + DATA_HEADER_LENGTH), 8);

@@ -12,10 +12,11 @@ use crate::buffer::AtomicBuffer;
 pub struct Scan {
     /// Number of bytes to send: whole frames, and only the header of a padding frame at the end.
     pub available: usize,
-    /// If the last frame is padding: length in bytes of its body, which is not sent. Otherwise 0.
+    /// Length in bytes of the body of a padding frame at the end, or 0 if there is no such frame.
+    /// This body is not sent.
     pub padding: usize,
-    /// If the first frame does not fit into the limit, so that `available` is 0: its length in
-    /// bytes. Otherwise 0.
+    /// Length in bytes of the first frame if that frame does not fit into the limit; `available` is
+    /// then 0. In all other cases this field is 0.
     pub blocked: usize,
 }
 

@@ -23,7 +23,7 @@ pub struct FullPassTimer {
     span_bits: u32,
     /// Whether another agent waits for the next full pass.
     is_awaited: bool,
-    /// Until this time all passes are full, because more requests are likely after the last ones.
+    /// Until this time all passes are full, because a request is often followed by another one.
     all_full_until: Nanos,
     /// Time of the last full pass.
     last_full: Option<Nanos>,

@@ -1,5 +1,5 @@
-//! The options that choose the events of the log, as Aeron's logging agent has them. Each *part*
-//! (driver, archive or cluster) has its own options.
+//! The options that choose which events are logged. Aeron's logging agent has the same options.
+//! Each *part* (driver, archive or cluster) has its own options.
 
 use std::path::PathBuf;
 
@@ -7,9 +7,9 @@ use super::codes::{ARCHIVE, BY_PART, CLUSTER, DRIVER, EventCode, driver};
 use crate::config::Setting;
 
 /// The value of an option that lists events of one part: `all`, `admin`, or names or numbers of
-/// events separated by commas, in any case. The option of the driver also accepts a mask such as
-/// `0x3`. `admin` means all events except those that occur for each frame. The names of such
-/// per-frame events are accepted, but the events are never logged: see
+/// events separated by commas. The words are case-insensitive. The option of the driver also
+/// accepts a mask such as `0x3`. `admin` means all events except those that occur for each frame.
+/// The names of such per-frame events are accepted, but the events are never logged: see
 /// [`EventOptions::unavailable`]. As in Aeron, other words have no effect: see
 /// [`EventOptions::unknown`].
 ///
@@ -26,7 +26,7 @@ crate::config! {
     /// Which events a program logs, and where. See docs/node.md, "Event logs".
     pub struct EventOptions {
         /// Events of the media driver to log: all, admin, or names of events separated by commas.
-        /// If no option chooses events, the signal SIGUSR1 switches on those of admin.
+        /// If no option chooses events, the signal SIGUSR1 switches on the admin events.
         driver: EventSet<DRIVER> = EventSet::default(), "aeron.event.log";
         /// Events of the media driver not to log.
         driver_disabled: EventSet<DRIVER> = EventSet::default(), "aeron.event.log.disable";
@@ -128,8 +128,8 @@ fn bits_of_admin(part: usize) -> u64 {
     if part == DRIVER { all & !bits_of(&driver::OF_FRAMES) } else { all }
 }
 
-/// Groups of events in a mask such as `0x3`, which Aeron's C driver accepts: the bits of the mask,
-/// and how the names of the events begin.
+/// The groups of events that a mask such as `0x3` can select, as in Aeron's C driver. Each entry
+/// has the group's bits in the mask, and the common prefix of its event names.
 const GROUPS: [(u64, &str); 5] = [
     (0x1, "CMD_IN_"),
     (0x2, "CMD_OUT_"),
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_chosen_by_name_number_or_group_in_any_case() {
+    fn events_are_chosen_by_name_number_or_group_in_upper_or_lower_case() {
         let given = [("aeron.event.log", "cmd_in_add_counter, CMD_OUT_ERROR,3")];
         let chosen = options(&given).chosen();
         let expected =

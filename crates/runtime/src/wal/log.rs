@@ -9,16 +9,16 @@
 //! ```
 //!
 //! Offsets and lengths are in bytes, and numbers are little-endian. `sequence` grows by one with
-//! each record, except that a record of kind 3 repeats the number before it. `file length` is the
-//! length of the file after the change, and 0 in a record of kind 3. `length` is the number of
-//! bytes that follow it in the record, including the checksum. `checksum` is the CRC-32C of the
-//! file's name and all bytes of the record before the checksum.
+//! each record, except that a record of kind 3 has the same `sequence` as the previous record.
+//! `file length` is the length of the file after the change, and 0 in a record of kind 3. `length`
+//! is the number of bytes that follow it in the record, including the checksum. `checksum` is the
+//! CRC-32C of the file's name and all bytes of the record before the checksum.
 //!
 //! | kind | content of the record |
 //! |---|---|
 //! | 1 | all sectors of the file that are not zeros |
 //! | 2 | the sectors of one change |
-//! | 3 | the modification time of the file, which now has all changes |
+//! | 3 | the file's modification time, after all changes have been written to the file |
 //!
 //! A sector is written as its number (u32) and 512 bytes, or fewer at the end of the file. If a
 //! change makes the file longer, new sectors that it does not list are zeros. The log file is
@@ -324,8 +324,8 @@ impl ReplayedLog {
         Ok(Some(replayed))
     }
 
-    /// Applies the next valid record. If there are corrupt bytes between it and the record before,
-    /// `follows_corruption` is set.
+    /// Applies the next valid record. `follows_corruption` is true if there are corrupt bytes
+    /// between the previous record and this one.
     fn apply_next(&mut self, record: &Record<'_>, follows_corruption: bool) -> io::Result<()> {
         self.has_corrupt_record |= follows_corruption;
         let is_change = record.kind == CHANGED;

@@ -261,7 +261,8 @@ impl MemberChecker {
     }
 
     /// Sets the `Ports` (access to files) through which the test reads the disk of a member. Call
-    /// this after a power cut, because the power cut ends the process of the old ports.
+    /// this after a power cut. The old ports belong to a simulated process on the member's host,
+    /// and the power cut has ended that process.
     pub(super) fn set_disk(&mut self, member: usize, ports: Ports) {
         self.members[member].disk = Disk::new(ports);
     }

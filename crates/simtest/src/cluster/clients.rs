@@ -150,7 +150,8 @@ impl Clients {
             .sum()
     }
 
-    /// Describes each client with an answer to a message that was not executed (I-9).
+    /// Returns an error text for each client that received an answer although its message was not
+    /// executed (I-9).
     pub(super) fn find_lost_messages(&self) -> Vec<String> {
         let clients = self.clients.iter();
         clients

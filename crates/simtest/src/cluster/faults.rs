@@ -236,9 +236,9 @@ impl SimulationRun {
         (0..self.members.len()).for_each(|member| self.cut_power(member, 1_500, rng));
     }
 
-    /// Pauses a member, one of its agents, or its host together with the clocks. Most pauses are
-    /// short, some are longer than the timeouts of the member. [`FaultKind::Pause`] lasts for at
-    /// most 3 s.
+    /// Pauses a member, one of its agents, or its whole host. A pause of the host also stops the
+    /// host's clocks. Most pauses are short, but some are longer than the timeouts of the member.
+    /// [`FaultKind::Pause`] lasts for at most 3 s, the other kinds for at most 12 s.
     fn pause_member(&mut self, kind: FaultKind, member: usize, rng: &mut Rng) {
         let Some(id) = self.members[member].id else { return };
         let longest = [300, 300, 3_000, 12_000][draw_index(rng, 4)];

@@ -112,7 +112,7 @@ impl Fixture {
     /// Waits until there is a leader, and returns its member id.
     ///
     /// # Errors
-    /// The first violated invariant, or that there is no leader within 15 s.
+    /// An invariant is violated, or there is no leader within 15 s.
     pub fn leader(&mut self) -> Result<usize, Failure> {
         self.leader_within(15_000)
     }
@@ -120,7 +120,7 @@ impl Fixture {
     /// Like [`Fixture::leader`], with a limit of `millis` milliseconds.
     ///
     /// # Errors
-    /// The first violated invariant, or that there is no leader in time.
+    /// An invariant is violated, or there is no leader in time.
     pub fn leader_within(&mut self, millis: i64) -> Result<usize, Failure> {
         self.wait(millis, |fixture| fixture.simulation.checker.leader().is_some())?;
         let leader = self.simulation.checker.leader();
@@ -136,7 +136,7 @@ impl Fixture {
     /// Waits until `count` more messages are answered.
     ///
     /// # Errors
-    /// The first violated invariant, or that the messages are not answered within 30 s.
+    /// An invariant is violated, or the messages are not answered within 30 s.
     pub fn await_answers(&mut self, count: u64) -> Result<(), Failure> {
         self.simulation.await_answers(count, RECOVERY_TIME_MAX)
     }
@@ -221,7 +221,7 @@ impl Fixture {
         self.simulation.files_of(member)
     }
 
-    /// Replaces the files of a member that is down by those of a copy.
+    /// Replaces the files of a member with the files in `copy`. The member must be down.
     pub fn restore(&mut self, member: usize, copy: &Image) {
         self.simulation.restore_files(member, copy);
         self.simulation.reopen_disk(member);

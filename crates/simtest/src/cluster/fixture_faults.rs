@@ -145,8 +145,8 @@ impl Fixture {
 
     /// Fills the disk of a member. Removing files makes no room.
     ///
-    /// The fault ends with [`Fixture::repair`], with [`Fixture::finish`], or when the member starts
-    /// again. A start by [`Fixture::try_start`] is an exception: the fault then stays.
+    /// The fault ends with [`Fixture::repair`], with [`Fixture::finish`], or when the simulation
+    /// restarts the member. [`Fixture::try_start`] does not end the fault.
     pub fn fill_disk(&mut self, member: usize) {
         let host = self.host(member);
         self.simulation.world.disk_faults(host).set_space(0);
@@ -174,8 +174,8 @@ impl Fixture {
     }
 
     /// Makes the state of a member's main service differ from that of the other members: at its
-    /// next event the service also hashes its member id. The test must then report a violation of
-    /// I-19.
+    /// next event the service also hashes its member id. This violates the invariant that services
+    /// have equal states at equal positions (I-19), so the simulation must report it.
     pub fn diverge(&mut self, member: usize) {
         lock(&self.simulation.oracle).service_faults.diverge(member);
     }
@@ -257,7 +257,7 @@ impl Fixture {
             .is_ok()
     }
 
-    /// Removes the driver's files of a member in shared memory, even while processes use them.
+    /// Removes the shared-memory files of a member's driver, even while processes use them.
     pub fn remove_shared_memory(&mut self, member: usize) {
         let ports = self.simulation.world.ports(self.simulation.members[member].observer);
         // An error means that there was nothing to remove.

@@ -86,8 +86,8 @@ impl DriverResources {
         })
     }
 
-    /// Describes a leak in the driver on a host of clients: the driver has more counters or log
-    /// buffers in `later` than in `self`. Returns `None` if there is no leak.
+    /// Describes a leak in the driver of a client host: the driver has more counters or log buffers
+    /// in `later` than in `self`. Returns `None` if there is no leak.
     pub(super) fn find_client_leak(&self, later: &Self) -> Option<String> {
         if later.counters.len() > self.counters.len() {
             let added = later.counters.iter().filter(|it| !self.counters.contains(it));

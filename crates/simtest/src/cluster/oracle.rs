@@ -1,8 +1,9 @@
 //! Checks the events that services apply, and the answers that clients receive.
 //!
-//! The first member that applies a log event defines this event. When another member applies the
-//! event, or the same member after a restart, the event and the state after it must be equal. So
-//! one list of events is enough for all members.
+//! When a log event is applied for the first time, the oracle stores the event and a hash of the
+//! resulting state. Other members apply the event later, and a member may apply it again after a
+//! restart. Each time, the event and the hash must equal the stored ones. So one list of events is
+//! enough for all members.
 //!
 //! Each member has a main service, and in some scenarios a second one. Only the main service talks
 //! to clients.
@@ -201,8 +202,8 @@ impl Oracle {
         self.members[member] = Progress::default();
     }
 
-    /// Called when the main service of a member has started. Checks its state. The state comes from
-    /// a snapshot after `count` events. If `count` is 0, there was no snapshot.
+    /// Called when the main service of a member has started. If `count` is above 0, the service has
+    /// loaded a snapshot that was taken after `count` events, and this method checks its state.
     pub(super) fn on_started(&mut self, member: usize, count: u64, hash: u64) {
         // The last event before the snapshot; `None` without a snapshot.
         let last = as_index(count).checked_sub(1).and_then(|index| self.events.get(index)).copied();

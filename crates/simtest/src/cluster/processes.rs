@@ -45,7 +45,7 @@ pub(super) struct Member {
     pub(super) disk_fault: Option<(FaultKind, Nanos)>,
     /// A fault since its last start that allows the process to end by itself.
     pub(super) fault_since_start: Option<FaultKind>,
-    /// How many disk operations had failed when the present disk fault, or the process, began.
+    /// The number of failed disk operations at the last start of the process or of a disk fault.
     pub(super) failed_operations_before: u64,
     /// How many elections the member had entered before the present disk fault.
     pub(super) elections_before: u64,
@@ -256,8 +256,8 @@ impl SimulationRun {
     /// Cuts the power of a member's host and schedules its restart, after at most
     /// `down_time_max_ms`.
     ///
-    /// If the disk ignored syncs, it loses everything that was written meanwhile, but only if the
-    /// other members can restore this data (see `can_lose_disk`). Otherwise the disk keeps it.
+    /// A disk that ignored syncs has unsynced data. If the other members can restore that data (see
+    /// `can_lose_disk`), the disk loses it. Otherwise the disk keeps the data.
     ///
     /// If the disk may be corrupt, the process is only killed. The checksums that distinguish
     /// corruption from a torn write are not synced with each block, so a power cut could lose them.

@@ -208,7 +208,7 @@ impl SimulationRun {
         }
         self.clients.iter_mut().for_each(|client| client.start_at = Nanos(0));
         lock(&self.oracle).phase = Phase::Recovery;
-        // With an empty list of members, no service fails at a message any more.
+        // Ends the fault that makes services fail at a message: the empty list selects no member.
         lock(&self.oracle).service_faults.poison(&[], 0);
         lock(&self.oracle).service_faults.end_snapshot_faults();
         lock(&self.oracle).contents.oversized_messages_until = Nanos(0);

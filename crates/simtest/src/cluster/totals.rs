@@ -53,7 +53,7 @@ totals! {
     purges: "purges",
     /// Starts of members from a snapshot.
     snapshot_restarts: "restarts from a snapshot",
-    /// Snapshots of other members that members have installed.
+    /// How often a member joined the cluster from a snapshot of another member.
     joins: "joins from a snapshot",
     /// Joins from a snapshot that restarted services which were already running.
     running_joins: "joins of running members",
@@ -93,7 +93,8 @@ totals! {
     flapped: "dropped by flapping links",
     /// Datagrams that drivers of clients counted as invalid.
     invalid: "counted as invalid",
-    /// How often all links got a delay that differs from that of a quiet network.
+    /// How often a fault was injected into all links, and their delay then differed from
+    /// `Delay::LOCAL`.
     delays: "links delayed",
     /// Datagrams dropped by cut links.
     cut: "dropped by cut links",

@@ -51,8 +51,8 @@ impl Oracle {
             self.totals.requested_transfers += u64::from(!transfers.is_closing);
             self.totals.shutdown_transfers += u64::from(transfers.is_closing);
         }
-        // The final end of the recording is known only when the member has stopped recording the
-        // log, which it does in the election state `Init`.
+        // The recording may still grow while the member closes the log in the election state
+        // `Init`. So the check waits until the member has left that state.
         let has_left_log = core.election_state() != ElectionState::Init;
         let end = core.append_position().0;
         if let Some(commit) = transfers.handed_over_at.take_if(|_| has_left_log)

@@ -212,10 +212,10 @@ impl SimulationRun {
             let until = self.world.elapsed() + SNAPSHOT_FAULT_DURATION;
             let state = &mut self.members[member];
             state.fault_since_start = Some(kind);
-            // At `until`, `handle_exits_and_expired_faults` repairs the disk, and ends faults of
-            // the shared memory. If only the service has failed, the disk needs no repair. The
-            // entry is stored anyway: without it, faults of the shared memory would last longer,
-            // and the runs of some seeds would change.
+            // Setting `disk_fault` makes `handle_exits_and_expired_faults` repair the member at
+            // `until`. The repair ends faults of both the disk and the shared memory. `disk_fault`
+            // is set even if only the service has failed. Otherwise faults of the shared memory
+            // would last longer, and the runs of some seeds would change.
             state.disk_fault.get_or_insert((kind, until));
         }
     }
@@ -242,7 +242,7 @@ impl SimulationRun {
     }
 
     /// Changes the lengths of messages for a while. With `MessageLengths`, messages have any length
-    /// up to the limit. With the other kind, some messages exceed the limit.
+    /// up to the limit. With `OversizedMessages`, some messages exceed the limit.
     pub(super) fn change_lengths(&mut self, kind: FaultKind, rng: &mut Rng) {
         let until = self.world.elapsed() + draw_duration(rng, 300, 3_000);
         let mut oracle = lock(&self.oracle);

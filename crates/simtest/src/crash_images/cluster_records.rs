@@ -44,8 +44,9 @@ struct RecoveredState {
 /// Opens the cluster directory. With an odd seed there are no write-ahead logs (option `wal`,
 /// formerly `guards`).
 ///
-/// The directory is refused while the last heartbeat of the old process is younger than 10 s. Then
-/// this function opens it again with a time 11 s later, and returns [`Outcome::Refused`].
+/// The first attempt fails if the last heartbeat of the old process is younger than 10 s. In that
+/// case this function adds 11 s to `now`, tries again, and returns the directory together with
+/// [`Outcome::Refused`].
 fn open(seed: u64, ports: &Ports, now: Now) -> Result<(Directory, Outcome), String> {
     let mut config = Config::default();
     config.member.directory = PathBuf::from(DIRECTORY);
@@ -76,7 +77,7 @@ fn read_state(directory: &Directory) -> RecoveredState {
     }
 }
 
-/// Writes records, and keeps the state from which a member would start after each of them.
+/// Writes records. After each record, saves the state that a restarted member would recover.
 struct Run {
     seed: u64,
     world: World,

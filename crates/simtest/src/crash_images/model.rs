@@ -284,8 +284,9 @@ impl ExpectedRecording {
 
 /// Opens the directory of an archive.
 ///
-/// The directory is refused while the last heartbeat of the old process is younger than 10 s. Then
-/// this function opens it again with a time 11 s later, and returns [`Outcome::Refused`].
+/// The directory is refused while the last heartbeat of the old process is less than 10 s old. In
+/// that case, this function adds 11 s to `now`, opens the directory again, and returns
+/// [`Outcome::Refused`].
 pub(super) fn open(
     ports: &Ports,
     config: &Config,

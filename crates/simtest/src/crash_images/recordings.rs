@@ -209,7 +209,7 @@ pub(super) fn live_write(seed: u64) -> Result<RecordedRun, CheckFailure> {
         run.save_content_until(id, position)?;
         run.fixture.record_fact(Fact::Recorded { id, position });
     }
-    // The events end here, before the publications are closed.
+    // The recorded run ends before the publications are closed, so both recordings are active.
     Ok(run.into_recorded_run())
 }
 

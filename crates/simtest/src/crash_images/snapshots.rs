@@ -62,7 +62,7 @@ struct Snapshot {
     recordings: Vec<(Recording, Vec<u8>)>,
 }
 
-/// A run in progress of a node, with a client that observes its counters.
+/// A running node, and a client that observes the node's counters.
 struct Run {
     world: World,
     host: HostId,

@@ -88,8 +88,8 @@ impl Plan {
     }
 
     /// Draws the publishers and subscribers of a route, and assigns them to clients. All publishers
-    /// are on the host `source`. A route over UDP can have a spy on this host, in addition to the
-    /// subscribers of its kind.
+    /// are on the host `source`. A route over UDP can have a spy on this host as an additional
+    /// subscriber.
     fn draw_route(&mut self, rng: &mut Rng, route: usize) {
         let kind = ROUTE_KINDS[draw_index(rng, ROUTE_KINDS.len())];
         let source = draw_index(rng, self.hosts);

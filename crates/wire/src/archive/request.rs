@@ -2,10 +2,10 @@
 //!
 //! [`AuthConnectRequest`] opens a control session, whose id is in the response. All other requests
 //! name that session. The archive answers most requests with a
-//! [`ControlResponse`](super::response::ControlResponse). It lists each recording in a
-//! `RecordingDescriptor`, and each subscription in a `RecordingSubscriptionDescriptor`. It does not
-//! answer [`CloseSessionRequest`] and [`KeepAliveRequest`]. For the result of each request, see
-//! docs/archive-protocol.md, "Requests and responses".
+//! [`ControlResponse`](super::response::ControlResponse). For a list request, the archive sends one
+//! `RecordingDescriptor` per recording, or one `RecordingSubscriptionDescriptor` per subscription.
+//! [`CloseSessionRequest`] and [`KeepAliveRequest`] get no answer. For the result of each request,
+//! see docs/archive-protocol.md, "Requests and responses".
 
 use crate::archive::SourceLocation;
 use crate::bytes::SemanticVersion;

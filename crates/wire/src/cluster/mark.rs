@@ -82,7 +82,7 @@ messages! {
             /// -1 in the file of a service.
             ingress_stream_id: i32,
             member_id: i32,
-            /// -1 is the consensus module.
+            /// -1 in the file of the consensus module.
             service_id: i32,
             /// [`ERROR_LOG_OFFSET`].
             header_length: i32,

@@ -1,5 +1,5 @@
 //! Messages for queries: reads that do not go through the log (docs/queries.md). Only Coracle sends
-//! them. Members of Aeron, and of earlier versions of Coracle, ignore their template ids.
+//! them. Members that run Aeron or an earlier version of Coracle ignore these messages.
 
 use alloc::vec::Vec;
 
@@ -147,7 +147,7 @@ messages! {
     }
 }
 
-/// Encodes a message into `buffer`, which gets exactly its length.
+/// Resizes `buffer` to the length of the message, and encodes the message into it.
 ///
 /// # Panics
 /// A variable field has 4 GiB or more.

@@ -48,10 +48,13 @@ messages! {
             timestamp: i64,
             /// Number of earlier acknowledgements of the service since it started.
             ack_id: i64,
-            /// After the start, this is the id of the service's client at the media driver. After a
-            /// snapshot, it is the id of the snapshot's recording. It is -1 if the start or the
-            /// snapshot failed. Other acknowledgements have -1 too, except that a service of
-            /// Coracle can report `ACCEPTS_SNAPSHOT_COMMANDS` when it has joined the log.
+            /// The value depends on what the service acknowledges:
+            ///
+            /// - Its start: the id of the service's client at the media driver.
+            /// - A snapshot: the id of the snapshot's recording.
+            /// - Joining the log: `ACCEPTS_SNAPSHOT_COMMANDS` if the service supports snapshot
+            ///   commands, otherwise -1.
+            /// - Anything else, including a failed start or a failed snapshot: -1.
             relevant_id: i64,
             service_id: i32,
         }

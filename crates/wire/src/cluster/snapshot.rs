@@ -23,7 +23,8 @@ open_enum! {
         Begin = 0,
         /// The beginning of a section. Neither Aeron nor Coracle writes this mark.
         Section = 1,
-        /// The last message, except for the state of an application.
+        /// The end of the `SnapshotRecord` messages. In the snapshot of a service, the state of the
+        /// application follows.
         End = 2,
     }
 }
@@ -31,7 +32,7 @@ open_enum! {
 messages! {
     /// Messages in a snapshot of the module or a service.
     pub enum SnapshotRecord<'a>: schema 111 version 17 {
-        /// Marks the beginning and the end of these messages.
+        /// Comes before and after the other messages that are declared here.
         SnapshotMarker = 100 {
             /// [`SNAPSHOT_TYPE_MODULE`] or [`SNAPSHOT_TYPE_SERVICE`].
             type_id: i64,

@@ -1,5 +1,5 @@
-//! An extension of Coracle with which members compare the states of their services
-//! (docs/state-hash.md). Aeron and earlier versions of Coracle ignore these messages.
+//! Messages with which members compare the states of their services (docs/state-hash.md). Only
+//! Coracle sends them. Aeron and earlier versions of Coracle ignore these messages.
 
 use crate::message::messages;
 

@@ -1,5 +1,6 @@
 //! Messages for a transfer of leadership (docs/cluster-protocol.md). Only Coracle sends them.
-//! Members and clients of Aeron, and of earlier versions of Coracle, ignore their template ids.
+//! Members and clients of Aeron, and of earlier versions of Coracle, ignore messages with these
+//! template ids.
 
 use crate::message::messages;
 use crate::open_enum::open_enum;
@@ -33,8 +34,8 @@ open_enum! {
 messages! {
     /// Messages between members, on the consensus stream.
     pub enum MemberTransfer: schema 111 version 17 {
-        /// Asks whether the receiver leads or follows in this leadership term or a later one, and
-        /// has applied the log up to this position.
+        /// Asks whether the receiver is ready. A ready member is a leader or a follower in this
+        /// leadership term or a later one, and has applied the log up to this position.
         ReadinessQuery = 1100 { leadership_term_id: i64, log_position: i64, member_id: i32 }
         /// Answer to [`ReadinessQuery`], with the term and the position of the query.
         ReadinessReport = 1101 {

@@ -1,5 +1,5 @@
-//! Events of a driver to its clients (docs/ipc.md). Every client receives all events. It ignores
-//! events with ids that it does not know, because they are for other clients.
+//! Events that a driver sends to its clients (docs/ipc.md). Every client receives all events. It
+//! ignores events with ids that it does not know, because they are for other clients.
 
 use super::body::{BodyReader, BodyWriter};
 use super::{ClientId, ControlError, CorrelationId, ErrorCode};
@@ -192,7 +192,7 @@ pub struct PublicationError<'a> {
     /// Address of the receiver, or the address that refuses datagrams. If the error concerns
     /// neither, Coracle's driver sends 0.0.0.0.
     pub source: Source,
-    /// The error code that the receiver sent, or one of the driver:
+    /// The error code that the receiver sent, or a code that the publication's driver has set:
     /// [`ErrorCode::IMAGE_REJECTED`], [`ErrorCode::CHANNEL_ENDPOINT_ERROR`] or
     /// [`ErrorCode::STORAGE_SPACE`].
     pub code: ErrorCode,

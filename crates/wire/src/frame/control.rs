@@ -1,5 +1,5 @@
-//! Control frames: setup, status message, NAK, round trip, error and response setup. A datagram has
-//! one of them.
+//! Control frames: setup, status message, NAK, round trip, error and response setup. Each control
+//! frame is sent in a separate datagram.
 
 use super::{
     DATA_HEADER_LENGTH, ERROR_HEADER_LENGTH, ERROR_TEXT_LENGTH_MAX, FLAGS_OFFSET, FrameType,

@@ -11,7 +11,7 @@ use crate::position::{SessionId, StreamId, TermId, align_frame};
 /// The header of data and padding, in datagrams and in log buffers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataHeader {
-    /// Length of header and payload in bytes, without alignment. 0 in a datagram is a heartbeat.
+    /// Length of header and payload in bytes, without alignment. A heartbeat has the length 0.
     pub frame_length: i32,
     /// Always [`VERSION`](super::VERSION).
     pub version: u8,

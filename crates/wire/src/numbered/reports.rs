@@ -9,9 +9,11 @@
 //! acknowledgement | mark | kind      | recipient    | processed    | received |
 //! ```
 //!
-//! All values are little-endian, and `mark` is a checksum over the other header fields. `kind` is
-//! negative because it lies where an old request header without a mark (see the parent module) has
-//! its positive message number. So no service mistakes an acknowledgement for such a request.
+//! All values are little-endian, and `mark` is a checksum over the other header fields.
+//!
+//! Clients of the first protocol version send requests without a mark (see the parent module). Such
+//! a request has a positive message number at offset 8. An acknowledgement has `kind` at that
+//! offset, and `kind` is always negative. So no service mistakes an acknowledgement for a request.
 
 use super::{encode_with_mark, split_marked};
 

@@ -33,8 +33,8 @@ impl fmt::Display for HostPort<'_> {
     }
 }
 
-/// Splits `host` or `[host]`, which `:port` may follow. Returns the host without brackets, the port
-/// if there is one, and whether there were brackets. `None` if the text has another form.
+/// Splits `host[:port]`, where the host may be in brackets. Returns the host without brackets, the
+/// port if there is one, and whether there were brackets. `None` if the text has another form.
 fn split_host(text: &str) -> Option<(&str, Option<u16>, bool)> {
     let (host, rest, is_bracketed) = match text.strip_prefix('[') {
         Some(inner) => {

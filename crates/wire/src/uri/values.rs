@@ -150,8 +150,8 @@ impl ChannelUri {
         self.parse_parameter(key, "a 64-bit number", |text| text.parse().ok())
     }
 
-    /// `true` or `false`, if given. Any other text is an error here, but false for Aeron's Java
-    /// driver.
+    /// `true` or `false`, if given. Any other text is an error, whereas Aeron's Java driver reads
+    /// such text as `false`.
     ///
     /// # Errors
     /// The value is invalid: the error names it and the key.

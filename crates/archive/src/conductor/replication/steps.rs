@@ -20,7 +20,7 @@ use crate::control::refusal::Refusal;
 /// The live destination is added once the copy is close to the source's position. The distance may
 /// be at most this many bytes, and at most a quarter of a term.
 const JOIN_WINDOW_MAX: i64 = 32 << 20;
-/// The replication fails after this many timeouts in a row of requests for the source's position.
+/// The replication fails if this many consecutive requests for the source's position time out.
 const TIMEOUTS_MAX: u32 = 3;
 /// Interval between requests for the source's position or stop position.
 const POSITION_REQUEST_INTERVAL: Nanos = Nanos::from_millis(10);
@@ -555,8 +555,8 @@ impl Join {
         self.was_live_at_request && source_position <= position
     }
 
-    /// Called when a request for the source's position has failed. `source_position` stays the
-    /// response to an earlier request.
+    /// Called when a request for the source's position has failed. `source_position` keeps its
+    /// previous value.
     const fn on_failed_request(&mut self) {
         self.position_request = None;
         self.timeouts += 1;

@@ -22,7 +22,7 @@ pub(super) const CASE: Case = Case {
     measure,
 };
 
-/// Starts a member. It prints `SERVING` once its election is complete, so that it leads or follows.
+/// Starts a member. The member prints `SERVING` once it has completed its election.
 fn start_member(runner: &mut Runner<'_>, member: u32) -> Result<ProcessIndex, Failure> {
     runner.start("restartable-member", &member_options(runner, Setup::Defaults, member))
 }

@@ -99,9 +99,10 @@ struct Sessions {
     /// The driver, if it is stepped together with the client; `None` if it has its own thread.
     driver: Option<Invoker>,
     _thread: Option<AgentThread>,
-    /// The first session owns the client of the driver. The other sessions use this client too.
+    /// All sessions share one Aeron client, which the first session owns.
     clusters: Vec<ClusterClient>,
-    /// The options and the driver's client for each session that has not begun to connect.
+    /// For each session that has not begun to connect: its options, and a handle to the Aeron
+    /// client.
     unstarted: Vec<(cluster_client::Config, client::Handle)>,
     /// Index in `clusters` of the session that sends the next message.
     next: usize,
@@ -241,8 +242,8 @@ impl Sessions {
         fragments
     }
 
-    /// Sends a message in the next session, with the time `at` in its first 8 bytes if it has that
-    /// many. Returns false if that session does not accept a message yet.
+    /// Sends a message in the next session. A message of at least 8 bytes begins with the time
+    /// `at`. Returns false if the session does not accept a message yet.
     fn send(&mut self, at: Nanos) -> Result<bool, Failure> {
         let timestamp = self.message.first_chunk_mut();
         let has_timestamp = timestamp.map(|timestamp| *timestamp = at.0.to_le_bytes()).is_some();

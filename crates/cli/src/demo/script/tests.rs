@@ -151,7 +151,7 @@ fn failover_ends_with_the_first_answer_of_another_member() {
 }
 
 #[test]
-fn a_restarted_member_has_caught_up_once_it_has_executed_all_orders_before_its_restart() {
+fn catch_up_ends_once_the_restarted_member_reaches_the_order_count_from_before_the_restart() {
     let mut fixture = Fixture::at(Stage::Down);
     fixture.members[1] = None;
     fixture.step(1_000);

@@ -49,8 +49,9 @@ pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election 
             return follower.replicate(ctx, message, base, None);
         }
         if next < term {
-            // The next term is older than the leader's own, and is copied first. Only tests that
-            // switch off F2 record the term after the copy.
+            // The next term is older than the leader's own, and is copied first. `record_after` is
+            // set only in tests that switch off rule F2: the member then records the term after the
+            // copy.
             let Some(end) = message.next_log_position else { return canvass::enter(ctx) };
             let record_after = (!ctx.config.rules.f2_term_before_data).then_some((next, base));
             if record_after.is_none() && !follower.record(ctx, next, base) {

@@ -1,8 +1,8 @@
 //! How long a follower waits for a silent leader before it begins an election.
 //!
-//! The wait is the heartbeat timeout. It is much shorter if the leader's host refuses messages to
-//! the leader, because no socket is bound to the leader's port. The leader's process has then
-//! probably ended.
+//! Normally the follower waits for the heartbeat timeout. The wait is much shorter if the leader's
+//! host refuses messages to the leader. A host refuses messages when no socket is bound to their
+//! port, so the leader's process has probably ended.
 
 use wire::time::Nanos;
 

@@ -1,4 +1,5 @@
-//! The metrics that each have the value of one counter. docs/counters.md describes the counters.
+//! Tables of metrics. Each metric here shows the value of one counter. docs/counters.md describes
+//! the counters.
 
 use cluster::counters::Gauge;
 use cluster::retention::counters::SnapshotCounter as Snapshots;
@@ -45,7 +46,7 @@ pub(super) const DRIVER: &[Row<System>] = &[
     (System::BytesCurrentlyMapped, "driver_mapped_bytes", "Length of all mapped log buffers."),
 ];
 
-/// For each agent of the driver, the value of the label `agent` and the rows.
+/// The name and the rows of each agent of the driver. The name is the value of the label `agent`.
 pub(super) const DRIVER_AGENTS: [(&str, [Row<System>; 2]); 3] = [
     (
         "conductor",

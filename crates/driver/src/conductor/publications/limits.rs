@@ -59,8 +59,8 @@ impl PublicationRecord {
     }
 
     /// Returns the proposed limit, capped while disk space is scarce: then publishers may write
-    /// only up to the position for which disk space is reserved. Also lowers the current limit if
-    /// it is above that position, because it may have been set before disk space became scarce.
+    /// only up to the position for which disk space is reserved. Also lowers the current limit to
+    /// that position, if a higher limit was set before disk space became scarce.
     fn cap_limit(&mut self, proposed: i64, is_space_scarce: bool) -> i64 {
         let reserved =
             if is_space_scarce { self.space.limit(self.position.get()) } else { i64::MAX };

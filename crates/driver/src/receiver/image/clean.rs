@@ -4,9 +4,9 @@ use wire::position::{FRAME_ALIGNMENT, Position};
 
 use super::ReceiverImage;
 
-/// The log is cleaned this many bytes ahead of new data, if an untethered subscriber may still be
-/// reading the old data there. Cleaning means overwriting old data with zeros. The subscriber then
-/// detects by the changed frame header that its data is gone.
+/// If an untethered subscriber may still be reading old data, the receiver cleans (zeroes) the log
+/// this many bytes ahead of new data. The zeroed frame header shows the subscriber that the old
+/// data is gone.
 const CLEANED_AHEAD: i64 = 16 << 10;
 /// While disk space is scarce, the receiver accepts a frame only if at least this many bytes of the
 /// log after the frame have disk space too, because cleaning writes there. This is one page more

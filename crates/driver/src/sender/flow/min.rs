@@ -15,9 +15,9 @@ struct Receiver {
     is_end_of_stream: bool,
 }
 
-/// Keeps the sender's limit from rising while a new receiver joins. It applies from when the setup
-/// that the receiver requested is sent, until the receiver's first status message or the receiver
-/// timeout.
+/// Keeps the sender's limit from rising while a new receiver joins. The join begins when the sender
+/// answers the receiver's request for a setup. It ends with the receiver's first status message, or
+/// after the receiver timeout.
 #[derive(Clone, Copy, Debug)]
 struct JoinLimit {
     /// When the setup was sent.

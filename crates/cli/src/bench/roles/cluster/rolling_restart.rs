@@ -16,7 +16,8 @@ use crate::bench::roles::Options;
 
 /// How often to check whether a member's election is complete, and whether the restarts are over.
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
-/// How long the client continues to send after the last restart, and then waits for echoes.
+/// How long the client continues to send after the last restart. The client then waits equally long
+/// for the remaining echoes.
 const FINAL_SPAN: Nanos = Nanos::from_secs(1);
 
 /// A member that prints `SERVING` once its election is complete, and shuts down cleanly on SIGTERM.
