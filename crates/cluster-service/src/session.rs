@@ -33,6 +33,8 @@ pub(crate) struct Sessions {
     is_leading: bool,
     /// See [`Sessions::is_waiting`].
     is_waiting: bool,
+    /// False if no publication is pending, so that passes need not search for one.
+    has_pending: bool,
 }
 
 /// A session as the log or a snapshot describes it, and the publication to its client.
@@ -121,6 +123,7 @@ impl Sessions {
         if let Ok(at) = self.ids.binary_search(&id) {
             self.sessions[at].connect(handle);
             self.is_waiting = true;
+            self.has_pending = true;
         }
     }
 
@@ -128,6 +131,7 @@ impl Sessions {
     pub(crate) fn connect_all(&mut self, handle: &Handle) {
         self.sessions.iter_mut().for_each(|session| session.connect(handle));
         self.is_waiting = !self.sessions.is_empty();
+        self.has_pending = true;
     }
 
     pub(crate) fn disconnect_all(&mut self) {
@@ -169,12 +173,16 @@ impl Sessions {
     pub(crate) fn poll(&mut self, now: Nanos) -> (usize, Option<String>) {
         let (mut done, mut refused) = (0, None);
         self.is_waiting = false;
+        if !std::mem::take(&mut self.has_pending) {
+            return (done, refused);
+        }
         for (id, session) in self.ids.iter().zip(&mut self.sessions) {
             let PublicationState::Pending { publication, since } = &mut session.publication else {
                 continue;
             };
             match publication.poll() {
                 Ok(None) => {
+                    self.has_pending = true;
                     let since = *since.get_or_insert(now);
                     self.is_waiting |= now - since < CHANNEL_WAIT_MAX;
                     continue;

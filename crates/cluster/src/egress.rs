@@ -35,6 +35,8 @@ pub struct Egress {
     handle: Handle,
     announcement: Announcement,
     publications: BTreeMap<ClusterSessionId, SessionPublication>,
+    /// False if no publication is `Requested` or `Created`, so that passes need not search for one.
+    has_connecting: bool,
     buffer: Vec<u8>,
 }
 
@@ -43,7 +45,8 @@ impl Egress {
     /// endpoints and the heartbeat timeout, which some messages to clients contain.
     #[must_use]
     pub const fn new(handle: Handle, announcement: Announcement) -> Self {
-        Self { handle, announcement, publications: BTreeMap::new(), buffer: Vec::new() }
+        let publications = BTreeMap::new();
+        Self { handle, announcement, publications, has_connecting: false, buffer: Vec::new() }
     }
 
     /// Sets the endpoints that later messages name: `id=host:port,...`.
@@ -55,6 +58,7 @@ impl Egress {
     pub fn connect(&mut self, session: ClusterSessionId, channel: &str, stream_id: i32) {
         let pending = self.handle.add_publication(channel, StreamId(stream_id));
         self.publications.insert(session, SessionPublication::Requested(pending));
+        self.has_connecting = true;
     }
 
     /// Performs [`ClientAction::Disconnect`]: closes the publication of a session.
@@ -64,6 +68,9 @@ impl Egress {
 
     /// Reports a client as connected or unreachable, once for each requested publication.
     pub fn advance(&mut self, mut on_input: impl FnMut(ClientInput)) {
+        if !std::mem::take(&mut self.has_connecting) {
+            return;
+        }
         for (&session, state) in &mut self.publications {
             if let SessionPublication::Requested(pending) = state {
                 match pending.poll() {
@@ -82,6 +89,8 @@ impl Egress {
                     on_input(ClientInput::Connected(session));
                 }
             }
+            self.has_connecting |=
+                matches!(state, SessionPublication::Requested(_) | SessionPublication::Created(_));
         }
     }
 

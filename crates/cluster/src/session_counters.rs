@@ -42,13 +42,15 @@ pub struct SessionCounters {
     handle: Handle,
     cluster_id: i32,
     entries: BTreeMap<ClusterSessionId, Entry>,
+    /// False if no entry is `Requested`, so that passes need not search for one.
+    has_requested: bool,
 }
 
 impl SessionCounters {
     /// Creates the set without counters.
     #[must_use]
     pub const fn new(handle: Handle, cluster_id: i32) -> Self {
-        Self { handle, cluster_id, entries: BTreeMap::new() }
+        Self { handle, cluster_id, entries: BTreeMap::new(), has_requested: false }
     }
 
     /// Called when a client has requested this session: stores the label of its counter.
@@ -75,6 +77,7 @@ impl SessionCounters {
         if let Entry::Labelled(label) = entry {
             let key = [&self.cluster_id.to_le_bytes()[..], &session.0.to_le_bytes()].concat();
             *entry = Entry::Requested(self.handle.add_counter(SESSION_TYPE, &key, label));
+            self.has_requested = true;
         }
     }
 
@@ -85,10 +88,13 @@ impl SessionCounters {
 
     /// Receives the counters that the driver has created.
     pub fn advance(&mut self) {
+        if !std::mem::take(&mut self.has_requested) {
+            return;
+        }
         for (session, entry) in &mut self.entries {
             let Entry::Requested(pending) = entry else { continue };
             match pending.poll() {
-                Ok(None) => {}
+                Ok(None) => self.has_requested = true,
                 Ok(Some(mut counter)) => {
                     counter.set(session.0);
                     *entry = Entry::Created(counter);

@@ -30,6 +30,7 @@ mod space;
 mod subscribers;
 mod subscriptions;
 pub(crate) mod untethered;
+mod update;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -67,6 +68,7 @@ use reserved_ports::ReservedPort;
 use send_endpoints::SendEndpointRecord;
 use sessions::SessionIds;
 use subscriptions::SubscriptionRecord;
+use update::UpdateSchedule;
 
 /// Largest number of commands, and of events, handled in one pass. The others wait for the next
 /// pass, so that they do not delay the update of publisher limits.
@@ -128,9 +130,9 @@ pub(crate) struct Conductor {
     counter_links: BTreeMap<i64, CounterLink>,
     publications: BTreeMap<i64, PublicationRecord>,
     publication_index: PublicationIndex,
-    /// Whether the next pass updates all publications, not only those with subscribers or
-    /// receivers. Set by each timer pass, and by the sender when a publication gets its first
-    /// receiver or loses its last one.
+    schedule: UpdateSchedule,
+    /// Whether the next pass updates all publications, including those that `schedule` skips. Set
+    /// by each timer pass, and by the sender when a publication connects or disconnects.
     must_update_all: Arc<AtomicBool>,
     publication_links: BTreeMap<i64, PublicationLink>,
     subscriptions: BTreeMap<i64, SubscriptionRecord>,
@@ -212,6 +214,7 @@ impl Conductor {
             counter_links: BTreeMap::new(),
             publications: BTreeMap::new(),
             publication_index: PublicationIndex::default(),
+            schedule: UpdateSchedule::default(),
             must_update_all: Arc::new(AtomicBool::new(false)),
             publication_links: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
@@ -336,46 +339,6 @@ impl Conductor {
         self.publications.values_mut().for_each(|record| record.space.retry());
         self.images.values_mut().for_each(|image| image.space.retry());
     }
-
-    /// Updates the limits of publications, and starts to reserve space ahead of publications and
-    /// images. Returns the number of publications that changed.
-    fn update_publications(&mut self) -> usize {
-        let (mut count, mut needs_new_limit_soon) = (0, false);
-        let mut update = |id: &i64, record: &mut PublicationRecord| {
-            let position_before = record.position.get();
-            count += usize::from(record.update(self.logs.is_space_scarce));
-            needs_new_limit_soon |= record.has_used_much_of_window_since(position_before);
-            if let Some(range) =
-                record.space.begin_reservation(record.position.get(), record.waits_for_space)
-            {
-                self.logs.reserve(*id, &record.file, range);
-            }
-            record.has_consumers()
-        };
-        let to_update = &mut self.publication_index.to_update;
-        // Acquire: pairs with the release store in `PublicationShared::set_receivers`.
-        if self.must_update_all.swap(false, Ordering::Acquire) {
-            for (id, record) in &mut self.publications {
-                if update(id, record) {
-                    to_update.insert(*id);
-                } else {
-                    to_update.remove(id);
-                }
-            }
-        } else {
-            to_update.retain(|id| {
-                self.publications.get_mut(id).is_some_and(|record| update(id, record))
-            });
-        }
-        for (id, image) in &mut self.images {
-            if let Some(range) = image.update_space(self.logs.is_space_scarce) {
-                self.logs.reserve(*id, &image.file, range);
-            }
-        }
-        // A publisher that writes fast soon needs a new limit, so the next full pass comes earlier.
-        self.pass_timer.set_awaited(needs_new_limit_soon);
-        count
-    }
 }
 
 impl Agent for Conductor {
@@ -424,7 +387,7 @@ impl Agent for Conductor {
         if self.space_retry_at.is_some_and(|due| due <= now.mono) {
             self.check_space();
         }
-        done += self.update_publications();
+        done += self.update_streams();
         // Commands that did not fit into the queue of sender or receiver need another pass soon.
         if self.to_sender.has_overflow() || self.to_receiver.has_overflow() {
             done += 1;

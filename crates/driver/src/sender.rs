@@ -3,6 +3,7 @@
 //! The sender owns every send endpoint with its publications. The conductor adds and removes them
 //! with [`SenderCommand`]s.
 
+pub(crate) mod batch;
 pub(crate) mod destinations;
 pub(crate) mod endpoint;
 pub(crate) mod flow;

@@ -70,9 +70,9 @@ pub(crate) struct PublicationShared {
     /// Written by the sender: whether the only receiver has signalled the end of the stream.
     has_received_unicast_eos: AtomicBool,
     /// One flag for all publications of the driver. If it is set, the next pass of the conductor
-    /// updates the limits of all publications, not only of those with subscribers or receivers. The
-    /// sender sets the flag when this publication gets its first receiver or loses its last one.
-    /// The conductor sets the flag in each timer pass, and clears it when it updates the limits.
+    /// updates the limits of all publications, including idle and unconnected ones. The sender sets
+    /// the flag when `has_receivers` or `has_required_receivers` changes. The conductor sets the
+    /// flag in each timer pass, and clears it when it updates the limits.
     must_update_all: Arc<AtomicBool>,
     /// Written by the conductor: whether there are spies.
     has_spies: AtomicBool,
@@ -117,12 +117,14 @@ impl PublicationShared {
 
     /// Called by the sender.
     pub(crate) fn set_receivers(&self, has_receivers: bool, has_required_receivers: bool) {
-        // Relaxed: only the sender, which calls this function, writes the flag.
-        let had_receivers = self.has_receivers.load(Ordering::Relaxed);
+        // Relaxed: only the sender, which calls this function, writes the two flags.
+        let has_changed = self.has_receivers.load(Ordering::Relaxed) != has_receivers
+            || has_receivers
+                && self.has_required_receivers.load(Ordering::Relaxed) != has_required_receivers;
         self.has_receivers.store(has_receivers, Ordering::Release);
         self.has_required_receivers.store(has_required_receivers, Ordering::Release);
-        if has_receivers != had_receivers {
-            // Release: pairs with the swap in `Conductor::update_publications`, which then sees the
+        if has_changed {
+            // Release: pairs with the swap in `Conductor::update_streams`, which then sees the
             // receivers.
             self.must_update_all.store(true, Ordering::Release);
         }

@@ -9,7 +9,7 @@ use wire::position::align_frame;
 use wire::time::EpochNanos;
 use wire::uri::TimestampOffset;
 
-use crate::sender::publication::BATCH_MAX;
+use crate::sender::batch::BATCH_MAX;
 
 /// Length of a time stamp in bytes: nanoseconds since 1970-01-01 UTC as `i64`.
 const LENGTH: usize = 8;

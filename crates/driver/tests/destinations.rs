@@ -192,6 +192,26 @@ fn the_slowest_receiver_of_a_group_limits_the_publisher_until_it_times_out() {
     assert_eq!(group.clients[0].values(CounterTypeId::FLOW_CONTROL_RECEIVERS), [1]);
 }
 
+/// The conductor updates all publications once a second, which must not be necessary here.
+#[test]
+fn an_idle_publication_is_disconnected_at_once_when_it_has_too_few_receivers() {
+    let mut group = Group::new(3);
+    let control = "control=10.0.0.1:20000";
+    let channel = format!("aeron:udp?{control}|control-mode=dynamic|fc=min,g:/2,t:1500ms");
+    let publication = group.publish(0, &channel);
+    group.subscribe(1, &format!("aeron:udp?endpoint=10.0.0.2:20001|{control}"));
+    group.subscribe(2, &format!("aeron:udp?endpoint=10.0.0.3:20001|{control}"));
+    group.run(Nanos::from_secs(2));
+    assert!(publication.log.is_connected());
+    let host = group.hosts[2];
+    group.world.partition(&[host]);
+    while group.clients[0].values(CounterTypeId::FLOW_CONTROL_RECEIVERS) == [2] {
+        group.run(Nanos::from_millis(1));
+    }
+    group.run(Nanos::from_millis(5));
+    assert!(!publication.log.is_connected());
+}
+
 #[test]
 fn a_subscription_with_several_transports_sees_one_image() {
     let mut group = Group::new(2);

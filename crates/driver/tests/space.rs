@@ -26,6 +26,8 @@ struct Space {
     is_full: AtomicBool,
     /// Bytes reserved so far.
     reserved: AtomicU64,
+    /// Number of jobs that only touch pages, as the driver does while it has plenty of space.
+    touch_jobs: AtomicU64,
 }
 
 /// Background jobs on the file system of a [`Space`]. While the file system is full, jobs that
@@ -53,6 +55,8 @@ impl Background for SparseBackground {
     fn submit(&mut self, job: Job) -> Ticket {
         let length =
             if let Job::Reserve { range, .. } = &job { range.end - range.start } else { 0 };
+        let is_touch = matches!(job, Job::Touch { .. });
+        self.space.touch_jobs.fetch_add(u64::from(is_touch), Ordering::Relaxed);
         let ticket = self.inner.submit(job);
         if length > 0 && self.space.is_full.load(Ordering::Relaxed) {
             self.refused.push(ticket);
@@ -206,4 +210,20 @@ fn a_start_without_enough_space_leaves_no_cnc_file() {
         world.stop(process);
     }
     assert!(refused > 1, "no start was refused");
+}
+
+#[test]
+fn pages_are_touched_ahead_of_every_image_even_if_one_pass_updates_only_some_images() {
+    let (mut world, _, mut client, space) = driver_and_client(1 << 40);
+    let channel = "aeron:udp?endpoint=10.0.0.1:4000|term-length=2m";
+    client.add_subscription(&mut world, channel);
+    let publications: Vec<_> = (0..40).map(|_| client.add_exclusive(&mut world, channel)).collect();
+    client.run(&mut world, Nanos::from_millis(300));
+    let before = space.touch_jobs.load(Ordering::Relaxed);
+    for publication in &publications {
+        publication.offer(&[7; 100]).unwrap();
+    }
+    client.run(&mut world, Nanos::from_millis(300));
+    let jobs = space.touch_jobs.load(Ordering::Relaxed) - before;
+    assert_eq!(jobs, 80, "one job for each publication, and one for each image");
 }

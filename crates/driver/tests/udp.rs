@@ -442,3 +442,35 @@ fn all_publications_without_a_receiver_keep_sending_setups() {
     assert_eq!(setups.len(), 50);
     assert!(setups.values().all(|count| (18..=21).contains(count)), "{setups:?}");
 }
+
+/// The conductor updates all publications once a second, which must not be necessary here.
+#[test]
+fn a_stream_continues_at_full_speed_after_each_pause() {
+    let mut pair = Pair::new(14);
+    let subscription = pair.subscriber.add_subscription(&mut pair.world, CHANNEL);
+    let publication = pair.publisher.add_publication(&mut pair.world, CHANNEL);
+    let mut image = pair.run_until_image(subscription);
+    for pause_ms in [2, 30, 90, 400, 1_300] {
+        (0..pause_ms).for_each(|_| pair.run(Nanos::from_millis(1)));
+        image.messages.clear();
+        let start = pair.world.elapsed();
+        pair.transfer(&publication, &mut image, 200, 1_000);
+        let took = pair.world.elapsed() - start;
+        assert!(took < Nanos::from_millis(50), "{took:?} after a pause of {pause_ms} ms");
+    }
+}
+
+#[test]
+fn a_receiver_raises_the_limit_as_soon_as_a_paused_subscriber_continues() {
+    let mut pair = Pair::new(15);
+    let channel = format!("{CHANNEL}|rcv-wnd=8k");
+    let subscription = pair.subscriber.add_subscription(&mut pair.world, &channel);
+    let publication = pair.publisher.add_publication(&mut pair.world, CHANNEL);
+    let mut image = pair.run_until_image(subscription);
+    while publication.offer(&[7; 992]).is_ok() {}
+    for window in 1..4 {
+        pair.run(Nanos::from_millis(30));
+        assert_eq!(pair.publisher.values(CounterTypeId::SENDER_POSITION), [window * 8_192]);
+        image.poll();
+    }
+}

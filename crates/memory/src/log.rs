@@ -19,6 +19,7 @@ pub mod read;
 pub mod rebuild;
 pub mod scan;
 pub mod unblock;
+pub mod watch;
 
 use std::sync::Arc;
 

@@ -10,6 +10,7 @@
 //! wait.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd, RawFd};
 use std::ptr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,8 +23,10 @@ use crate::check;
 /// Number of sockets whose readiness is tracked. Further sockets have no slot, so each poll reads
 /// them.
 const SLOTS: u32 = 4_096;
-/// Number of readable sockets that one call can report.
-const EVENTS_MAX: usize = 64;
+/// Number of readable sockets that one call can report. If more are readable, a pass reads all
+/// sockets, and takes so long that even more become readable. So the number is high, except in unit
+/// tests, which may not be allowed to open that many sockets.
+const EVENTS_MAX: usize = if cfg!(test) { 128 } else { 1_024 };
 
 /// The waker's event data. For a socket, the event data is its slot.
 const WAKER: u64 = u64::MAX;
@@ -86,7 +89,7 @@ impl Readiness {
     /// fails, all sockets and the waker count as readable. Returns two values: whether a socket or
     /// the waker is readable, and whether the waker is.
     fn call_epoll(&self) -> (bool, bool) {
-        let mut events = [libc::epoll_event { events: 0, u64: 0 }; EVENTS_MAX];
+        let mut events = [MaybeUninit::<libc::epoll_event>::uninit(); EVENTS_MAX];
         let (first, length) = (events.as_mut_ptr(), EVENTS_MAX as libc::c_int);
         let (epoll, no_mask) = (self.epoll.as_raw_fd(), ptr::null::<libc::sigset_t>());
         // Makes the system call directly. The C library's wrapper also makes the thread
@@ -99,7 +102,9 @@ impl Readiness {
         let mut is_woken = false;
         match usize::try_from(count) {
             Ok(count) if count < EVENTS_MAX => {
-                for slot in events[..count].iter().map(|event| event.u64) {
+                for event in &events[..count] {
+                    // SAFETY: the kernel has written the first `count` events.
+                    let slot = unsafe { event.assume_init() }.u64;
                     is_woken |= slot == WAKER;
                     if let Some(ready_at) = self.ready_at.get(slot as usize) {
                         ready_at.store(call, Ordering::Relaxed);
@@ -300,7 +305,7 @@ mod tests {
         let readiness = Arc::new(Readiness::new().unwrap());
         let mut all: Vec<_> = (0..200).map(|_| watched(&readiness)).collect();
         assert!(all.iter_mut().all(|(_, watch)| !watch.should_read()));
-        for (senders, expected) in [(150..153, 3), (100..200, 200)] {
+        for (senders, expected) in [(150..153, 3), (100..200, 100), (50..100, 200)] {
             for (socket, _) in &all[senders] {
                 socket.send_to(&[1], socket.local_addr().unwrap()).unwrap();
             }

@@ -499,6 +499,7 @@ impl Conductor {
             (start, now.mono),
         );
         self.publication_index.insert(id, &record);
+        self.schedule.set_busy(id);
         self.publications.insert(id, record);
         self.publication_links.insert(id, PublicationLink { client_id, publication: id });
         self.send_ready(id, id);

@@ -14,9 +14,6 @@ pub(crate) struct PublicationIndex {
     by_session: BTreeSet<(i32, i32, i64)>,
     /// Endpoint (`None` for IPC), stream id, registration id. Concurrent publications only.
     by_endpoint: BTreeSet<(Option<EndpointId>, i32, i64)>,
-    /// Publications that each pass updates: those with subscribers or receivers, and new ones until
-    /// their first update. The others need no updates, because clients cannot publish to them.
-    pub(crate) to_update: BTreeSet<i64>,
 }
 
 impl PublicationIndex {
@@ -26,14 +23,12 @@ impl PublicationIndex {
         if !record.settings.is_exclusive {
             self.by_endpoint.insert((endpoint_of(record), stream, id));
         }
-        self.to_update.insert(id);
     }
 
     pub(crate) fn remove(&mut self, id: i64, record: &PublicationRecord) {
         let (stream, session) = (record.shape.stream.0, record.shape.session.0);
         self.by_session.remove(&(stream, session, id));
         self.by_endpoint.remove(&(endpoint_of(record), stream, id));
-        self.to_update.remove(&id);
     }
 
     /// Publications with this stream and session id, on any channel.

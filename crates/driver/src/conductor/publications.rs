@@ -105,6 +105,8 @@ pub(crate) struct PublicationRecord {
     /// Consumer position at the last check, and since when it has not moved although publishers are
     /// ahead of it.
     stuck_at: (i64, Nanos),
+    /// Number of consecutive updates that have changed nothing.
+    unchanged_updates: u8,
 }
 
 /// What the conductor has to do for a publication after a timer pass.
@@ -148,6 +150,7 @@ impl PublicationRecord {
             trip_limit: start,
             end_position: i64::MAX,
             stuck_at: (start, now),
+            unchanged_updates: 0,
         }
     }
 
@@ -490,6 +493,7 @@ impl Conductor {
     pub(super) fn free_publication(&mut self, publication: i64) {
         let Some(record) = self.publications.remove(&publication) else { return };
         self.publication_index.remove(publication, &record);
+        self.schedule.remove(publication);
         self.proxy.free(record.limit.id());
         self.proxy.free(record.position.id());
         let mut endpoint = None;

@@ -131,6 +131,11 @@ impl ReservedSpace {
         }
     }
 
+    /// Whether a job is running, after which the next range may be due.
+    pub(crate) const fn is_reserving(&self) -> bool {
+        self.pending.is_some()
+    }
+
     /// Allows the next attempt after a failure.
     pub(crate) fn retry(&mut self) {
         self.has_failed = false;

@@ -243,7 +243,7 @@ impl Conductor {
                 let counter = subscriber.position.id();
                 if let Some(record) = self.publications.get_mut(&publication) {
                     record.add_subscriber(subscriber);
-                    self.publication_index.to_update.insert(publication);
+                    self.schedule.set_busy(publication);
                 }
                 self.send_available_publication(publication, subscription, counter);
             }

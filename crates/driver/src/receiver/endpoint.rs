@@ -315,12 +315,12 @@ impl ReceiveEndpoint {
         let mut timed_out = None;
         let mut feedback =
             TransportFeedback { transports: &mut self.transports, system: &self.system };
-        for (key, image) in self.images.iter_mut() {
+        self.images.for_each_busy(now, |image| {
             done += image.work(&mut feedback, report, time);
             if image.state() == ImageState::Gone {
-                timed_out = Some(key);
+                timed_out = Some(image.key());
             }
-        }
+        });
         // Removes one image per pass. If there are more, the next passes remove them.
         if let Some((stream, session)) = timed_out {
             let has_ended =
@@ -397,8 +397,7 @@ impl ReceiveEndpoint {
     }
 
     pub(crate) fn next_deadline(&self) -> Nanos {
-        let images = self.images.iter().map(|(_, image)| image.next_deadline());
-        let deadline = images.fold(self.dispatcher.next_deadline(), Nanos::min);
+        let deadline = self.images.next_deadline().min(self.dispatcher.next_deadline());
         if !self.requests_setups() {
             return deadline;
         }

@@ -86,6 +86,8 @@ pub(crate) struct ReceiverImage {
     /// The position advances when a datagram arrives in order, and each scan moves it to where the
     /// scan stopped.
     contiguous_position: i64,
+    /// Whether, in the last pass, no data was missing and all subscribers had consumed all data.
+    is_consumed: bool,
     /// Arrival time of the last datagram that shows that the stream is alive.
     last_packet: Nanos,
     is_end_of_stream: bool,
@@ -134,6 +136,7 @@ impl ReceiverImage {
             clean_position: join_position,
             has_had_untethered: false,
             contiguous_position: join_position,
+            is_consumed: false,
             last_packet: now,
             is_end_of_stream: false,
             rejection: None,
@@ -347,11 +350,7 @@ impl ReceiverImage {
                 return done + 1;
             }
         }
-        // A periodic status message is due after `status_timeout`. A pass that runs in the last
-        // quarter of that time sends the message early, so that an idle thread does not have to
-        // wake up again just for this message.
-        let interval_min = Nanos(self.settings.status_timeout.0 / 4 * 3);
-        let is_periodic = self.status.sent_at.is_none_or(|sent| sent + interval_min <= now);
+        let is_periodic = self.next_early_status() <= now;
         if is_periodic || self.status.is_due {
             self.send_status(feedback, is_periodic, now);
             done += 1;
@@ -361,6 +360,23 @@ impl ReceiverImage {
             feedback.send(transport, to, &reply.to_bytes());
         }
         done
+    }
+
+    /// From this time on, a pass sends the next periodic status message. It is a quarter of the
+    /// timeout before the deadline, so that an idle thread wakes up once for many images.
+    fn next_early_status(&self) -> Nanos {
+        let interval_min = Nanos(self.settings.status_timeout.0 / 4 * 3);
+        self.status.sent_at.map_or(Nanos(i64::MIN), |sent| sent + interval_min)
+    }
+
+    /// Called after a pass. Returns the time before which further passes do nothing, unless the
+    /// image gets a datagram or a change. `None` if the next pass may have work, for example
+    /// because a subscriber has data left to consume.
+    pub(crate) fn idle_until(&self) -> Option<Nanos> {
+        let is_idle = self.is_consumed
+            && self.state == ImageState::Active
+            && matches!(self.congestion, Congestion::Static { .. });
+        is_idle.then(|| self.next_early_status().min(self.next_deadline()))
     }
 
     /// Moves the rebuild position, looks for gaps and plans the next status message.
@@ -382,6 +398,7 @@ impl ReceiverImage {
         let (rebuilt, gap) = self.shared.log.scan_gap(Position(start), Position(hwm));
         let rebuilt = rebuilt.0;
         self.contiguous_position = rebuilt;
+        self.is_consumed = rebuilt >= hwm && slowest.is_none_or(|slowest| slowest >= hwm);
         let mut done = 0;
         if rebuilt > before {
             self.counters.rebuild.set_release(rebuilt);

@@ -262,8 +262,11 @@ impl SendEndpoint {
         let now = time.mono;
         let count = self.publications.len();
         let (mut sent, mut first_skipped) = (0, None);
-        for step in 0..count {
-            let index = (self.next_publication + step) % count;
+        let first = self.next_publication.checked_rem(count).unwrap_or(0);
+        for index in (first..count).chain(0..first) {
+            if self.publications[index].is_idle(now) {
+                continue;
+            }
             if self.publications[index].has_only_setup_to_send(now) {
                 let Some(left) = setups_left.checked_sub(1) else {
                     first_skipped.get_or_insert(index);

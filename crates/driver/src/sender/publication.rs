@@ -8,12 +8,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use memory::counters::Counter;
-use memory::log::scan::{Scan, ScannedFrames};
+use memory::log::watch::FrameWatch;
 use runtime::Nanos;
 use wire::counters::SystemCounter;
 use wire::frame::{DataHeader, FrameType, Nak, Setup, StatusMessage, flags};
 use wire::position::Position;
 
+use super::batch::{Batch, SendRange};
 use super::flow::{FlowControl, ReceiverStatus};
 use super::retransmit::{NakAction, Retransmits, TermRange};
 use super::setups::Setups;
@@ -28,8 +29,6 @@ const HEARTBEAT_INTERVAL: Nanos = Nanos::from_millis(100);
 const HEARTBEAT_INTERVAL_MIN: Nanos = Nanos::from_millis(75);
 /// Interval at which limits and receivers are checked while nothing is sent.
 const IDLE_CHECK_INTERVAL: Nanos = Nanos::from_millis(1);
-/// Maximum number of datagrams that a publication sends in one call.
-pub(crate) const BATCH_MAX: usize = 64;
 
 /// Sends the datagrams of a publication.
 pub(crate) trait DatagramSender {
@@ -65,7 +64,7 @@ pub(crate) struct SenderSettings {
     pub(crate) ttl: i32,
     /// After this time without a status message, a receiver counts as disconnected.
     pub(crate) connection_timeout: Nanos,
-    /// Maximum number of datagrams in one call (`coracle.sender.batch`), at most [`BATCH_MAX`].
+    /// Maximum number of datagrams in one call (`coracle.sender.batch`), at most `BATCH_MAX`.
     pub(crate) batch: usize,
 }
 
@@ -75,69 +74,14 @@ struct KnownReceiver {
     last_status: Nanos,
 }
 
-/// Datagrams to send in one call: consecutive bytes of one term, split into these lengths.
-struct Batch {
-    lengths: [usize; BATCH_MAX],
-    count: usize,
-    /// Bytes that the sender position skips after the last datagram, because they are the body of a
-    /// padding frame, which is not sent.
-    padding: usize,
-}
-
-/// The part of the log that may be sent now: from the position `start` to the position `limit`.
-struct SendRange {
-    start: i64,
-    limit: i64,
-    mtu: usize,
-}
-
-impl SendRange {
-    /// Finds the frames for the next datagram, which begins at `position`.
-    fn scan(&self, frames: &mut ScannedFrames<'_>, position: i64) -> Scan {
-        let window = usize::try_from(self.limit - position).unwrap_or(0);
-        frames.scan_next(window.min(self.mtu))
-    }
-}
-
-impl Default for Batch {
-    fn default() -> Self {
-        Self { lengths: [0; BATCH_MAX], count: 0, padding: 0 }
-    }
-}
-
-impl Batch {
-    /// Adds at most `count_max` datagrams, and stops at the first padding or the end of the term.
-    /// `first` is the scan of the first datagram, which the caller has made already.
-    fn fill(
-        &mut self,
-        first: Scan,
-        frames: &mut ScannedFrames<'_>,
-        range: &SendRange,
-        count_max: usize,
-    ) {
-        let (mut position, mut scan) = (range.start, first);
-        while scan.available > 0 {
-            self.lengths[self.count] = scan.available;
-            self.count += 1;
-            position += scan.advance() as i64;
-            self.padding = scan.padding;
-            if self.count >= count_max.min(BATCH_MAX) {
-                break;
-            }
-            scan = range.scan(frames, position);
-        }
-    }
-
-    /// Sends the datagrams, which consist of `frames`. Returns how many were accepted.
-    fn send(&self, frames: &ScannedFrames<'_>, output: &mut dyn DatagramSender) -> usize {
-        frames.with_bytes(|mut rest| {
-            let mut datagrams: [&[u8]; BATCH_MAX] = [&[]; BATCH_MAX];
-            for (datagram, length) in datagrams.iter_mut().zip(&self.lengths[..self.count]) {
-                (*datagram, rest) = rest.split_at(*length);
-            }
-            output.send(&datagrams[..self.count]).min(self.count)
-        })
-    }
+/// The state of a connected publication that has sent everything. Passes read only this state and
+/// the length of the next frame, because a driver may have thousands of such publications.
+struct Idle {
+    next_frame: FrameWatch,
+    /// When a pass has work even without a new frame, such as an early heartbeat.
+    until: Nanos,
+    /// The result of [`SenderPublication::next_deadline`].
+    deadline: Nanos,
 }
 
 /// What the endpoint has to do after a status message.
@@ -150,6 +94,8 @@ pub(crate) struct StatusOutcome {
 
 /// A network publication in the sender.
 pub(crate) struct SenderPublication {
+    /// Set while the publication is idle. Each frame from a receiver clears it.
+    idle: Option<Idle>,
     pub(crate) shared: Arc<PublicationShared>,
     counters: SenderCounters,
     settings: SenderSettings,
@@ -188,6 +134,7 @@ impl SenderPublication {
         system: SystemCounters,
     ) -> Self {
         Self {
+            idle: None,
             counters,
             settings,
             flow: control.0,
@@ -216,6 +163,7 @@ impl SenderPublication {
     /// over. If there is no data to send, sends a heartbeat if one is due. Returns the number of
     /// data bytes sent, without retransmissions.
     pub(crate) fn send(&mut self, output: &mut dyn DatagramSender, now: Nanos) -> usize {
+        self.idle = None;
         if self.has_nothing_due(now) {
             return 0;
         }
@@ -223,14 +171,36 @@ impl SenderPublication {
             self.send_setup(output, now);
         }
         let sent = self.send_data(output, now);
+        let mut has_checked_receivers = false;
         if sent == 0 {
             self.send_heartbeat(output, now);
-            self.on_idle(now);
+            has_checked_receivers = self.on_idle(now);
         }
         while let Some(range) = self.retransmits.poll(now) {
             self.resend(range, output);
         }
+        if has_checked_receivers {
+            self.idle = self.begin_idle();
+        }
         sent
+    }
+
+    /// Whether [`SenderPublication::send`] is known to have nothing to do.
+    #[inline]
+    pub(crate) fn is_idle(&self, now: Nanos) -> bool {
+        self.idle.as_ref().is_some_and(|idle| now < idle.until && !idle.next_frame.has_frame())
+    }
+
+    /// The idle state, unless a setup is to be sent, or spies may move the sender position.
+    fn begin_idle(&self) -> Option<Idle> {
+        let follows_spies = self.spies_simulate_connection && self.receivers.is_empty();
+        if !self.has_initial_connection || self.is_setup_elicited || follows_spies {
+            return None;
+        }
+        let deadline = self.next_deadline();
+        let until = deadline.min(self.last_send? + HEARTBEAT_INTERVAL_MIN);
+        let next_frame = self.shared.log.watch(Position(self.counters.position.get()));
+        Some(Idle { next_frame, until, deadline })
     }
 
     /// Whether no receiver has answered yet, and neither a setup nor an idle check is due. A driver
@@ -365,11 +335,13 @@ impl SenderPublication {
     /// Called when nothing was sent. Removes receivers that are silent, and updates the limit.
     /// While only spies are connected (`ssc=`), each pass moves the sender position to that of the
     /// furthest spy.
-    fn on_idle(&mut self, now: Nanos) {
+    ///
+    /// Returns false if this check was not due.
+    fn on_idle(&mut self, now: Nanos) -> bool {
         let shared = &self.shared;
         let is_connected_by_spies = shared.spies_simulate_connection && shared.has_spies();
         if !(is_connected_by_spies && self.receivers.is_empty()) && now < self.next_idle_check {
-            return;
+            return false;
         }
         let timeout = self.settings.connection_timeout;
         self.receivers.retain(|receiver| now - receiver.last_status <= timeout);
@@ -389,6 +361,7 @@ impl SenderPublication {
         // The next check comes earlier if something is due earlier, such as the timeout of a
         // receiver.
         self.next_idle_check = (now + IDLE_CHECK_INTERVAL).min(self.next_deadline());
+        true
     }
 
     fn set_limit(&mut self, limit: i64) {
@@ -431,6 +404,7 @@ impl SenderPublication {
         if self.shared.end_position() <= self.counters.position.get() {
             return;
         }
+        self.idle = None;
         self.is_setup_elicited = true;
         self.flow.on_trigger_send_setup(message.group_tag, now);
     }
@@ -441,6 +415,7 @@ impl SenderPublication {
         message: &StatusMessage,
         now: Nanos,
     ) -> StatusOutcome {
+        self.idle = None;
         let shape = self.shared.shape;
         let had_receivers = !self.receivers.is_empty();
         let is_end_of_stream = message.flags & flags::END_OF_STREAM != 0;
@@ -482,6 +457,7 @@ impl SenderPublication {
 
     /// A receiver requests missing data.
     pub(crate) fn on_nak(&mut self, nak: &Nak, output: &mut dyn DatagramSender, now: Nanos) {
+        self.idle = None;
         self.counters.naks.increment();
         if self.shared.is_revoked() {
             return;
@@ -499,6 +475,7 @@ impl SenderPublication {
     /// A receiver sent an error frame, so it is no longer connected. Returns whether it was
     /// connected before.
     pub(crate) fn on_error(&mut self, receiver_id: i64) -> bool {
+        self.idle = None;
         self.flow.on_error(receiver_id);
         let before = self.receivers.len();
         self.receivers.retain(|receiver| receiver.id != receiver_id);
@@ -553,6 +530,9 @@ impl SenderPublication {
     /// When the publication has to act without new input. A receiver is removed only once its
     /// silence exceeds the connection timeout, so its deadline is 1 ns later.
     pub(crate) fn next_deadline(&self) -> Nanos {
+        if let Some(idle) = &self.idle {
+            return idle.deadline;
+        }
         let mut deadline = self.flow.next_deadline().min(self.retransmits.next_deadline());
         if !self.has_initial_connection || self.is_setup_elicited {
             deadline = deadline.min(self.next_setup());

@@ -5,10 +5,15 @@
 
 use std::sync::Arc;
 
+use memory::log::watch::FrameWatch;
 use wire::position::Position;
 
 use super::{Media, Phase, PublicationRecord};
 use crate::shared::PublicationShared;
+
+/// A publication can become idle only after this many consecutive updates without a change, so that
+/// it does not become idle and busy again for each message.
+const IDLE_UPDATES_MIN: u8 = 8;
 
 impl PublicationRecord {
     /// Updates the publisher's position and limit, and cleans consumed parts of the log. Returns
@@ -40,6 +45,24 @@ impl PublicationRecord {
                 self.update_network(&shared, is_space_scarce) || has_moved
             }
         }
+    }
+
+    /// Called after each update. Returns a watch for the next frame if the publication is idle: no
+    /// update can change anything until a publisher writes that frame, or receivers connect or
+    /// disconnect. With `stays_busy`, the publication does not count as idle.
+    ///
+    /// A publication with subscribers or spies is never idle, because they move its limit.
+    pub(crate) fn watch_if_idle(&mut self, stays_busy: bool) -> Option<FrameWatch> {
+        self.unchanged_updates =
+            if stays_busy { 0 } else { self.unchanged_updates.saturating_add(1) };
+        if self.unchanged_updates < IDLE_UPDATES_MIN || !self.subscribers.is_empty() {
+            return None;
+        }
+        let sent = self.network()?.shared.sender_position.get();
+        let is_idle = sent == self.position.get()
+            && self.limit.get() == sent + i64::from(self.settings.window)
+            && !self.space.is_reserving();
+        is_idle.then(|| self.log.watch(Position(sent)))
     }
 
     /// Whether publishers have used more than an eighth of their window since `position`, so that
