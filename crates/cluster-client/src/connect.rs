@@ -332,8 +332,8 @@ impl Connect {
             (Egress::Pending(_) | Egress::RetryAt(_), _) => "waiting for the egress subscription",
             (Egress::Open(_), None) => "waiting for a member to be connected",
             (Egress::Open(_), Some(_)) if is_egress_unreachable(config) => {
-                "waiting for the answer to the request at a loopback address, which members on \
-                 other hosts cannot reach: set an address of this host in \
+                "waiting for the answer to the request. The egress endpoint is a loopback address, \
+                 which members on other hosts cannot reach: set an address of this host in \
                  aeron.cluster.egress.channel"
             }
             (Egress::Open(_), Some(_)) => "waiting for the answer to the request",

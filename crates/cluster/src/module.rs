@@ -317,7 +317,7 @@ impl Module {
 /// The message with which the member ends, if this fault means that its storage is lost.
 fn describe_storage_loss(fault: &LogFault) -> Option<String> {
     let reason = halt::describe(&consensus::Halt::Storage);
-    fault.is_loss().then(|| format!("{reason}: {fault}"))
+    fault.is_fatal().then(|| format!("{reason}: {fault}"))
 }
 
 fn set_gauge(gauges: &mut Gauges, gauge: Gauge, value: i64) {

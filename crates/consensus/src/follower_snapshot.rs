@@ -203,7 +203,8 @@ impl Consensus {
         self.ctx.control.follower_snapshot.stage != Stage::Live
     }
 
-    /// Calls `perform` for the commands for all services, in order. Returns how many are done.
+    /// Passes the queued commands to `perform` in order, until one is back pressured. Each command
+    /// is meant for all services. Returns the number of commands removed from the queue.
     pub fn drain_snapshot_commands(
         &mut self,
         mut perform: impl FnMut(SnapshotCommand) -> Outcome,

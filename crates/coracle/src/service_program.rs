@@ -18,7 +18,7 @@ use crate::program_arguments::exit_code;
 const ARGUMENTS_HELP: &str = "\
 Arguments:
   FILE.toml              The member's configuration: directory, member_id, hosts (docs/node.md)
-  FILE.properties        Options with the names of Aeron (docs/options.md)
+  FILE.properties        Options with Aeron's property names (docs/options.md)
   NAME=VALUE             One such option, also as -DNAME=VALUE
 
 Options:

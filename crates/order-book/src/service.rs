@@ -280,8 +280,7 @@ impl ClusteredService for OrderBookService {
 }
 
 impl OrderBookService {
-    /// Writes the clients after `last`. Returns false if the writer was full before the last
-    /// client.
+    /// Writes the clients that follow `last`. Returns false if some did not fit into the writer.
     fn write_clients(&self, last: Option<i64>, writer: &mut SnapshotWriter<'_>) -> bool {
         let after_last = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         for (client, number) in self.last_executed.range(after_last) {
@@ -295,8 +294,8 @@ impl OrderBookService {
         true
     }
 
-    /// Writes the deduplication records after `last`, or all if it is empty. Returns false if the
-    /// writer was full before the last record.
+    /// Writes the deduplication records that follow `last`, or all records if `last` is empty.
+    /// Returns false if some did not fit into the writer.
     fn write_deduplication(&self, last: &[u8], writer: &mut SnapshotWriter<'_>) -> bool {
         for record in self.deduplication.records_after(last) {
             if writer.is_full() {
@@ -307,7 +306,7 @@ impl OrderBookService {
         true
     }
 
-    /// Writes the orders after `last`. Returns false if the writer was full before the last order.
+    /// Writes the orders that follow `last`. Returns false if some did not fit into the writer.
     fn write_orders(&self, last: Option<&Order>, writer: &mut SnapshotWriter<'_>) -> bool {
         let all = last.is_none().then(|| self.book.orders()).into_iter().flatten();
         let following = last.map(|last| self.book.orders_after(last)).into_iter().flatten();

@@ -122,7 +122,7 @@ impl History {
             let problem = Problem::new(FailureKind::Cluster, "members have different logs")
                 .with_lines(format!("member {other}"), vec![format!("gets {known:?}")])
                 .with_lines(format!("member {member}"), vec![format!("gets {entry:?}")])
-                .with_advice("This is a bug in Coracle, not of the service. Please report it.");
+                .with_advice("This is a bug in Coracle, not in the service. Please report it.");
             return self.report(problem);
         }
         let Some([one, two]) = self.comparer.difference(known, expected, &observation) else {

@@ -3,7 +3,8 @@
 //! service execute the log again, each under one changed condition, and are compared.
 //!
 //! Faults come one at a time, while messages are in flight. Before the next fault, all members must
-//! have caught up. So the cluster survives every plan, and also every part of a plan.
+//! have caught up. So the cluster survives every plan, even if steps are removed to minimise a
+//! failure.
 
 use std::sync::Arc;
 
@@ -164,8 +165,9 @@ impl Run {
     fn are_clients_idle(&self) -> bool {
         let mailboxes = lock(&self.nodes.mailboxes);
         let has_connected = |index: usize| mailboxes[index].is_connected;
-        // A service may close sessions at once, so the clients may never all be connected. They
-        // also count as started once the log has more entries than there are clients.
+        // The clients have started once all are connected. This may never happen if the service
+        // closes sessions at once, so it is also enough that the log has more entries than there
+        // are clients.
         let has_started = (0..mailboxes.len()).all(has_connected)
             || lock(&self.nodes.history).log.len() > mailboxes.len();
         has_started && mailboxes.iter().all(|it| it.unsent.is_empty() && it.unanswered.is_none())

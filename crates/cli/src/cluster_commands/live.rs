@@ -86,7 +86,9 @@ pub(super) fn is_leader(
         "this member leads the cluster".to_string()
     } else {
         let role = role.as_deref().unwrap_or("not running");
-        format!("this member is not the leader, or its election is not complete: it is {role}")
+        format!(
+            "this member is not the leader, or its election is not complete: its role is {role}"
+        )
     };
     report.write(&json!({"is_leader": is_leader, "role": role}), &text)?;
     if is_leader { Ok(()) } else { Err(NegativeResult.into()) }

@@ -38,7 +38,7 @@ impl LogArchive {
     /// Reports the failure of an operation for which the core waits, and keeps the fault for the
     /// error log.
     pub(super) fn on_fault(&mut self, fault: LogFault) {
-        if fault.is_loss() {
+        if fault.is_fatal() {
             self.on_archive_lost(fault);
         } else {
             self.report(ArchiveInput::Failed);

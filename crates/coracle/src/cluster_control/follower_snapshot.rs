@@ -21,8 +21,10 @@ pub enum FollowerSnapshotError {
         "this member cannot ask a follower for a snapshot: it runs Aeron or an earlier Coracle"
     )]
     Unsupported,
-    /// The member has ended, or has lost its leadership.
-    #[error("this member is no longer the leader: repeat the request on the new leader's host")]
+    /// An election has cancelled the request, or the member has ended.
+    #[error(
+        "an election has begun or the member has ended: repeat the request on the leader's host"
+    )]
     Deposed,
     /// The snapshot was not stored by a quorum of members.
     #[error("the snapshot failed: `coracle errors` prints the causes on each member's host")]
@@ -58,7 +60,7 @@ impl ClusterControl {
                     return match self.snapshot_counter(SnapshotCounter::FollowerResult) {
                         Some(position @ 1..) => Ok(Position(position)),
                         Some(..0) => Err(FollowerSnapshotError::Failed),
-                        // The member has dropped the request in an election, and leads again.
+                        // An election has cancelled the request, although this member won it.
                         Some(0) | None => Err(FollowerSnapshotError::Deposed),
                     };
                 }

@@ -22,11 +22,12 @@ pub enum Received {
     Report { number: u64, payload: Vec<u8> },
     /// The service has discarded the next `count` reports, which end with the number `last`.
     ReportsLost { count: u64, last: u64 },
-    /// An election has taken place. Messages without numbers may have been lost, in both
-    /// directions.
+    /// An election has taken place. Messages that the connection does not execute or deliver
+    /// exactly once may have been lost, both to and from the service.
     NewLeader { leader_member_id: i32 },
-    /// The session was lost, and this one replaces it. Messages without numbers may have been lost.
-    /// Repeat subscriptions that the service stores per session.
+    /// The session was lost, and this one replaces it. Messages may have been lost, as with
+    /// `NewLeader`. If the service keeps state for each session, such as the topics that the client
+    /// wants, the caller has to send its requests for this state again.
     NewSession { session_id: i64 },
     /// The message with this number gets no answer, because the service has forgotten the client.
     /// It may or may not have been executed.

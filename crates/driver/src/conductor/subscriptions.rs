@@ -318,7 +318,7 @@ impl Conductor {
         }));
     }
 
-    /// Notifies the client of a subscription that an image is unavailable.
+    /// Notifies the subscription's client that an image is unavailable.
     pub(super) fn send_unavailable(&mut self, image: i64, subscription: i64) {
         let Some(record) = self.subscriptions.get(&subscription) else { return };
         self.proxy.send(&Event::UnavailableImage {

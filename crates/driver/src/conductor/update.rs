@@ -20,8 +20,8 @@ const IMAGES_PER_PASS: usize = 32;
 pub(crate) struct UpdateSchedule {
     /// Publications that each pass updates.
     busy: BTreeSet<i64>,
-    /// Publications that need no update until a publisher writes the watched frame. A publication
-    /// that is neither busy nor idle has no subscribers or receivers, so clients cannot write to it.
+    /// Publications that need no update until a publisher writes the watched frame. Publications
+    /// without subscribers or receivers are neither busy nor idle: clients cannot write to them.
     idle: Vec<(i64, FrameWatch)>,
     /// The next pass begins with the image that has this id, or the next higher one.
     next_image: i64,

@@ -83,7 +83,7 @@ impl World {
     /// The fingerprint of a member state under a renaming, computed when it is first needed.
     fn renamed_state_hash(&mut self, state_id: u32, renaming: usize) -> u128 {
         let (members, renamings) = (&self.members, &self.renamings);
-        // Whether members that differ only in their expired timeouts have different fingerprints.
+        // With coarse steps, the fingerprint ignores which timeouts of a member have expired.
         let with_fine_steps = !self.setup.is_coarse;
         *self.renamed_hashes.entry((state_id, renaming as u32)).or_insert_with(|| {
             MemberState::hash(
