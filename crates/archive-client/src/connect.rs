@@ -33,8 +33,8 @@ const FRAGMENT_LIMIT: usize = 10;
 /// Maximum length of the client name in characters; the rest is cut off. The name appears in the
 /// label of a counter of the archive, and labels have at most 380 bytes.
 const NAME_LENGTH_MAX: usize = 100;
-/// How long to wait before the publication is requested again if the driver has no space for its
-/// log. The driver logs an error for each attempt.
+/// If the driver has no space for the publication's log buffer, the client requests the publication
+/// again after this time. The driver logs an error for each attempt.
 const NO_SPACE_RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
 
 /// A client that is connecting to its archive.

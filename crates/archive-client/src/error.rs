@@ -65,7 +65,7 @@ pub enum ConnectError {
         message: String,
     },
     /// The control stream was closed while connecting. Also returned if
-    /// [`Connecting`](crate::Connecting) is polled after its end.
+    /// [`Connecting`](crate::Connecting) is polled again after it has succeeded or failed.
     #[error("the connection to the archive at {channel} is closed")]
     Disconnected {
         /// The control channel.
@@ -114,9 +114,9 @@ pub enum RequestError {
         /// Maximum length in bytes.
         max: usize,
     },
-    /// The response has a code that the archive never sends for this request. Code 0 is also
-    /// reported if another archive client made the request that was passed to
-    /// [`ArchiveClient::take`](crate::ArchiveClient::take).
+    /// The response has a code that the archive never sends for this request.
+    /// [`ArchiveClient::take`](crate::ArchiveClient::take) may also return this error, with code 0,
+    /// if it is called with a request of another archive client.
     #[error("{request}: unexpected response code {code}")]
     Unexpected {
         /// Name of the request.

@@ -13,8 +13,8 @@ use crate::answer::{Answer, Recording, RecordingSubscription};
 use crate::error::{ArchiveError, RequestError};
 use crate::outbox::Outbox;
 
-/// Maximum number of results, of signals and of failures that are kept until they are taken. The
-/// oldest are dropped first.
+/// Maximum length of each of the three queues: results, signals and failures. A full queue drops
+/// its oldest entry.
 const QUEUE_LENGTH_MAX: usize = 1024;
 
 /// The expected kind of response.
@@ -179,8 +179,8 @@ impl Inbox {
         push_bounded(&mut self.results, (id, answer));
     }
 
-    /// Handles one message of the archive. Returns false for a ping, and for a message that is for
-    /// another client, unknown or malformed.
+    /// Handles one message of the archive. Returns false if the message is malformed, has an
+    /// unknown type, is a ping, or is meant for another client.
     pub(crate) fn on_message(&mut self, bytes: &[u8], now: Now) -> bool {
         let Ok(Some(message)) = Response::decode(bytes) else { return false };
         let session_id = self.control_session_id;

@@ -33,8 +33,8 @@ pub struct ReplayParameters {
     pub position: Option<Position>,
     /// How much to replay.
     pub length: ReplayLength,
-    /// Id of a counter of the archive's driver that contains a position. The replay never goes
-    /// beyond this position. It waits there until the counter's value grows.
+    /// Id of a counter in the archive's driver. The counter's value is a position. The replay never
+    /// goes beyond this position, but waits there until the value grows.
     pub bounding_counter: Option<CounterId>,
     /// Maximum number of bytes that the archive reads at a time, to limit the load of the replay.
     /// If unset, the archive's option `aeron.archive.file.io.max.length` applies.

@@ -103,11 +103,11 @@ pub enum PersistentSubscriptionEvent {
 /// }
 /// ```
 ///
-/// The program has to poll the subscription regularly, and also the client to which the handle
-/// belongs. To continue after a restart of the program, store [`Fragment::position`] of the last
-/// message, and start with [`StartPosition::At`].
+/// The program has to poll two things regularly: the subscription, and the client to which the
+/// handle belongs. To continue after a restart of the program, store [`Fragment::position`] of the
+/// last message, and start with [`StartPosition::At`].
 ///
-/// If a handler panics, drop the subscription: it might repeat messages.
+/// If a handler panics, drop the subscription, because further polls might repeat messages.
 pub struct PersistentSubscription {
     parameters: PersistentParameters,
     replay_channel: ChannelUri,
@@ -183,8 +183,8 @@ impl State {
 
 impl PersistentSubscription {
     /// Creates the subscription. Nothing is requested before the first poll. `archive` has the
-    /// options of the session with the archive, for which the subscription uses copies of
-    /// `credentials`. `handle` belongs to a client of the driver.
+    /// options of the session with the archive. Each new session uses a copy of `credentials`.
+    /// `handle` belongs to a client of the driver.
     ///
     /// # Errors
     /// A channel is not valid.

@@ -11,7 +11,7 @@ pub enum RecordingEvent {
     Started {
         /// Id of the recording.
         recording_id: i64,
-        /// Position at which the recording started, or continued when it was last extended.
+        /// Position at which the recording began. After an extension: where the extension began.
         start_position: Position,
         /// Session id of the recorded publication.
         session_id: SessionId,
@@ -26,7 +26,7 @@ pub enum RecordingEvent {
     Progress {
         /// Id of the recording.
         recording_id: i64,
-        /// Position at which the recording started, or continued when it was last extended.
+        /// Position at which the recording began. After an extension: where the extension began.
         start_position: Position,
         /// Position up to which the stream is recorded.
         position: Position,
@@ -35,7 +35,7 @@ pub enum RecordingEvent {
     Stopped {
         /// Id of the recording.
         recording_id: i64,
-        /// Position at which the recording started, or continued when it was last extended.
+        /// Position at which the recording began. After an extension: where the extension began.
         start_position: Position,
         /// Position after the last recorded byte.
         stop_position: Position,

@@ -213,7 +213,8 @@ impl ReplayMerge {
     }
 
     /// Advances the merge. `archive` and `subscription` have to be the same in each call. The
-    /// caller also has to poll the archive client, and the image with [`ReplayMerge::poll`].
+    /// caller also has to poll the archive client, and to call [`ReplayMerge::poll`] to read the
+    /// image.
     ///
     /// # Errors
     /// See [`MergeError`]. The merge has failed: close it with [`ReplayMerge::close`].

@@ -118,9 +118,10 @@ impl ArchiveClient {
 
     /// Replays a recording to a channel and stream; answers with the replay's session.
     ///
-    /// The answer does not wait for a subscriber. [`next_failure`](Self::next_failure) returns
-    /// later failures with the id of this request. Subscribe to the channel with the session id in
-    /// the answer, unless `channel` has a session id already.
+    /// The archive answers without waiting for a subscriber. If the replay fails later,
+    /// [`next_failure`](Self::next_failure) returns the failure and the id of this request.
+    /// Subscribe to the channel with the session id in the answer, unless `channel` has a session
+    /// id already.
     pub fn replay(
         &mut self,
         recording_id: i64,
@@ -228,8 +229,8 @@ impl ArchiveClient {
     }
 
     /// Describes at most `count` recordings, beginning with the first id that is not below
-    /// `recording_id_min`. The archive refuses a second listing before the first one of the session
-    /// is complete.
+    /// `recording_id_min`. The archive refuses the request while another listing of the same
+    /// control session is in progress.
     pub fn list_recordings(
         &mut self,
         recording_id_min: i64,

@@ -70,8 +70,8 @@ impl ResponseReplay {
         channel.value(key::CONTROL_MODE) == Some("response")
     }
 
-    /// Begins to request a replay to `subscription`, which must belong to the same client of the
-    /// driver as `archive`.
+    /// Begins to request a replay to `subscription`. The subscription and `archive` must use the
+    /// same Aeron client.
     pub fn new(
         archive: &mut ArchiveClient,
         recording_id: i64,

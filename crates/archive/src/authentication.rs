@@ -93,8 +93,8 @@ pub struct AllowAll;
 
 impl Authenticator for AllowAll {}
 
-/// Permits every request to clients that send a secret as their credentials. [`Access`] determines
-/// what other clients may do: everything, only replay and list recordings, or nothing.
+/// Gives full access to clients that send a secret as their credentials. [`Access`] determines what
+/// other clients may do: everything, only replay and list recordings, or nothing.
 ///
 /// With [`Access::Secret`], a client that connects without credentials gets a challenge, to which
 /// the secret is the response.

@@ -66,13 +66,14 @@ pub enum CatalogError {
     /// The header is not valid.
     #[error("catalog header is damaged: {0}")]
     Header(String),
-    /// An entry is not valid. When the catalog is opened, an invalid last entry is removed instead.
+    /// An entry is damaged. If only the last entry is damaged when the catalog is opened, that
+    /// entry is removed, and this error is not returned.
     #[error("catalog entry at offset {offset} is damaged: {cause}")]
     Entry {
         /// Offset of the entry in the file. If two reads of the file returned different bytes: the
         /// offset of the first difference.
         offset: u64,
-        /// Why the entry is not valid.
+        /// What is wrong with the entry.
         cause: String,
     },
     /// The file would be longer than 2147483647 bytes.
@@ -166,9 +167,9 @@ impl Catalog {
         }
         let mut file = WalFile::open(files, &path)?;
         let mut repair_messages = Vec::new();
-        // If a write-ahead log exists, it repairs the file before the file is read. A new log
-        // begins with a copy of the file, so a missing log is created only at the end of this
-        // function.
+        // If a write-ahead log exists, it repairs the file before the file is read. If there is no
+        // log, the end of this function creates one. A new log begins with a copy of the file, so
+        // the file must be initialized or checked first.
         if has_wal && WalFile::has_log(&**files, &path)? {
             repair_messages = file.open_log()?;
         }

@@ -1,7 +1,7 @@
 //! Channel URIs: which parameters identify a stream, and which ones a recording keeps.
 //!
-//! The parameters and their order in a text are those of Aeron, because clients and tools compare
-//! these texts byte by byte.
+//! This module writes the same parameters as Aeron, in the same order, because clients and tools
+//! compare channel URIs byte by byte.
 
 use std::fmt::Write;
 

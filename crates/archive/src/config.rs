@@ -180,7 +180,7 @@ runtime::config! {
         /// also send it to the archives that they use.
         secret: Secret = Secret::default(), "coracle.archive.secret.file";
         /// What clients without the secret may do: all, read-only (replay and list), or secret
-        /// (nothing). If unset: secret if there is a secret file, otherwise all.
+        /// (nothing). The default is `secret` if a secret file is set, and `all` otherwise.
         access: Option<Access> = None, "coracle.archive.access";
     }
 }
@@ -203,8 +203,8 @@ impl AccessConfig {
     }
 }
 
-/// Present property name of the option [`StorageConfig::guards`]. [`Config::set`] accepts this name
-/// and the former one. [`StorageConfig::set`] accepts only the former one.
+/// The current property name of the option [`StorageConfig::guards`]. [`Config::set`] accepts this
+/// name and the former one. [`StorageConfig::set`] accepts only the former one.
 const WAL_PROPERTY: &str = "coracle.archive.wal";
 const WAL_FORMER_PROPERTY: &str = "coracle.archive.guards";
 

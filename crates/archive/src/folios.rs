@@ -5,8 +5,9 @@
 //! and begins at a multiple of its own length. Blocks of frames begin and end anywhere, so they get
 //! many folios of one or two pages. Allocating these takes longer than copying the frames.
 //!
-//! So before the writer writes a block that ends in a new unit of 64 KiB, it fills this unit with
-//! zeros. The unit then has one folio, into which the next blocks are copied.
+//! So the writer divides a segment into units of 64 KiB. Before it writes a block that ends in a
+//! new unit, it fills this unit with zeros. The unit then has one folio, into which the next blocks
+//! are copied.
 //!
 //! No frame has reached the new unit, so it contains only zeros already. Filling it does not change
 //! the content of the file, so a kill or a power cut at that moment does no harm.

@@ -20,8 +20,9 @@
 //!
 //! A frame without a checksum has its session id where other frames have the checksum. To recognise
 //! such frames, readers need the session ids of all images of the recording, but the catalog
-//! contains only that of the last one. If one of these ids is damaged or missing, readers can only
-//! guess whether some frames are corrupt: see `payload.rs`. Other software ignores the file.
+//! contains only the session id of the last image. If one of these ids is damaged or missing,
+//! readers can only guess whether some frames are corrupt: see `payload.rs`. Aeron and its tools
+//! ignore `archive.history`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -69,15 +70,15 @@ impl RunInfo {
         }
     }
 
-    /// Whether the host has not restarted since the run `earlier`, so that no written data is lost.
-    /// False if one of the boot ids is unknown.
+    /// Whether the host has not restarted since the run `earlier`. Without a restart, no written
+    /// data is lost. Returns false if one of the boot ids is unknown.
     pub(crate) fn is_same_boot(self, earlier: Option<Self>) -> bool {
         self.boot_id.is_some() && earlier.is_some_and(|earlier| earlier.boot_id == self.boot_id)
     }
 
     /// Whether the existing recordings are as durable as the sync level of this run requires.
     /// `mark_start_ms` is the start time in the mark file that this run has replaced; `None` if
-    /// there was no complete one.
+    /// there was no complete mark file.
     ///
     /// The recordings are durable enough in each of these cases:
     ///

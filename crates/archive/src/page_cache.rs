@@ -50,7 +50,7 @@ const SHORT_LIMIT: i64 = 4 << 20;
 /// After the last slow writes, the short limit applies until this many more bytes are written.
 const SHORT_LIMIT_SPAN: i64 = 16 << 30;
 
-/// Decides how many bytes of each recording stay cached, from the speed of writes.
+/// Uses the speed of writes to decide how many bytes of each recording stay cached.
 ///
 /// A growing cache needs pages that the kernel has not used recently. Some hypervisors take such
 /// pages away from the guest. Providing such a page again takes ten times as long as writing to it.
@@ -146,7 +146,7 @@ impl PageCacheTracker {
         }
     }
 
-    /// Adds the range between two positions to `parts`, divided by segment files.
+    /// Adds the range between two positions to `parts`, as one part for each segment file.
     fn add_range(&self, from: i64, to: i64, directory: &Path, parts: &mut Vec<PathRange>) {
         let mut begin = from;
         while begin < to {

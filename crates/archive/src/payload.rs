@@ -1,10 +1,13 @@
 //! Checks whether the payload of a recorded frame is intact, if the frame has a checksum.
 //!
-//! With a record checksum, the session id field of a frame contains the checksum of the payload;
-//! otherwise it contains the session id. Neither the frame nor the catalog shows which, and one
-//! recording may have both kinds, because the option may change when the archive restarts. So if
-//! the checksum does not match, the frame is either damaged or was recorded without a checksum. The
-//! archive treats the frame as damaged, unless it was probably recorded without a checksum.
+//! If the option `aeron.archive.record.checksum` is set, the archive stores the checksum of the
+//! payload in the session id field of each frame. Otherwise the field keeps the session id. Neither
+//! the frame nor the catalog shows which value the field contains. One recording may have both
+//! kinds of frames, because the option may change when the archive restarts.
+//!
+//! So if the checksum does not match, the frame is either damaged or was recorded without a
+//! checksum. The archive looks for signs of the second case, such as a known session id in the
+//! field. If it finds none, it treats the frame as damaged.
 
 use std::io;
 use std::ops::Range;

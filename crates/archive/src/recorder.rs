@@ -3,15 +3,15 @@
 //! In each cycle the recorder writes at most one block of each recording, and publishes positions.
 //! Without syncs, it publishes a position as soon as the bytes are written. With syncs, it waits
 //! for the sync that covers them. Syncs run in the background, one at a time, and each covers
-//! everything written since the one before. Recordings with a rate limit ([`RateLimiter`]) have
-//! syncs of their own, so that other recordings do not wait for their data.
+//! everything written since the one before. Recordings with a rate limit ([`RateLimiter`]) are
+//! synced separately, so that they do not delay the syncs of the other recordings.
 //!
 //! If a write fails, the recording ends after the last complete block. If a sync fails, all
 //! recordings that it covers end at their last published positions.
 //!
 //! A frame that has no checksum and contains a page of zeros looks like a frame that a power cut
-//! has torn. If a sync ends with such a frame, the recorder stores the synced position in the
-//! segment's `.rec.sum` file, to prove that the frame is complete. The recorder syncs that file
+//! has torn. If the synced data ends with such a frame, the recorder stores the synced position in
+//! the segment's `.rec.sum` file, to prove that the frame is complete. The recorder syncs that file
 //! before it publishes the position.
 //!
 //! Input: [`Recorder::start`] and [`Recorder::abort`], called by the conductor. Output: position
@@ -56,7 +56,7 @@ struct Session {
     published: i64,
     is_ending: bool,
     failure: Option<Refusal>,
-    /// Whether a sync has failed, or a synced position could not be stored, so that no later
+    /// Whether a sync has failed, or a synced position could not be stored. If so, no later
     /// position may be published.
     has_sync_failed: bool,
     rate_limiter: Option<RateLimiter>,
@@ -71,7 +71,8 @@ struct SyncQueue {
 /// A sync in progress, which covers the files of several recordings.
 struct SyncInFlight {
     ticket: Ticket,
-    /// Recording ids, and the position of each to publish when the sync has completed.
+    /// Pairs of recording id and position. The recorder publishes these positions when the sync has
+    /// completed.
     positions: Vec<(i64, i64)>,
     /// Recordings whose last frame may look torn. For each, the recorder stores the synced position
     /// in the `.rec.sum` file, and syncs that file before it publishes any of `positions`.
@@ -106,8 +107,8 @@ pub(crate) struct Recorder {
 impl Recorder {
     pub(crate) fn new(store: &Store, config: &StorageConfig, ports: &Ports) -> Self {
         let has_large_folios = || store.files.has_large_folios(&store.directory);
-        // The kernel allocates folios only for pages that are not cached yet. An archive that syncs
-        // usually fills each segment with zeros before it is used, so all pages are cached already.
+        // The kernel allocates folios only for pages that are not cached yet. If syncs are enabled,
+        // a segment is usually filled with zeros before its use, so its pages are cached already.
         let uses_large_folios = config.file_sync_level.kind().is_none()
             && config.large_folios.unwrap_or_else(has_large_folios);
         Self {

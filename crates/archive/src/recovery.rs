@@ -161,7 +161,8 @@ pub struct Recovered {
 }
 
 /// Finds the end of `recording`, whose last frames a power cut may have torn. `checksum` is the
-/// algorithm to try first. `buffer` is scratch memory; its length is also that of each read.
+/// algorithm to try first. `buffer` is scratch memory. Its length determines how many bytes are
+/// read at a time.
 ///
 /// # Errors
 /// See [`RecoveryError`].
@@ -178,7 +179,7 @@ pub fn recover(
     recover_after(files, directory, recording, &segments, checksum, EndedBy::PowerCut, buffer)
 }
 
-/// How the previous run of an archive may have ended, if not in an orderly way.
+/// The kind of crash that may have ended the previous run of an archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EndedBy {
     /// The process was killed or has failed, but the host has not restarted: no written data is
@@ -325,9 +326,9 @@ pub(crate) fn recover_after(
         let Scan { position, end } = scan;
         if recovered.is_none() && (position > from || segment.base == lowest) {
             let mut beyond = above.clone();
-            // If this segment is full, the recording ends at the base of the next one. If that
-            // segment exists, it is kept, but emptied: it is taken off the list of segments to
-            // remove. The result then reports the `End` of the kept segment, not `End::Full`.
+            // If this segment is full, the recording ends at the base of the next segment. If the
+            // next segment exists, it is taken off the list of segments to remove: `apply` only
+            // zeroes it. The result then reports the `End` of that segment, not `End::Full`.
             let is_kept = end == End::Full && beyond.pop().is_some();
             let end = if is_kept { end_above } else { end };
             recovered = Some(Recovered { stop_position: position, end, beyond });

@@ -133,8 +133,8 @@ pub struct VerifyOptions {
 /// Checks the files of a recording: no segment may be missing or too short, and frames must have
 /// valid headers and checksums. Returns the range of positions that was read.
 ///
-/// The caller must check the catalog entry of the recording before, because this function relies on
-/// the positions and lengths in it.
+/// The caller must first check the recording's catalog entry, because this function relies on the
+/// positions and lengths in that entry.
 ///
 /// # Errors
 /// The recording is corrupt, or cannot be read.

@@ -88,8 +88,8 @@ pub struct Writer {
 impl Writer {
     /// Opens or creates the segment that contains `position`, where the next block is written.
     ///
-    /// Removes all old data beyond `position`, including later segments. Otherwise that data could
-    /// be taken for frames of the recording once it has grown.
+    /// Removes all old data beyond `position`, including later segments. Otherwise, once the
+    /// recording has grown, the old data could be mistaken for new frames.
     ///
     /// # Errors
     /// The files cannot be read or changed.
@@ -120,8 +120,8 @@ impl Writer {
         let files = &*store.files;
         let (directory, id) = (&store.directory, recording.id);
         let mut unsynced = Vec::new();
-        // With syncs on, a recording is synced up to its end: by the archive that wrote it, or by
-        // this one when it started. So the segment is synced up to `position`.
+        // With syncs on, the segment is already synced up to `position`. Either the archive that
+        // wrote the recording has synced it, or this archive did so at startup.
         let synced = store.is_synced.then_some(position);
         let checksums = match store.has_sums {
             true => Some(ChecksumWriter::open(files, directory, id, base, position, synced)?),
@@ -179,8 +179,9 @@ impl Writer {
         self.uses_large_folios = is_enabled;
     }
 
-    /// Sets whether an archive that syncs fills the next segment with zeros before it is used. That
-    /// makes later syncs faster, but keeps the disk busy for a moment. The default is on.
+    /// Sets whether the next segment is filled with zeros before it is used. That makes later syncs
+    /// faster, but keeps the disk busy for a moment. The default is on. The setting has an effect
+    /// only if segments are synced.
     pub(crate) fn prefill_segments(&mut self, is_enabled: bool) {
         self.prefills_segments = is_enabled;
     }
@@ -210,7 +211,7 @@ impl Writer {
     ///
     /// # Errors
     /// The block could not be written, or the next segment could not be opened. No other block may
-    /// be written then. The position is that after the last complete block.
+    /// be written then. The writer's position is the end of the last complete block.
     pub fn write(
         &mut self,
         block: &[u8],

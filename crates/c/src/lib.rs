@@ -2,7 +2,7 @@
 //!
 //! `include/coracle_client.h` declares and describes the functions. A pointer to a single value
 //! appears here as `Option<&T>` or `Option<Box<T>>`, which have the layout of a pointer that may be
-//! null. Every function catches panics, because they must not unwind into C.
+//! null. A panic must not unwind into C, so every function that can panic uses `catch_errors`.
 
 // The exported functions take pointers from C. The header states what the caller must ensure.
 #![allow(unsafe_code)]

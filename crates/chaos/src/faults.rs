@@ -163,9 +163,9 @@ pub(crate) fn inject(
         let result = world.run_for(duration);
         let injected: Vec<FaultKind> = faults.iter().map(|fault| fault.kind).collect();
         result.map_err(|cause| format!("during {injected:?}: {cause}"))?;
-        // A member whose files in shared memory were removed must end by itself. `heal` waits for
-        // this exit. So `RemoveMemoryFiles` is healed first: if the member was also killed, healing
-        // the kill would restart it with new files.
+        // Heals `RemoveMemoryFiles` first, because `heal` waits for that member to exit by itself.
+        // If a kill of the same member were healed first, the member would restart with new files,
+        // and would never exit.
         faults.sort_by_key(|fault| fault.kind != FaultKind::RemoveMemoryFiles);
         let healed = faults.iter().try_for_each(|fault| heal(fault, world));
         healed.map_err(|cause| format!("healing {injected:?}: {cause}"))?;

@@ -30,8 +30,8 @@ pub(crate) struct Machine {
     /// The file from which libfaketime reads the offset of the clock.
     clock_file: PathBuf,
     can_set_clock: bool,
-    /// Those of `disk` and `memory` on which a file system of limited size is mounted. Only these
-    /// can be filled without harm to the host.
+    /// The directories on which a file system of limited size is mounted: `disk`, `memory`, both or
+    /// none. Only these directories can be filled without harm to the host.
     mounted: Vec<PathBuf>,
     /// Whether the disk stays mounted at the end, so that its files can be examined.
     keep: bool,
@@ -192,7 +192,7 @@ fn find_libfaketime() -> Option<&'static str> {
 
 #[cfg(test)]
 impl Machine {
-    /// A member with its directories in `base`, which are neither created nor mounted.
+    /// A machine with its directories in `base`. The directories are neither created nor mounted.
     pub(crate) fn without_mounts(base: &Path, keep: bool) -> Self {
         Self {
             disk: base.join("disk"),

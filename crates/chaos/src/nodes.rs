@@ -40,8 +40,8 @@ impl Service {
     }
 
     /// The value of `--snapshot-log-length`: the members take a snapshot each time the log has
-    /// grown by this length, which takes a few seconds. So a member that was down for some seconds
-    /// may find that the other members have purged the part of the log that it needs.
+    /// grown by this length. The log grows that much in a few seconds. So a member that was down
+    /// for some seconds may need a part of the log that the other members have already purged.
     const fn snapshot_log_length(self) -> &'static str {
         match self {
             Self::OrderBook => "1m",

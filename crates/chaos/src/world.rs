@@ -117,7 +117,7 @@ impl World {
         };
         world.wait_for("all members to be active", |world| world.are_all_active())?;
         world.wait_for_answer()?;
-        // The report leaves out the elections and the time without answers during the start.
+        // Resets these two figures, so that the report does not include the start of the cluster.
         (world.failovers, world.load.longest_answer_gap) = (0, Nanos(0));
         Ok(world)
     }
@@ -189,9 +189,9 @@ impl World {
         Ok(())
     }
 
-    /// Waits until a member has ended by itself, because its files in shared memory were removed.
-    /// Returns at once if the member had already ended for another reason and was restarted with
-    /// new files.
+    /// Called after a member's files in shared memory were removed. Waits until the member has
+    /// ended by itself. Returns at once if the member had already ended for another reason and was
+    /// restarted with new files.
     ///
     /// # Errors
     /// The member does not end in time, or an error of [`World::run_for`].

@@ -29,8 +29,8 @@ pub(crate) struct Arguments {
     /// How often to look for a new snapshot [default: 60s]. The log is copied continuously.
     #[arg(long, value_parser = Nanos::parse)]
     interval: Option<Nanos>,
-    /// How many snapshots to keep. Older ones, and the log before the oldest kept one, are deleted
-    /// [default: all].
+    /// How many snapshots to keep [default: all]. The backup deletes older snapshots, and the log
+    /// before the oldest kept snapshot.
     #[arg(long, value_name = "COUNT")]
     keep_snapshots: Option<u32>,
     /// Directory of the backup's media driver [default: in shared memory, if that has room].

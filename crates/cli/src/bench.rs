@@ -65,17 +65,18 @@ struct ClusterArguments {
     settings: Settings,
     #[command(flatten)]
     shape: ClusterShape,
-    /// Length of the messages. With `--rates`: from 8 bytes to 64 KiB. Without `--rates`: from 0 to
-    /// 8 MiB less 32 bytes, and only round trips and throughput are measured.
+    /// Length of the messages. With `--rates`, the range is 8 bytes to 64 KiB. Without `--rates`,
+    /// the range is 0 to 8 MiB minus 32 bytes, and this option limits the measurements to round
+    /// trips and throughput.
     #[arg(long, value_name = "SIZE", value_parser = u32::parse)]
     length: Option<u32>,
     /// Measure only latencies, while the client sends at each of these rates: messages per second,
-    /// as in `10k,100k,1M`. A latency begins when the message was due. If Coracle or Aeron does not
-    /// achieve a rate, it is not measured at higher rates.
+    /// as in `10k,100k,1M`. A latency begins when the message was due. A system (Coracle or Aeron)
+    /// that does not achieve a rate is not measured at higher rates.
     #[arg(long, value_name = "RATES", value_delimiter = ',', value_parser = rates::parse)]
     #[arg(conflicts_with = "only")]
     rates: Vec<u32>,
-    /// Draw the latencies over the rates as an SVG image. The file is written after each rate.
+    /// Plot latency against rate in an SVG file. The file is updated after each measured rate.
     #[arg(long, value_name = "FILE", requires = "rates")]
     svg: Option<PathBuf>,
 }

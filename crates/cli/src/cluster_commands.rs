@@ -82,7 +82,7 @@ enum Command {
         #[command(flatten)]
         request: Request,
     },
-    /// Print when a backup queries the cluster again, or set that time.
+    /// Print or set the time of a backup's next query to the cluster.
     BackupQuery {
         #[command(flatten)]
         member: MemberSelector,
@@ -118,8 +118,8 @@ enum Command {
         #[command(flatten)]
         member: MemberSelector,
     },
-    /// Let the running member check whether its archive has the snapshots in recording.log, and
-    /// mark missing ones as invalid.
+    /// Ask the running member to check that its archive has every snapshot that recording.log
+    /// lists. The member marks missing snapshots as invalid.
     ValidateRecordingLog {
         #[command(flatten)]
         request: Request,

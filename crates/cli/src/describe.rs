@@ -36,9 +36,9 @@ pub(crate) struct Arguments {
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
-    /// Also exit with 1 if the cluster is suspended, or if PLACE names a standalone driver or
-    /// archive that is not running. A member that is stopped or in an election always causes exit
-    /// code 1.
+    /// Exit with 1 if PLACE is not ready. Without this flag, the exit code is 1 for a member that
+    /// is stopped or in an election. With this flag, it is also 1 for a suspended cluster, and for
+    /// a standalone driver or archive that is not running.
     #[arg(long)]
     check: bool,
     /// Like --check, but first wait up to SECONDS for the check to pass.
@@ -109,6 +109,10 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
     }
     text += &format!("driver     {}", member.aeron_directory.display());
     match ClusterControl::open(&member.aeron_directory, member.cluster_id) {
+        // A node removes the directory of its driver when it ends.
+        Err(_) if member.aeron_directory.try_exists().is_ok_and(|exists| !exists) => {
+            text += ": not running\n";
+        }
         Err(error) => text += &format!(": {error}\n"),
         Ok(control) if !control.is_alive(now) => text += ": not running\n",
         Ok(control) => {

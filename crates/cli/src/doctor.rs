@@ -92,7 +92,8 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
     checks
 }
 
-/// The node's configuration, and whether `paths` are its files instead of its directory.
+/// Reads the node's configuration. Also returns true if `paths` names configuration files, and
+/// false if `paths` names the node's directory.
 fn read_config(paths: &[PathBuf]) -> Result<(Config, bool), Failure> {
     let is_toml = |path: &&PathBuf| path.extension().is_some_and(|it| it == "toml");
     let (mut flags, mut sources) = (NodeOptions::default(), Sources::environment());

@@ -50,7 +50,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Err("nothing was changed: repeat the command with --accept-loss".into());
     }
     keep_only_this_member(&files, directory, MemberId(mark.member_id))?;
-    output::report(format_args!("done: start this member, and all others with empty directories"));
+    output::report(format_args!(
+        "done: start this member with its directory. Start all others with empty directories."
+    ));
     Ok(())
 }
 

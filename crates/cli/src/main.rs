@@ -103,7 +103,7 @@ enum Command {
     Doctor(doctor::Arguments),
     /// Run orders through an order book, without a cluster, and print the result.
     Orders(orders::Arguments),
-    /// Measure throughput and round trips, also of Aeron if its jar is given.
+    /// Measure throughput and round-trip times. If Aeron's jar is given, measure Aeron too.
     Bench(bench::Arguments),
 }
 

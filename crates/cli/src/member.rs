@@ -53,8 +53,8 @@ pub(crate) struct Mark {
     pub(crate) member_id: i32,
     /// Id of the member's process; -1 if its last start failed or is not complete.
     pub(crate) process_id: i64,
-    /// Time of the last heartbeat in milliseconds since 1970; -1 once the member has ended, unless
-    /// it was killed.
+    /// Time of the last heartbeat in milliseconds since 1970. The member writes -1 when it ends in
+    /// an orderly way.
     pub(crate) activity_ms: i64,
     /// Time of the start in milliseconds since 1970.
     pub(crate) start_ms: i64,
@@ -139,7 +139,7 @@ impl MemberSelector {
                 settings: None,
             });
         }
-        // Reports a directory that the user may not read, instead of calling it empty.
+        // If the user may not read the directory, reports that error instead of missing files.
         if let Err(error) = Place::find(path)
             && error.kind() == std::io::ErrorKind::PermissionDenied
         {

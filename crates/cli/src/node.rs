@@ -18,8 +18,8 @@ use crate::{Failure, output};
 /// or 16m.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Configuration file in TOML; see docs/node.md. You can omit --config if the name ends with
-    /// .toml.
+    /// Configuration file in TOML; see docs/node.md. A file whose name ends with .toml can also be
+    /// given as a plain argument, without --config.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Directory of the node's files: its archive and its cluster directory.

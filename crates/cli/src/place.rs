@@ -7,11 +7,11 @@ use coracle::os;
 
 use crate::{Directory, Failure, output};
 
-/// Selects a place: a driver, and the archive and the cluster member that use it, if any.
+/// Selects a place. A place is a driver, together with any archive or cluster member that uses it.
 #[derive(clap::Args)]
 pub(crate) struct PlaceSelector {
     /// The directory of a node, a member, an archive or a driver, or a node's configuration file
-    /// (.toml). Without it, --dir selects a driver.
+    /// (.toml). If PLACE is omitted, --dir selects a driver.
     #[arg(value_name = "PLACE")]
     place: Option<PathBuf>,
     #[command(flatten)]

@@ -1,8 +1,8 @@
 //! `coracle recordings`: the commands of Aeron's `ArchiveTool`. docs/tools.md lists them, with
 //! their JSON objects and exit codes.
 //!
-//! Commands that only read use [`ReadOnlyFiles`], and also work while the archive runs. The others
-//! hold the lock of the archive's directory.
+//! Read-only commands use [`ReadOnlyFiles`], and also work while the archive runs. The other
+//! commands hold the lock of the archive's directory.
 
 mod changes;
 mod frames;
@@ -321,7 +321,7 @@ impl Mark {
     }
 
     /// Whether the archive's last heartbeat is recent. A time in the future counts as recent: an
-    /// archive writes such a time while it takes over the directory from an earlier one.
+    /// archive writes such a time while it takes over the directory from an earlier archive.
     const fn is_active(&self, now: Now) -> bool {
         self.activity_ms != -1
             && now.epoch_millis().saturating_sub(self.activity_ms) < LIVENESS_TIMEOUT_MS

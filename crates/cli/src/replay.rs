@@ -33,7 +33,8 @@ pub(crate) struct Arguments {
     /// Also run the service of this program, and stop at the first event at which the two differ.
     #[arg(long, value_name = "FILE")]
     compare: Option<PathBuf>,
-    /// Compare only what the services send and request, for builds with different snapshot formats.
+    /// Compare only what the services send and request, not their states. Use this if the builds
+    /// have different snapshot formats.
     #[arg(long, requires = "compare")]
     outputs_only: bool,
     /// Where to begin: oldest (the start of the log, or its oldest snapshot if the start is

@@ -324,6 +324,8 @@ fn a_node_reports_to_systemd_and_leaves_nothing_in_shared_memory() {
     host.text("abort 0");
     assert!(host.processes[0].1.wait().unwrap().success());
     assert!(!driver.exists());
+    let line = format!("{}: not running\n", driver.display());
+    assert!(host.text_of_failure("describe 0").contains(&line));
 }
 
 #[test]

@@ -37,7 +37,7 @@ pub enum ClientEvent {
         source: Option<SocketAddr>,
         /// Aeron's error code.
         code: ErrorCode,
-        /// The explanation of the receiver or the driver.
+        /// Error text from the receiver or from the driver.
         message: String,
     },
     /// The log of an image could not be opened. The subscription receives the image once a later

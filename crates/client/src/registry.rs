@@ -40,7 +40,7 @@ pub(crate) struct Registry {
     timeout: Nanos,
     pending: BTreeMap<CorrelationId, PendingRequest>,
     /// Requests that timed out. If the driver still adds a resource for one of them, the client
-    /// removes it.
+    /// removes that resource.
     abandoned: BTreeSet<CorrelationId>,
     resources: Resources,
     /// Resources that the driver added after their request had timed out, or that cannot be used.
@@ -483,7 +483,7 @@ fn none_if_equal<T: PartialEq>(value: T, none: T) -> Option<T> {
 }
 
 /// The parameter `tether` of a channel: whether a slow subscription holds back its publishers.
-/// `None` if the channel does not have the parameter, so that the driver's configuration applies.
+/// `None` if the channel does not have the parameter. The driver's configuration then applies.
 fn tether_parameter(channel: &str) -> Option<bool> {
     ChannelUri::parse(channel).ok().and_then(|uri| uri.bool("tether").ok().flatten())
 }

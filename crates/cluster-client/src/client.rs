@@ -268,7 +268,7 @@ impl ClusterClient {
         }
     }
 
-    /// Ends the session, and the client of the driver if it is owned.
+    /// Closes the session. Also closes the driver's client, if that client is `Transport::Owned`.
     pub fn close_transport(&mut self) {
         self.close();
         if let Transport::Owned(client) = &mut self.transport {
@@ -329,7 +329,7 @@ fn with_term_length_for(channel: &str, length: usize) -> Option<String> {
     let fits = |term_length: i32| {
         usize::try_from(message_length_max(term_length)).is_ok_and(|max| length <= max)
     };
-    // The longest term buffer has 1 GiB, which is the shortest one times 2^14.
+    // Term lengths range from 64 KiB (shift 0) to 1 GiB (shift 14).
     let term_length = (0..=14).map(|shift| TERM_LENGTH_MIN << shift).find(|it| fits(*it))?;
     let configured = uri.size(key::TERM_LENGTH).ok().flatten();
     if configured.is_some_and(fits) {

@@ -40,8 +40,8 @@ const RETRY_INTERVAL: Nanos = Nanos::from_millis(20);
 const LEADER_TIMEOUT_DIVISOR: i64 = 5;
 
 /// Maximum length of the client's name in characters; the rest is cut off. Aeron's client refuses a
-/// longer name. The name appears in the label of a counter of the members, and labels have at most
-/// 380 bytes.
+/// longer name. The leader puts the name into the label of the session's counter, and labels have
+/// at most 380 bytes.
 const NAME_LENGTH_MAX: usize = 100;
 
 /// State of the caller that each pass needs.

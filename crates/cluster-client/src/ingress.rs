@@ -111,8 +111,8 @@ fn read_endpoints(text: &str) -> Result<Vec<MemberEndpoint>, SessionError> {
 }
 
 impl Route {
-    /// Takes the driver's answer to the request for the publication, or repeats a failed request
-    /// that is due. Returns whether there was an answer or a request.
+    /// Takes the driver's answer to the request for the publication. If the request has failed,
+    /// repeats it after a delay. Returns true if this call took an answer or repeated the request.
     pub(crate) fn poll(&mut self, ingress: &Ingress, handle: &Handle, now: Now) -> bool {
         match &mut self.state {
             PublicationState::Pending(pending) => match pending.poll() {

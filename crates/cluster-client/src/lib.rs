@@ -1,7 +1,7 @@
 //! Layer 5 of ARCHITECTURE.md: sessions with a cluster, and messages that are executed exactly
 //! once.
 //!
-//! A [`ClusterClient`] keeps one session with a cluster, of Coracle or Aeron. It connects to the
+//! A [`ClusterClient`] keeps one session with a Coracle or Aeron cluster. It connects to the
 //! leader, and to each new leader. A message that is in flight while the leader changes may be
 //! lost, or may be executed although its answer is lost.
 //!

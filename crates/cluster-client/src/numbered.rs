@@ -1,5 +1,5 @@
 //! Gives each message of a client a number, and decides when to send it again until it is answered.
-//! Together with `Deduplication` in the service, each message is executed exactly once.
+//! If the service uses `Deduplication`, it executes each message exactly once.
 //!
 //! This module does no I/O: the caller sends the messages, and reports answers, new sessions and
 //! new leaders.
@@ -131,8 +131,8 @@ pub struct Earlier {
 
 impl Numbered {
     /// `client` is the permanent name of this client: a restarted process uses the same name. At
-    /// most `window` messages wait; the service's window must not be smaller. A message without an
-    /// answer is sent again after `resend_after`.
+    /// most `window` messages wait for answers; the service's window must not be smaller. A message
+    /// without an answer is sent again after `resend_after`.
     #[must_use]
     pub fn new(client: i64, window: usize, resend_after: Nanos) -> Self {
         Self {
@@ -216,9 +216,9 @@ impl Numbered {
         }
     }
 
-    /// The newest epoch before the current one in which a message of this client was executed.
-    /// `None` if there is none, or while [`Numbered::epoch`] is `None`. No message was executed in
-    /// the epochs between that epoch and the current one.
+    /// The last earlier epoch in which a message of this client was executed. No message was
+    /// executed in the epochs between that epoch and the current one. Returns `None` if there is no
+    /// such epoch, or while [`Numbered::epoch`] is `None`.
     #[must_use]
     pub const fn earlier(&self) -> Option<Earlier> {
         match &self.stage {
@@ -367,8 +367,8 @@ impl Numbered {
             if opened.first > 0 {
                 self.stage = Stage::Open(opened);
             } else {
-                // Refused: the name was used before, or another process opened an epoch first. The
-                // next request contains the epoch in this answer.
+                // Refused: the name was used before, or another process opened an epoch first. This
+                // answer names the client's last epoch, which the next request sends as `current`.
                 (*current, *requested_at) = (opened.epoch, None);
             }
         }

@@ -1,6 +1,6 @@
 //! [`ReportReceiver`]: receives each report of a service once and in order. A report is a numbered
-//! message to a client, which the service keeps in its `Outbox` until the client acknowledges it
-//! (docs/reports.md).
+//! message to a client. The service keeps each report in its `Outbox` until the client acknowledges
+//! the report (docs/reports.md).
 //!
 //! The service does not know which of its messages were lost. So the receiver asks the service to
 //! resend all reports that follow the last one received. It asks in each new session and leadership
@@ -31,7 +31,8 @@ const ACKNOWLEDGEMENT_BATCH: i64 = 64;
 #[derive(Clone, Debug)]
 pub struct ReportReceiver {
     recipient: i64,
-    /// Number of the last report that was returned or reported as lost; 0 before the first.
+    /// Number of the last report that the caller got, either as a `Report` event or as part of a
+    /// `Lost` event; 0 before the first report.
     received: i64,
     processed: i64,
     /// The value of `processed` that was last sent to the service.

@@ -122,7 +122,8 @@ impl Stage {
 }
 
 impl<T> Resource<T> {
-    /// Returns whether the driver has created the resource. Calls `request` to request it again.
+    /// Returns whether the driver has created the resource. If the driver had no space for the
+    /// resource, calls `request` after a delay to try again.
     fn poll(&mut self, now: Now, request: impl FnOnce() -> Pending<T>) -> Result<bool, Halt> {
         match self {
             Self::Pending(pending) => match pending.poll() {

@@ -1,5 +1,4 @@
-//! The container's own counters, and those of the consensus module and the archive that the
-//! container reads.
+//! Writes the container's own counters, and reads counters of the consensus module.
 //!
 //! Type ids, keys and labels are those of Aeron, except for gauges. Gauges are counters that a
 //! service adds. The service chooses their type ids and labels. The key of a container's counter is

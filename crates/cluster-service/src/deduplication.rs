@@ -111,8 +111,8 @@ impl Deduplication {
         Self { limits, ..Self::default() }
     }
 
-    /// Creates an empty state for a service that also accepts other messages, which may begin with
-    /// any bytes.
+    /// Creates an empty state for a service that also accepts messages that are not numbered. Such
+    /// messages may begin with any bytes.
     ///
     /// Messages of clients of the first version are ignored. They have no mark, so the service's
     /// other messages could be mistaken for them: any message is decoded as one of the first

@@ -17,9 +17,9 @@ use wire::uri::{ChannelUri, key};
 
 use crate::requests::Requests;
 
-/// Maximum number of acknowledgements that wait to be sent. The limit is reached only if the module
-/// does not read its stream, because the module waits for an acknowledgement before it sends more
-/// commands.
+/// Maximum number of acknowledgements that wait to be sent. The module waits for an acknowledgement
+/// before it sends more commands, so the queue is normally short. The limit is reached only if the
+/// module does not read its stream.
 const ACKS_MAX: usize = 16;
 /// Length of an encoded acknowledgement in bytes.
 const ACK_LENGTH: usize = 44;
@@ -151,8 +151,8 @@ impl ModuleLink {
         Ok(())
     }
 
-    /// Sends queued messages: first the requests of the service, then acknowledgements. So when the
-    /// module receives an acknowledgement, it has all requests that the service made before it.
+    /// Sends queued messages: first the requests of the service, then acknowledgements. So an
+    /// acknowledgement reaches the module only after all earlier requests of the service.
     /// Returns how many messages were sent, and whether none is left.
     pub(crate) fn flush(&mut self, requests: &mut Requests) -> Result<(usize, bool), String> {
         let mut failure = None;

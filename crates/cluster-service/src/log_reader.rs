@@ -50,8 +50,8 @@ pub(crate) enum JoinProgress {
         due: Nanos,
     },
     Reading(Box<LogReader>),
-    /// The log was not joined in time, perhaps because it had ended before. Contains a text for the
-    /// error log.
+    /// The log was not joined in time, perhaps because it had already ended. Contains a text for
+    /// the error log.
     TimedOut(String),
 }
 

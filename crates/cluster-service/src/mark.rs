@@ -177,7 +177,8 @@ fn take_over(
     // `EarlierMark::take_over` writes to the file, which fails on a full disk. It is not needed if
     // the process is dead: `create_mark_file` then removes the old file, which frees space.
     if !is_dead {
-        // `false`: the earlier container may be alive. Fails unless its time stamp has expired.
+        // The earlier container may be alive, so this call fails unless the container's time stamp
+        // has expired.
         let result = old.take_over(files, false, now).map_err(io_error)?;
         result.map_err(|cause| MarkFileError::Active { path: path.clone(), cause })?;
     }

@@ -61,7 +61,7 @@ pub enum OutboxError {
 /// of an account. The recipient's client gets each report once and in order, even if the leader
 /// changes, the session is lost, or the client connects only later.
 ///
-/// Call the methods that change the outbox only for events of the log.
+/// Change the outbox only while the service handles an event of the log.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     limits: OutboxLimits,

@@ -42,7 +42,7 @@ impl<'a> Query<'a> {
         self.position
     }
 
-    /// The cluster time of that event.
+    /// The cluster time of the last event that the service has executed.
     #[must_use]
     pub const fn time(&self) -> i64 {
         self.time

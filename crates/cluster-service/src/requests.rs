@@ -6,7 +6,7 @@ use wire::cluster::state_hash::StateHash;
 use wire::message::Message;
 use wire::position::Position;
 
-/// Longest message in bytes that any term length of the log allows: 16 MiB minus a header.
+/// Longest message in bytes if the log has the largest term length: 16 MiB minus a header.
 pub(crate) const PAYLOAD_LENGTH_MAX: usize = payload_length_max(i32::MAX);
 
 /// A service offered a message that is too long for the log. All members refuse the message with
@@ -90,7 +90,7 @@ impl Requests {
 
     /// Removes and returns the error of the last message that was too long for
     /// [`Cluster::offer`](crate::Cluster::offer). That method does not return the error to the
-    /// service, so the container records it.
+    /// service. Instead, the container takes the error and writes it to the error log.
     pub const fn take_refused(&mut self) -> Option<MessageTooLong> {
         self.refused.take()
     }

@@ -44,9 +44,9 @@ pub enum Step {
 /// A replicated state machine.
 ///
 /// All members handle the same events of the log in the same order, so that the state stays equal
-/// on all members. The state must not depend on anything else. For example, it must not depend on a
-/// clock other than [`Cluster::time`], random numbers, the iteration order of a hash map, files,
-/// [`Cluster::role`], or the result of [`Cluster::send`].
+/// on all members. The state must not depend on anything else. For example, it must not depend on
+/// random numbers, the iteration order of a hash map, files, [`Cluster::role`], the result of
+/// [`Cluster::send`], or any clock except [`Cluster::time`].
 ///
 /// On each member a [`Container`](crate::Container) calls the methods, which must not block. A
 /// service that cannot continue calls [`Cluster::fail`]. A panic has the same effect, except in
@@ -56,8 +56,8 @@ pub trait ClusteredService: Send {
     /// messages in the order in which they were written, until the service calls [`Cluster::fail`].
     fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, message: &[u8]);
 
-    /// Called once, before the first event of the log. If there is a snapshot, it was restored
-    /// before.
+    /// Called once, before the first event of the log. If the member starts from a snapshot, the
+    /// container restores the snapshot before this call.
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
         let _ = cluster;
     }
@@ -117,8 +117,8 @@ pub trait ClusteredService: Send {
     /// subscription. [`Cluster::aeron`] adds such streams.
     ///
     /// Returns how much was done, and when the next call is due. Without a deadline, the thread may
-    /// sleep for up to 50 ms after a duty cycle without work. This service sends a heartbeat each
-    /// second:
+    /// sleep for up to 50 ms after a duty cycle without work. The following example sends a
+    /// heartbeat each second:
     ///
     /// ```
     /// use coracle_cluster_service::Cluster;

@@ -7,9 +7,10 @@ use runtime::{Now, Work};
 
 /// A container's client of the driver. Clones refer to the same client.
 ///
-/// The container steps the client in its own passes. While a call of the service takes long, the
-/// container begins no pass. Another thread has to step the client then: a client that is silent
-/// for `aeron.client.liveness.timeout` (10 s) ends, and the container with it.
+/// The container steps the client in its own passes. The container cannot begin a pass while a
+/// callback of the service is running. So during a long callback, another thread has to step the
+/// client. Otherwise the client would end after `aeron.client.liveness.timeout` (10 s), and the
+/// container would end too.
 #[derive(Clone, Default)]
 pub struct ServiceClient {
     state: Arc<Mutex<State>>,

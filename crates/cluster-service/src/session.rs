@@ -33,7 +33,7 @@ pub(crate) struct Sessions {
     is_leading: bool,
     /// See [`Sessions::is_waiting`].
     is_waiting: bool,
-    /// False if no publication is pending, so that passes need not search for one.
+    /// Whether a publication may be pending. While this is false, `poll` skips its search.
     has_pending: bool,
 }
 

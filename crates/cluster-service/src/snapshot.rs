@@ -1,4 +1,4 @@
-//! [`SnapshotWriter`]: takes the messages that a service writes into its snapshot.
+//! [`SnapshotWriter`]: collects the messages that a service writes into its snapshot.
 
 mod records;
 mod sections;
@@ -8,7 +8,7 @@ use crate::requests::PAYLOAD_LENGTH_MAX;
 
 pub use records::{InvalidRecord, encode_words, split_words};
 
-/// Takes the messages of a snapshot. When the snapshot is loaded,
+/// Collects the messages of a snapshot. When the snapshot is loaded,
 /// [`on_snapshot`](crate::service::ClusteredService::on_snapshot) gets them in the same order, one
 /// in each call.
 ///

@@ -351,7 +351,7 @@ impl SnapshotRecording {
                     archive.close();
                     return Ok(Ok(recorded.recording_id()));
                 }
-                // Stored before errors are returned, because `abort` needs it after an error.
+                // Stores the step before an error is returned, because `abort` then needs the step.
                 self.step = RecordingStep::Write { writing, recorded };
                 let (done, _) = (result?, position?);
                 return self.check_progress(work, done, now);

@@ -1,5 +1,5 @@
-//! Writes and reads the container's own part of a snapshot, which precedes that of the service: a
-//! begin marker, the open sessions and an end marker.
+//! Writes and reads the container's own part of a snapshot: a begin marker, the open sessions and
+//! an end marker. The service's part follows the end marker.
 
 use wire::cluster::TimeUnit;
 use wire::cluster::snapshot::{

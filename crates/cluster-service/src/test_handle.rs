@@ -1,4 +1,5 @@
-//! [`TestHandle`]: a [`Cluster`] for unit tests of the parts of a service's state.
+//! [`TestHandle`]: provides a [`Cluster`] for unit tests of the helpers that services use, such as
+//! timers and the outbox.
 
 use wire::cluster::{Role, TimeUnit};
 use wire::position::Position;

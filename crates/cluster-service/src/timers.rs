@@ -1,5 +1,5 @@
-//! [`Timers`]: timers that do not fire after they were cancelled, nor at a deadline that was
-//! replaced.
+//! [`Timers`]: tracks the timers of a service, so that a cancelled timer never fires, and a moved
+//! timer fires only at its new deadline.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

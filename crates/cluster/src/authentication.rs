@@ -100,14 +100,14 @@ pub trait Authenticator: Send {
         false
     }
 
-    /// Whether a backup or standby with this principal may make requests. It can request the ids of
-    /// the recordings of the log and of a snapshot. It can also request a heartbeat, which this
-    /// member sends only if its election is complete. By default, as in Aeron, every backup or
-    /// standby that the authenticator accepts may make these requests.
+    /// Whether a backup or standby with this principal may make requests. One kind of request asks
+    /// for the recording ids of the log and of a snapshot. The other kind asks for a heartbeat,
+    /// which this member sends only if its election is complete. By default, as in Aeron, every
+    /// backup or standby that the authenticator accepts may make these requests.
     ///
     /// The module calls `on_connect`, `on_challenge_response` and `poll` for backups and standbys
-    /// too. Their sessions have negative ids. Every member may get their requests, not only the
-    /// leader.
+    /// too. Their sessions have negative ids. Any member can authenticate a backup or standby,
+    /// whereas only the leader authenticates clients.
     fn is_backup_authorised(&mut self, principal: &[u8]) -> bool {
         let _ = principal;
         true

@@ -210,7 +210,7 @@ fn refusal_warning(code: EventCode) -> &'static str {
     if code == EventCode::AuthenticationRejected {
         "refused a backup or standby: its credentials were rejected, or it is not authorised"
     } else {
-        "refused a standby snapshot, or a backup with another version of the protocol"
+        "refused a backup or standby: it has another protocol version, or it offered a snapshot"
     }
 }
 

@@ -73,8 +73,8 @@ pub fn destination(channel: &ChannelUri, endpoint: &str) -> ChannelUri {
     }
 }
 
-/// Whether the leader sends the log to each member separately. If the channel has an endpoint, that
-/// is a multicast group on which all members receive the log.
+/// Whether the leader sends the log to each member separately. If the channel has an endpoint, all
+/// members receive the log by multicast on that endpoint.
 #[must_use]
 pub fn is_log_multi_destination(channel: &ChannelUri) -> bool {
     channel.is_udp() && !channel.has(key::ENDPOINT)

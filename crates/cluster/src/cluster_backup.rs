@@ -93,8 +93,8 @@ impl Config {
         self.consensus_endpoints.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty())
     }
 
-    /// The channel on which members reply. Queries have the same media and interface, but the
-    /// endpoint of a member.
+    /// The channel on which members reply. Queries are sent on a channel with the same media and
+    /// interface, and with the member's endpoint.
     fn consensus_uri(&self) -> Result<ChannelUri, UriError> {
         ChannelUri::parse(&self.consensus_channel)
     }
@@ -263,9 +263,9 @@ struct ConnectingToArchive {
     archive: Option<ArchiveClient>,
 }
 
-/// Opens the directory of the backup, and returns the agent. The agent connects to the driver in
-/// `aeron.directory`, and then to the archive that `archive` names. That archive must belong to
-/// this backup alone.
+/// Opens the directory of the backup, and returns the agent. The agent connects to the driver with
+/// the options in `aeron`, and then to an archive with the options in `archive`. That archive must
+/// belong to this backup alone.
 ///
 /// The secret in `archive` is also sent to the members and to their archives. `report` receives
 /// messages for the operator. This function blocks on file access.

@@ -111,8 +111,8 @@ runtime::config! {
         /// Channel whose parameters override those of the clients' response channels. It replaces
         /// IPC response channels, unless `aeron.cluster.ingress.ipc.allowed` is set.
         egress_channel: Option<String> = None, "aeron.cluster.egress.channel";
-        /// Minimum term length in bytes of response channels that set none. They get the log's term
-        /// length if that is longer.
+        /// Minimum term length in bytes for response channels without a `term-length`. If the log's
+        /// term length is longer, these channels use the log's term length.
         egress_term_length: i32 = 0, "coracle.cluster.egress.term.length";
         /// Whether the leader sends an additional `NewLeaderEvent` when it transfers leadership.
         /// The event makes Aeron's clients stop sending during the transfer: see docs/upgrade.md.
@@ -194,7 +194,8 @@ runtime::config! {
             "aeron.cluster.election.status.interval";
         /// How long a client may be silent before its session is closed.
         session_timeout: Nanos = Nanos::from_secs(10), "aeron.cluster.session.timeout";
-        /// How long a terminating member waits for its services, and a leader also for followers.
+        /// How long a terminating member waits for its services. A leader also waits this long for
+        /// its followers.
         termination_timeout: Nanos = Nanos::from_secs(10), "aeron.cluster.termination.timeout";
     }
 }
@@ -217,7 +218,8 @@ pub struct Config {
     /// Version of the application. This member refuses leaders, logs and snapshots of another major
     /// version.
     pub app_version: SemanticVersion,
-    /// Directory and threshold of the member's archive, if its free space is to be checked.
+    /// Directory of the member's archive, and the threshold for low disk space. With `None`, free
+    /// space is not checked.
     pub archive_storage: Option<StorageLimit>,
     /// Stream on which the archives of other members receive requests. `None`: the same as that of
     /// this member's archive, as in Aeron.

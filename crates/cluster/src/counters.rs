@@ -237,8 +237,8 @@ impl Gauges {
 }
 
 /// Whether `value`, which the control toggle has now, is a command of an operator. `last_stored` is
-/// the value that the module wrote last. Only a neutral toggle accepts commands, except that a
-/// suspended cluster can be resumed.
+/// the value that the module wrote last. A neutral toggle accepts every command. The toggle of a
+/// suspended cluster accepts only `Resume`. In other states, the toggle accepts no command.
 fn is_request(last_stored: Option<i64>, value: i64) -> bool {
     let is_suspended = last_stored == Some(Toggle::Suspend as i64);
     let is_neutral = last_stored == Some(Toggle::Neutral as i64);

@@ -298,10 +298,11 @@ fn lock<'a>(
         .ok_or_else(|| DirectoryError::Locked(directory.to_path_buf()))
 }
 
-/// Gives a directory without `recording.log` a new incarnation: the random number by which members
-/// recognise a directory (docs/membership.md). The other members then treat this member like one
-/// with a new disk, because it may have acknowledged messages that it no longer has. Returns a text
-/// for the error log if the directory was in use before.
+/// Gives the directory a new incarnation if `recording.log` is missing. The incarnation is the
+/// random number by which members recognise a directory (docs/membership.md). After the change, the
+/// other members treat this member like one with a new disk, because it may have acknowledged
+/// messages that it no longer has. Returns a text for the error log if the directory was in use
+/// before.
 ///
 /// Call it before `recording.log` is created again. In the other order, a start that fails between
 /// the two steps would leave a new `recording.log` and the old incarnation, and the next start
@@ -327,8 +328,8 @@ fn renew_incarnation_if_log_is_missing(
 }
 
 /// Gives a new incarnation to a directory that was copied from a backup (docs/membership.md). Such
-/// a directory has terms, but neither votes nor the mark file of a member. The member whose
-/// directory it replaces may have voted, and may have acknowledged messages that the backup lacks.
+/// a directory has terms, but neither votes nor the mark file of a member. With its previous
+/// directory, this member may have voted, and may have acknowledged messages that the backup lacks.
 /// So the other members must treat this member like one with a new disk, even if its old
 /// `membership.dat` is still there.
 ///
@@ -373,9 +374,10 @@ fn open_membership(
 
 /// Creates the membership record for a directory that is empty, or that is treated like a new disk.
 ///
-/// The incarnation must differ from those of earlier directories of this member, which may be lost.
-/// So it is a random number, combined with the clock in case two processes draw the same one. It is
-/// above [`Incarnation::FIRST`], which directories of versions without `membership.dat` get.
+/// The new incarnation must differ from all earlier incarnations of this member, but those may be
+/// unknown. So the new one is a random number, combined with the clock in case two processes draw
+/// the same number. The result is above [`Incarnation::FIRST`], which is reserved for directories
+/// that were written by Aeron, or by a release of Coracle without `membership.dat`.
 fn new_membership_record(ports: &Ports, now: Now) -> MembershipRecord {
     let random = ports.rng("incarnation").next_u64() ^ now.epoch.0.cast_unsigned();
     let number = (random >> 1).cast_signed().max(Incarnation::FIRST.0 + 1);

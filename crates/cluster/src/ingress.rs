@@ -99,8 +99,9 @@ pub struct Ingress {
     streams: Vec<Stream>,
     /// The image to which each session is linked: see the top of this file.
     links: BTreeMap<ClusterSessionId, CorrelationId>,
-    /// For each session whose client was asked to replace its publication: a correlation id from
-    /// that time. Images with lower ids are old, and their end does not end the session.
+    /// For each session whose client was asked to replace its publication: a correlation id that
+    /// was allocated just before the client was asked. Images with lower ids are old, and their end
+    /// does not end the session.
     replacement_ids: BTreeMap<ClusterSessionId, CorrelationId>,
 }
 

@@ -8,7 +8,7 @@
 //! ConnectArchive   connects to the archive
 //! LookUp           finds the log's recording in the archive, and truncates it if it is corrupt
 //! SnapshotJoin     installs another member's snapshot, if the leader has purged the needed log
-//! Loading          checks the snapshots, and loads that of the module
+//! Loading          checks the snapshots, and loads the module's snapshot
 //! Running          runs the module
 //! Restarting       waits for the services to end, after the running module has fetched a snapshot
 //! Ended            has ended, or could not start
@@ -86,7 +86,7 @@ enum Stage {
 pub struct ConsensusModule {
     name: String,
     config: Config,
-    /// Options of the clients of driver and archive, for a restart.
+    /// Options of the driver client and of the archive client. A restart needs them again.
     connections: (client::Config, archive_client::Config),
     ports: Ports,
     stage: Stage,

@@ -57,7 +57,8 @@ const ARCHIVE_STREAM_DEFAULT: StreamId = StreamId(10);
 /// Maximum number of faults that wait for [`LogArchive::next_fault`]. Older ones are dropped.
 const FAULTS_MAX: usize = 64;
 
-/// Asks the caller for a value of the core that [`LogArchive`] needs to perform an action.
+/// A value that [`LogArchive`] needs to perform an action. The caller must get the value from the
+/// core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestToCore {
     /// The endpoint to which the log is replayed for this follower, from
@@ -180,8 +181,8 @@ impl LogArchive {
     /// Performs one action of [`consensus::Consensus::drain_archive`]. After the drain, call
     /// [`LogArchive::next_request_to_core`] until it returns `None`.
     ///
-    /// While the member leaves the log, returns `BackPressured` for all other actions that concern
-    /// the log.
+    /// While the member leaves the log, returns `BackPressured` for all actions except `LeaveLog`
+    /// and `TakeSnapshot`.
     ///
     /// # Errors
     /// The action cannot be performed, which is a bug: see [`LogArchiveError`].
@@ -351,7 +352,7 @@ impl LogArchive {
         }
     }
 
-    /// Removes and returns the next request for a value of the core, if there is one.
+    /// Removes and returns the next request to the core, if there is one.
     pub fn next_request_to_core(&mut self) -> Option<RequestToCore> {
         self.requests_to_core.pop_front()
     }
@@ -530,7 +531,7 @@ impl LogArchive {
             work = work.due(snapshot.due());
         }
         // If the stream has ended, the next pass is due at once. The reader may need that pass to
-        // see that the module has stopped reading, before it reports the end.
+        // see that the module has stopped reading, and to report the end of the stream.
         if self.source.as_mut().and_then(Source::reader).is_some_and(|reader| reader.is_ending()) {
             work = work.due(now.mono);
         }

@@ -56,14 +56,15 @@ pub trait LogConsumer {
     fn end(&self) -> Option<Position> {
         None
     }
-    /// Handles an event of the log ([`Input::Log`]), or a position up to which the log was read
-    /// although no event for the core ends there ([`Input::Consumed`]). If one client has several
-    /// consecutive messages in the log, [`LogFollower`] may skip all but the last one.
+    /// Handles an event of the log ([`Input::Log`]), or only a new position ([`Input::Consumed`]).
+    /// The second case occurs if the log was read up to a point at which no event ends. If one
+    /// client has several consecutive messages in the log, [`LogFollower`] may skip all but the
+    /// last one.
     fn take(&mut self, input: Input<'_>);
     /// Handles the end of a message whose beginning was not read. The message ends at `position`.
     /// This happens if this member appended the message as the leader, and lost its leadership when
     /// only a part of the message was committed. A leader does not read what it appends, so the
-    /// member reads the log only from the end of the committed part on.
+    /// member starts to read at the end of the committed part.
     fn take_rest(&mut self, position: Position) {
         self.take(Input::Consumed(position));
     }
@@ -210,8 +211,8 @@ impl LogFollower {
     }
 }
 
-/// Reports that the log was read up to `position`, unless the consumer knows that already. No event
-/// reports a position that lies within a message or after padding.
+/// Reports that the log was read up to `position`, unless the consumer knows that already. This is
+/// needed if a poll ends within a message or after padding, because no event ends there.
 fn on_consumed(position: Position, consumer: &mut impl LogConsumer) {
     if position > consumer.position() && position <= consumer.limit() {
         consumer.take(Input::Consumed(position));

@@ -27,8 +27,15 @@ pub enum AppendError {
 impl AppendError {
     /// Whether the error concerns only this message, so that other messages can still be appended.
     #[must_use]
-    pub const fn is_of_message(&self) -> bool {
+    pub const fn affects_only_this_message(&self) -> bool {
         matches!(self, Self::Encode(_) | Self::Offer(OfferError::MessageTooLong { .. }))
+    }
+
+    #[deprecated(note = "renamed to affects_only_this_message")]
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_of_message(&self) -> bool {
+        self.affects_only_this_message()
     }
 }
 
@@ -71,7 +78,7 @@ impl LogPublisher {
     ///
     /// # Errors
     /// See [`AppendError`]: this member cannot continue as the leader, unless
-    /// [`AppendError::is_of_message`] is true.
+    /// [`AppendError::affects_only_this_message`] is true.
     #[inline(always)]
     pub fn append_message(
         &mut self,

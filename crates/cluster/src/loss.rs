@@ -1,5 +1,6 @@
-//! `log-loss.dat`: the part of the log that this member has lost because its recording was corrupt,
-//! and has not recovered yet. Rules H1 to H4 in docs/election.md say how the member recovers it.
+//! `log-loss.dat` describes the part of the log that this member has lost and not yet recovered.
+//! Such a loss occurs if the recording of the log is corrupt. Rules H1 to H4 in docs/election.md
+//! say how the member recovers the lost part.
 //!
 //! ```text
 //! 0                     8              16                     24       32
@@ -61,8 +62,9 @@ impl LossFile {
             return Ok(None);
         }
         let file = self.files.open(&self.path)?;
-        // `cut` is `None` here even if the corrupt part of the log is not truncated yet. In that
-        // case the archive detects the corruption again.
+        // The result if this file is corrupt. The position for the truncation is then unknown, so
+        // `cut` is `None`. If the log is not truncated yet, the archive detects the corruption of
+        // the log again.
         let total_loss = Loss { cut: None, term: newest_term, acknowledged: Position(i64::MAX) };
         let mut bytes = [0; 2 * FIELDS_LENGTH];
         if file.length()? < bytes.len() as u64 {

@@ -90,8 +90,9 @@ impl MarkFile {
     /// it, so the caller must call [`take_over`] first.
     ///
     /// `earlier_candidate_term` is the result of `take_over`, and is copied to the new file. If
-    /// `node-state.dat` has no vote, the caller must first store that term there: a crash after the
-    /// old file is removed would lose the vote, and this member could vote twice in a term.
+    /// `node-state.dat` has no vote, the caller must first store that term in `node-state.dat`.
+    /// Otherwise a crash after the removal of the old mark file would lose the vote, and this
+    /// member could vote twice in a term.
     ///
     /// The version is written last. If the process crashes before that, the next start replaces the
     /// file.

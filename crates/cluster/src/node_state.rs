@@ -64,7 +64,7 @@ impl NodeState {
         let path = directory.join(FILE_NAME);
         let mut findings = Vec::new();
         // This check also runs if `has_wal` is false, because an earlier start may have written a
-        // write-ahead log. If only that log exists, the file with the vote was lost.
+        // write-ahead log. If that log exists without the file, the file with the vote was lost.
         WalFile::expect_not_lost(&**files, &path)?;
         if !has_wal {
             findings = WalFile::restore_and_remove_log_with(files, &path, check_foreign_change)?;

@@ -51,8 +51,8 @@ use proofs::Proofs;
 const FRAGMENT_LIMIT: usize = 10;
 /// Maximum number of attempts to offer a message. If all of them fail, the message is dropped.
 const SEND_ATTEMPTS: usize = 3;
-/// Maximum number of messages of backups and standbys that wait until the caller takes them.
-/// Further ones are dropped, and the senders repeat them.
+/// Maximum length of the queue for messages from backups and standbys. While the queue is full,
+/// further messages are dropped, and the senders repeat them.
 const FROM_BACKUPS_MAX: usize = 16;
 /// A publication that could not be added is requested again after this time. The cause may be
 /// temporary, such as a host name that does not resolve.
@@ -186,7 +186,8 @@ impl Peers {
         self
     }
 
-    /// Takes publications that the driver has created, and requests refused ones again.
+    /// Takes the publications that the driver has created. If the driver has refused a publication,
+    /// repeats the request after a delay.
     pub fn advance(&mut self, now: Now, mut on_error: impl FnMut(PeerError)) {
         self.machines.advance(now.mono);
         for (&member, (channel, link)) in &mut self.links {
@@ -217,9 +218,9 @@ impl Peers {
         self.receive_introduced(|_, message| on_message(message), on_error)
     }
 
-    /// Like [`Peers::receive`], but each message that may have an introduction comes with the
-    /// sender and the introduction. Members that run Aeron send no introductions: for their
-    /// messages, `on_message` gets [`Introduction::SILENT`].
+    /// Like [`Peers::receive`], but also passes the sender's id and introduction to `on_message`,
+    /// if the type of the message can carry an introduction. Members that run Aeron send no
+    /// introductions: for their messages, `on_message` gets [`Introduction::SILENT`].
     ///
     /// Both methods drop a message if its introduction shows that the sender belongs to another
     /// cluster, or lists the same hosts with different member ids. They also drop messages that

@@ -55,7 +55,8 @@ impl Queries {
         }
     }
 
-    /// Whether [`Queries::do_work`] has nothing to do, unless another member sends a message.
+    /// Whether no sessions or queries need a call of [`Queries::do_work`]. The caller must also
+    /// check whether a message from another member is waiting.
     #[inline]
     pub(crate) fn is_idle(&self) -> bool {
         self.sessions.is_empty() && self.read_index.is_idle() && self.services.is_empty()

@@ -6,7 +6,7 @@
 //!
 //! | crash during | content of the file | effect at the next start |
 //! |---|---|---|
-//! | append of an entry | part of an entry, or zeros, then perhaps more entries | cut off from there on |
+//! | append of an entry | a torn or zeroed entry, maybe not the last | truncated at that entry |
 //! | append of a term and the gap before it | entries of only some terms of the gap | a term without an entry begins where the next one does |
 //! | writing the end of a term | the term has no end | the term ends where the next one begins |
 //! | removal of terms | some of the terms remain | those that begin beyond the end of the log recording are removed |

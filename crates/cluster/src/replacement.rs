@@ -30,9 +30,9 @@ use request::{Progress, Request};
 
 /// Interval of requests and announcements.
 const SEND_INTERVAL: Nanos = Nanos::from_millis(250);
-/// A machine counts as gone once the publication to it has not been connected for this time. The
-/// delay lets the driver connect a new publication. The timeout can be short, because the driver
-/// has already waited for `aeron.publication.connection.timeout` when it reports a lost connection.
+/// A machine counts as gone once the publication to it has not been connected for this time. This
+/// timeout gives the driver time to connect a new publication. It can be short, because the driver
+/// reports a lost connection only after `aeron.publication.connection.timeout`.
 const DISCONNECTED_TIMEOUT: Nanos = Nanos::from_secs(1);
 
 /// What the consensus module has to do.
@@ -223,8 +223,8 @@ impl Replacements {
             return;
         }
         if machine.member.consensus == self.own.consensus {
-            // This machine has replaced another one earlier, and has lost the files in its cluster
-            // directory since.
+            // This machine replaced another one earlier, and later lost the files in its cluster
+            // directory.
             self.machines.insert(machine.clone(), None);
             return self.actions.push(Action::Apply);
         }

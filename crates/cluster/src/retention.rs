@@ -43,7 +43,7 @@ use schedule::{Decision, LeaderState, Schedule};
 use session::Session;
 use status::{Status, Statuses};
 
-/// Shortest time between two steps. Answers of the archive cause a step at once.
+/// Time between two steps while the archive sends no answers. An answer causes a step at once.
 const STEP_INTERVAL: Nanos = Nanos::from_millis(10);
 const STATUS_INTERVAL: Nanos = Nanos::from_millis(200);
 const FALLBACK_WARNING: &str = "no follower could take the snapshot alone, so all members take it \
@@ -91,7 +91,7 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    /// `archive` are the options of the module's session with its archive.
+    /// `archive` holds the options for the consensus module's session with its archive.
     pub(crate) fn new(
         config: &SnapshotConfig,
         cluster_id: i32,
@@ -161,7 +161,7 @@ impl Retention {
     }
 
     /// Updates the toggle, the counter with which an operator requests a snapshot by a follower.
-    /// The toggle is active only while this member leads. Returns whether a request waits in it.
+    /// The toggle is active only while this member leads. Returns whether a request is pending.
     fn update_toggle(&mut self, core: &Consensus) -> bool {
         let toggle = self.counters.get(SnapshotCounter::FollowerToggle);
         let elections = core.counters().elections;
@@ -391,7 +391,7 @@ impl Retention {
     }
 }
 
-/// Whether this member leads or follows, and has the whole committed log since its start position.
+/// Whether this member has completed its election, and has no lost part of the log to recover.
 fn is_active(core: &Consensus) -> bool {
     core.election_state() == ElectionState::Closed && core.loss().is_none()
 }

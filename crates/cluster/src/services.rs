@@ -197,8 +197,8 @@ impl Services {
         self.next_watch
     }
 
-    /// Sends a command about a snapshot that only this member takes, as a follower. Fails like
-    /// [`Services::perform`].
+    /// Tells the services to take or cancel a snapshot. Used when this member is a follower, and is
+    /// the only member that takes the snapshot. Fails like [`Services::perform`].
     pub(crate) fn command_snapshot(
         &self,
         command: &SnapshotCommand,

@@ -42,7 +42,8 @@ pub enum LoadError {
     /// A record before the begin marker, or a second begin marker.
     #[error("the begin marker of the snapshot is missing or repeated")]
     Begin,
-    /// The recording holds the snapshot of a service, or one of another position or term.
+    /// The recording holds the snapshot of a service, or a snapshot that was taken at another
+    /// position or in another term.
     #[error("expected a snapshot of the consensus module at {} in term {}", position.0, term.0)]
     Another {
         /// The position in recording.log.

@@ -72,7 +72,7 @@ impl SnapshotRecording {
     }
 
     /// Whether a failure with this id belongs to the start of this recording. If the recording
-    /// fails later, `poll` notices that its counter is gone.
+    /// fails later, `poll` notices that the position counter of the recording is gone.
     pub(crate) fn has_correlation_id(&self, id: CorrelationId) -> bool {
         matches!(&self.state, RecordingState::Starting(_, start) if start.id() == id)
     }
@@ -190,7 +190,7 @@ pub enum SnapshotLoadError {
 
 impl SnapshotLoadError {
     /// Whether this error proves that the snapshot is missing or corrupt, so that an older one may
-    /// be used. Other errors may be temporary, or an operator must correct the configuration.
+    /// be used. Other errors may be temporary, or may be caused by a wrong configuration.
     pub(crate) const fn allows_older_snapshot(&self) -> bool {
         match self {
             Self::Fault { cause: LogFault::Request(cause), .. } => match cause {

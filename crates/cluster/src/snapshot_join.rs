@@ -2,9 +2,9 @@
 //! leader's log begins (docs/membership.md).
 //!
 //! ```text
-//! fetch:    leader's archive: where does the log begin?
-//!           leader, or else another member: where is your newest snapshot?
-//!           leader: where do the leadership terms up to that snapshot begin?
+//! fetch:    ask the leader's archive where the log begins
+//!           ask the leader, or else another member, for its newest snapshot
+//!           ask the leader where the leadership terms up to that snapshot begin
 //!           copy the snapshot, and create a log recording that ends at its position
 //! install:  replace recording.log, then delete the recordings that it named before
 //! ```

@@ -15,7 +15,7 @@ use consensus::{MemberId, TransferError};
 /// The counter then stays positive until the consensus module stores the result: see
 /// [`decode_result`]. The key of the counter is the cluster id.
 pub const CONTROL_TYPE: CounterTypeId = CounterTypeId(920);
-/// Type of the counter of how often this member has handed over its leadership.
+/// Type of the counter that shows how often this member has handed over its leadership.
 pub const COUNT_TYPE: CounterTypeId = CounterTypeId(921);
 
 /// The request for a transfer to any follower. The request for a transfer to member `n` is this
@@ -61,7 +61,7 @@ pub fn decode_result(value: i64) -> Option<Result<MemberId, TransferError>> {
 /// a quorum without it.
 ///
 /// Call [`CloseHandle::prepare`], continue to step the module until [`CloseHandle::is_prepared`],
-/// then close it. That takes at most [`consensus::Consensus::CLOSING_TIMEOUT`].
+/// then close it. The preparation takes at most [`consensus::Consensus::CLOSING_TIMEOUT`].
 #[derive(Clone, Debug, Default)]
 pub struct CloseHandle(Arc<CloseFlags>);
 

@@ -23,13 +23,13 @@ use crate::waits::Wait;
 /// Why no leader can be elected, as far as this member knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// This member has no log, and members that have not sent a message yet may have one.
+    /// This member has no log. Some members have not sent a message yet, and they may have a log.
     NewCluster {
         /// The members that have not sent a message yet.
         unheard: Vec<MemberId>,
     },
-    /// Too few members have reported their logs. The missing ones may have committed messages that
-    /// no other member has.
+    /// Too few members have reported their logs. Some committed messages may exist only in the logs
+    /// of the missing members.
     Majority {
         /// All members of the membership that lacks reports.
         members: Vec<MemberId>,
@@ -99,10 +99,10 @@ impl Context {
 
     /// Whether nothing was committed under a proposed membership, and nothing ever will be.
     ///
-    /// Only the proposer knows that. If its recording has no entries of the term, it has committed
-    /// none, because a leader commits only what it has recorded. The proposer then drops the
-    /// proposal when it next stores memberships. The other members learn of this from its next
-    /// introduction, which does not list the proposal any more.
+    /// Only the proposer knows that. A leader commits only what it has recorded. So if the
+    /// proposer's recording has no entries of the proposal's term, the proposer has committed none.
+    /// It then drops the proposal when it next stores memberships. The other members learn of this
+    /// from its next introduction, which does not list the proposal any more.
     fn has_ended(&self, proposed: &Membership) -> bool {
         let Some(proposer) = proposed.by else { return false };
         let incarnation = proposed.incarnation_of(proposer);

@@ -130,8 +130,8 @@ impl Timeouts {
 }
 
 /// The rules of consensus, with a switch for each. A test switches a rule off to show what fails
-/// without it. Ids such as P1 or H4 are rules of docs/election.md. docs/membership.md explains the
-/// rules about memberships.
+/// without it. Ids such as P1 or H4 are rules of docs/election.md. For the rules about memberships,
+/// see docs/membership.md.
 ///
 /// Only for tests: every production path uses [`Rules::default`], all true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,8 +184,8 @@ pub struct Rules {
     pub majority_of_known_memberships: bool,
     /// A member stores the membership that a candidate proposes before it votes for that candidate.
     pub store_proposed_membership: bool,
-    /// The membership of a new leader replaces the earlier ones when an entry of the leader's term
-    /// is committed, not already when the leader is elected.
+    /// The membership of a new leader replaces the earlier ones only when an entry of the leader's
+    /// term is committed. Winning the election is not enough.
     pub settle_by_commit: bool,
     /// A leader never commits beyond its own recording.
     pub commit_within_recorded: bool,

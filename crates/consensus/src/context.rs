@@ -23,8 +23,8 @@ use crate::term::{Incoherent, TermRecord, TermTable};
 use crate::votes::Votes;
 use crate::waits::{FailedCopies, Wait, Waits};
 
-/// How far a received term may be above the highest known one. Higher terms are refused, so that
-/// one faulty message cannot use up the terms.
+/// How far a received term may be above the highest known one. A term beyond this limit is refused,
+/// so that one faulty message cannot use up all term ids.
 const TERM_INCREASE_MAX: i64 = 1 << 20;
 
 /// Why this member must stop, with the values that show it.
@@ -54,8 +54,8 @@ pub enum Halt {
         /// The members of all memberships that may be in force.
         members: Vec<MemberId>,
     },
-    /// The log is corrupt. The other members are too few to elect a leader from which it could be
-    /// copied, and this member may not vote after it has lost a part of its log (rule H1).
+    /// The log is corrupt, and cannot be copied from a leader. This member may not vote after it
+    /// has lost a part of its log (rule H1), and the other members are too few to elect a leader.
     LogRotten {
         /// Where the corruption begins.
         position: Position,
@@ -184,8 +184,8 @@ impl Context {
             control: Control::new(),
             out: ActionQueues::default(),
             counters: Counters {
-                // A loss without a `cut` was found in an earlier run, which has truncated the
-                // recording already. So it is not counted again.
+                // If `cut` is `None`, an earlier run has already counted the loss and truncated the
+                // recording. Such a loss is not counted again.
                 losses: u64::from(recovery.loss.is_some_and(|loss| loss.cut.is_some())),
                 ..Counters::default()
             },
@@ -197,8 +197,8 @@ impl Context {
         }
         // A candidate first stores the membership that it proposes, and then its candidate term.
         // After a crash between the two, the stored proposal has a higher term than the stored
-        // candidate term. Raises the candidate term to that of the proposal, so that this member
-        // does not propose a second membership in the same term.
+        // candidate term. This member must not propose a second membership in the same term, so the
+        // candidate term is raised to the term of the proposal.
         if let Some(term) = ctx.electorate.known.newest_proposal_of(ctx.id()) {
             ctx.raise_candidate(term);
         }
@@ -297,9 +297,9 @@ impl Context {
         })
     }
 
-    /// Sends a leader a canvass position with a chosen log term instead of this member's own. The
+    /// Sends a canvass position to a leader, with `log_term` instead of this member's log term. The
     /// leader answers with the next term in its log, which shows where the term tables differ (F1).
-    /// If the chosen term is above the leader's term, the leader steps down (V2).
+    /// If `log_term` is above the leader's term, the leader steps down (V2).
     pub(crate) fn send_probe(&mut self, to: MemberId, log_term: LeadershipTermId) {
         let message = PeerMessage::CanvassPosition(CanvassPosition {
             log_leadership_term_id: log_term,

@@ -69,9 +69,9 @@ impl Termination {
         Self { position, term, services_done: false, deadline: None }
     }
 
-    /// Whether this termination can no longer be committed, because the next term begins before its
-    /// position. A termination with a deadline is already committed: the deadline is set when the
-    /// services are asked to terminate, and they are asked only after the commit.
+    /// Whether this termination can no longer be committed, because the next term begins before
+    /// `self.position`. A termination with a deadline is already committed: the deadline is set
+    /// when the services are asked to terminate, and they are asked only after the commit.
     fn is_obsolete(&self, terms: &TermTable) -> bool {
         self.deadline.is_none() && terms.end_of(self.term).is_some_and(|end| end < self.position)
     }

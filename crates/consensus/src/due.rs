@@ -7,8 +7,7 @@ use crate::election::Election;
 
 impl Consensus {
     /// When to pass in the next tick. At that time a leader sends a heartbeat or a new commit
-    /// position, and a follower reports its position or begins an election because the leader is
-    /// silent.
+    /// position. A follower reports its position or, if the leader is silent, begins an election.
     ///
     /// Returns `None` while this member has not completed its election. During that time, the
     /// caller must pass in ticks at short intervals.
@@ -17,8 +16,8 @@ impl Consensus {
         self.election.tick_due(&self.ctx)
     }
 
-    /// The time from which a tick makes the leader send a new commit position to the followers;
-    /// `Nanos::MAX` if the newest one was sent, or if this member does not lead.
+    /// When the leader needs a tick to send a new commit position to the followers. Returns
+    /// `Nanos::MAX` if the newest commit position was sent, or if this member does not lead.
     /// [`Consensus::tick_due`] takes this into account.
     #[must_use]
     pub fn commit_due(&self) -> Nanos {

@@ -123,8 +123,8 @@ impl Election {
             Self::Init => writer.word(1),
             Self::Canvass(phase) => phase.fingerprint(ctx, writer),
             Self::Truncation(phase) => phase.fingerprint(writer),
-            // A fingerprint only shows whether deadlines have passed. The deadlines of nominations
-            // and ballots are left out: if they had passed, the phase would have ended.
+            // For a deadline, a fingerprint stores only whether it has passed. Nominations and
+            // ballots need no such flag, because these phases end when their deadlines pass.
             Self::Nominate(_) => writer.word(4),
             Self::CandidateBallot(phase) => {
                 writer.word(5);

@@ -297,8 +297,7 @@ impl Context {
     /// reported: the one that this member would propose, and those in which it needs a majority.
     /// They are left out while this member follows or leads.
     ///
-    /// In every phase, also adds the membership that this member proposes as a candidate or leads,
-    /// if there is one.
+    /// If this member is a candidate or the leader, also adds the membership that it has proposed.
     fn write_memberships(&self, has_leader: bool, writer: &mut FingerprintWriter<'_>) {
         if !has_leader {
             self.membership_in(LeadershipTermId::NONE).write_fingerprint(writer);

@@ -78,7 +78,8 @@ impl FollowerSnapshot {
         !matches!(self.stage, Stage::Live | Stage::Replaying)
     }
 
-    /// Called with the relevant ids with which the services have acknowledged a join.
+    /// Called when the services have acknowledged that they have joined the log. `relevant_ids` has
+    /// the field `relevant_id` of each acknowledgement.
     pub(crate) fn on_joined(&mut self, relevant_ids: &[i64]) {
         self.services_accept = relevant_ids.iter().all(|&id| id == ACCEPTS_SNAPSHOT_COMMANDS);
     }

@@ -286,9 +286,10 @@ pub enum Control {
 /// Which position an input advances. Under load, each message causes inputs that only advance a
 /// position, so the core does less work for them.
 ///
-/// The variants refer to the state machine of the election. That state machine keeps running after
-/// the election is complete, to begin a new election when one is needed, for example when the
-/// leader is silent. During an election, the core treats every input as [`PositionUpdate::None`].
+/// The variant determines how the election's state machine handles the input. That state machine
+/// keeps running after the election is complete, to begin a new election when one is needed, for
+/// example when the leader is silent. During an election, the core treats every input as
+/// [`PositionUpdate::None`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PositionUpdate {
     /// The log was read or appended to. The state machine does not need this input.

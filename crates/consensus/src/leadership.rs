@@ -43,9 +43,9 @@ pub(crate) struct Leadership {
     pub(crate) closed_leader: Option<MemberId>,
     /// The last term in which this member began an election because the leader's host refused
     /// messages (no socket was bound to the leader's port). Usually the leader's process has then
-    /// ended. But if this member follows the same term again, the process was still running. So
-    /// after further refusals in that term, this member waits longer before it begins another
-    /// election.
+    /// ended. But if this member later follows the same leader in the same term, the process was
+    /// still running. So after further refusals in that term, this member waits longer before it
+    /// begins another election.
     pub(crate) unreachable_term: Option<LeadershipTermId>,
     /// The member that was named as successor in the most recent transfer of leadership.
     pub(crate) succession: Option<Succession>,
@@ -107,7 +107,7 @@ impl Leadership {
         self.verified = None;
     }
 
-    /// The data about the cluster that events to clients contain.
+    /// The information about the cluster that this member includes in events for clients.
     pub(crate) fn cluster_info<'a>(&self, config: &'a Config) -> ClusterInfo<'a> {
         let (term, leader) = (self.term, self.leader);
         ClusterInfo { term, leader, ingress_endpoints: &config.ingress_endpoints }

@@ -48,8 +48,8 @@
 //! | [`ClientAction::Connect`] | [`ClientInput::Connected`] or `Unreachable` |
 //! | [`ClientAction::Authenticate`] | [`Input::Authenticated`], at any later time |
 //!
-//! After `LogLeft`, do not pass in `Recorded` for the old log. Of the completions of earlier
-//! actions, pass in only `SnapshotTaken`.
+//! After `LogLeft`, do not pass in `Recorded` for the old log. Do not pass in the results of
+//! actions that came before `LeaveLog` either, except for `SnapshotTaken`.
 //!
 //! Each service numbers its acknowledgements: 0 is for its start. A service must acknowledge every
 //! `JoinLog`, even if the log was closed (`LeaveLog`) before the service had an image of it. The
@@ -484,8 +484,9 @@ impl Consensus {
         Admit::Append(SessionHeader { leadership_term_id: ctx.leadership.term, session, timestamp })
     }
 
-    /// Calls `perform` for the records that must be durable and the messages to members, in order.
-    /// Returns the number of completed actions, as the other `drain_*` methods do.
+    /// Calls `perform` with each queued peer action, in order. Such an action either makes a record
+    /// durable or sends a message to a member. Returns the number of completed actions, as the
+    /// other `drain_*` methods do.
     pub fn drain_peers(&mut self, perform: impl FnMut(&PeerAction) -> Outcome) -> usize {
         self.ctx.out.drain_peers(perform)
     }
@@ -496,12 +497,12 @@ impl Consensus {
         self.ctx.out.drain_archive(perform)
     }
 
-    /// Calls `perform` for the actions for all services.
+    /// Calls `perform` with each queued service action. Each action applies to all services.
     pub fn drain_services(&mut self, perform: impl FnMut(&ServiceAction) -> Outcome) -> usize {
         self.ctx.out.drain_services(perform)
     }
 
-    /// Calls `perform` for the actions for clients. A slow client delays only its own actions.
+    /// Calls `perform` with each queued client action. A slow client delays only its own actions.
     ///
     /// A client has a negative id if it is redirected, or if it is refused before its
     /// authentication. That id is used only inside this member: the message to the client has -1

@@ -10,15 +10,15 @@ use crate::id::{LeadershipTermId, MemberId};
 use crate::membership::{Introduction, Membership};
 use crate::message::CatchupPosition;
 
-/// The last reports of one member. Fields described with "as the leader" are used only while this
-/// member leads.
+/// The last reports that the local member has received from one member. Fields described with "as
+/// the leader" are used only while the local member leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) id: MemberId,
     /// Term and end of its log, as reported in its last canvass position or vote; `None` before the
     /// first one.
     pub(crate) reported_log: Option<(LeadershipTermId, Position)>,
-    /// Its last vote: the candidate term of the ballot, and whether it voted for this member.
+    /// Its last vote: the candidate term of the ballot, and whether it voted for the local member.
     pub(crate) vote: Option<(LeadershipTermId, bool)>,
     /// As the leader: the reported position that counts towards the quorum. A position counts only
     /// if the member has recorded the leader's term (rule L2 in docs/election.md).
@@ -215,9 +215,9 @@ impl Members {
     /// these members form a quorum. `except` is the last leader, if it has shut down or probably
     /// crashed.
     ///
-    /// If so, this member need not wait for the end of the canvass. Members with another member
-    /// list count here, although they do not vote for this one: waiting would not change that. The
-    /// caller checks that the votes of the others suffice.
+    /// If so, this member need not wait for the end of the canvass. A member with a different
+    /// member list counts here too. Such a member will not vote for this member, however long the
+    /// canvass lasts. The caller checks separately that enough members would vote for this member.
     pub(crate) fn is_unanimous_candidate(
         &self,
         own: (LeadershipTermId, Position),

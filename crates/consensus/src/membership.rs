@@ -87,11 +87,11 @@ impl Seat {
 /// Members that elect leaders and commit together, by majority.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Membership {
-    /// The term in which it was proposed. For a settled membership, a term in which an entry was
-    /// committed under it, or [`LeadershipTermId::NONE`].
+    /// For a proposed membership, this is the term of the proposal. For a settled membership, this
+    /// is a term in which an entry was committed under it, or [`LeadershipTermId::NONE`].
     pub since: LeadershipTermId,
-    /// The candidate that proposed it in that term; `None` once it is settled. If several proposals
-    /// were merged into this one, an id that none of its members has.
+    /// The candidate that proposed the membership; `None` once the membership is settled. A merged
+    /// proposal has a placeholder id here, which belongs to none of its members.
     pub by: Option<MemberId>,
     /// The members, sorted by id.
     pub seats: Vec<Seat>,
@@ -113,13 +113,13 @@ pub struct KnownMemberships {
 /// The state that a member adds to its canvass positions, vote requests, votes and new terms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
-    /// Its directory.
+    /// The sender's directory.
     pub incarnation: Incarnation,
-    /// The highest term in which it voted, was candidate or followed a leader.
+    /// The highest term in which the sender voted, was candidate or followed a leader.
     pub candidate: LeadershipTermId,
-    /// The membership that it proposes as a candidate, or leads.
+    /// If the sender is a candidate or the leader, the membership that it has proposed.
     pub membership: Option<Membership>,
-    /// All memberships that may be in force, as far as it knows.
+    /// All memberships that may be in force, as far as the sender knows.
     pub known: KnownMemberships,
     /// The members in the sender's configuration. Empty in `Introduction::SILENT`.
     pub members: Vec<MemberId>,
@@ -262,8 +262,8 @@ impl KnownMemberships {
     /// members and directories of `membership`. After a restart, a candidate then needs the same
     /// votes as if the file had been written again.
     ///
-    /// With an eighth of [`PROPOSED_MAX`] proposals or more, the result is always false, so that
-    /// the file does not keep many of them.
+    /// To keep the file small, this function also requires that the number of proposals is below
+    /// [`PROPOSED_MAX`] / 8.
     pub(crate) fn has_only_same_seats(&self, membership: &Membership) -> bool {
         self.settled.is_some()
             && self.proposed.len() < PROPOSED_MAX / 8
@@ -290,9 +290,9 @@ impl KnownMemberships {
     ///
     /// This is safe, because the merged proposal requires the same votes from candidates, and for
     /// at least as long. The required votes depend only on the members and directories of a
-    /// proposal, which stay the same. They are required until a membership of the proposal's term
-    /// or a later one is settled, or the proposer ends the proposal. The merged proposal has the
-    /// latest of the terms, and no member can end it, because none is its proposer.
+    /// proposal, which stay the same. These votes are required until a membership of the proposal's
+    /// term or a later one is settled, or the proposer ends the proposal. The merged proposal has
+    /// the latest of the terms, and no member can end it, because none is its proposer.
     fn merge_proposals(&mut self) {
         let mut merged: Vec<Membership> = Vec::new();
         for proposal in core::mem::take(&mut self.proposed).into_iter().rev() {

@@ -55,7 +55,7 @@ enum ReadRole<'a> {
     Leader {
         membership: &'a Membership,
         commit_position: Position,
-        /// False only in tests that switch the rule off.
+        /// False only in tests that set `confirm_leadership_for_reads` to false.
         needs_confirmation: bool,
     },
     /// The member follows `leader`, and has not voted in a later term.
@@ -66,8 +66,8 @@ enum ReadRole<'a> {
 }
 
 impl Consensus {
-    /// The present role of this member, for [`ReadIndex`]. Get a new context each time you pass
-    /// one in.
+    /// The present role of this member, for [`ReadIndex`]. Do not reuse the result: get a new
+    /// context for each call that takes one.
     #[must_use]
     pub fn read_context(&self) -> ReadContext<'_> {
         let ctx = &self.ctx;
@@ -79,7 +79,8 @@ impl Consensus {
             {
                 ReadRole::Leader {
                     membership,
-                    // Followers execute the log up to the position that was sent to them.
+                    // Takes the maximum, because followers may already have executed the log up to
+                    // the commit position that the leader has sent to them.
                     commit_position: ctx.log.committed().max(ctx.leadership.commit_position),
                     needs_confirmation: ctx.config.rules.confirm_leadership_for_reads,
                 }
@@ -96,7 +97,8 @@ impl Consensus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReadTicket(i64);
 
-/// Obtains read positions for this member's queries, and as the leader, grants them to all members.
+/// Obtains read positions for this member's queries. If this member leads, it also grants read
+/// positions to all members.
 #[derive(Clone, Debug)]
 pub struct ReadIndex {
     run_id: i64,
@@ -184,8 +186,8 @@ impl ReadIndex {
         }
     }
 
-    /// Sends the requests, probes and responses that are due. Call it after new tickets and
-    /// messages, and at the time that it returns.
+    /// Sends the requests, probes and responses that are due. Returns the time at which the next
+    /// call is due. Also call this method after taking a ticket or handling a message.
     pub fn advance(
         &mut self,
         context: &ReadContext<'_>,

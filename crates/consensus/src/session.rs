@@ -54,7 +54,7 @@ pub(crate) struct Connect<'a> {
     pub(crate) credentials: &'a [u8],
 }
 
-/// The data about the cluster that events to clients contain.
+/// Information about the cluster, which this member includes in its events to clients.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClusterInfo<'a> {
     pub(crate) term: LeadershipTermId,
@@ -89,7 +89,7 @@ pub(crate) struct Sessions {
     sessions: BTreeMap<ClusterSessionId, Session>,
     /// The actions that wait for each client, oldest first.
     queues: BTreeMap<ClusterSessionId, VecDeque<ClientAction>>,
-    /// Clients that are disconnected once they have taken their last event, each with a deadline.
+    /// Clients to disconnect once their last event is sent, each with a deadline for that event.
     leaving: BTreeMap<ClusterSessionId, Nanos>,
     /// The next id for a client that never gets a session. Only this member uses these ids, which
     /// run from -2 downwards.
@@ -346,7 +346,8 @@ impl Sessions {
         true
     }
 
-    /// A service closes a session. All members store that; the leader also appends a close event.
+    /// Called on every member when a service closes a session. Marks the session as closed by a
+    /// service. The leader also appends a close event later.
     pub(crate) fn close_by_service(&mut self, id: ClusterSessionId, leads: bool) {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.is_closed_by_service = true;
@@ -369,7 +370,7 @@ impl Sessions {
         self.push(id, action);
     }
 
-    /// Disconnects clients that have not taken their last event in time.
+    /// Disconnects clients whose last event could not be sent before its deadline.
     pub(crate) fn expire_leaving(&mut self, now: Nanos) {
         while let Some((&id, _)) = self.leaving.iter().find(|&(_, &deadline)| deadline <= now) {
             self.disconnect(id);
@@ -442,7 +443,8 @@ impl Sessions {
                     self.push(id, info.event(none, EventCode::Closed, reason.name()));
                 }
                 self.push(id, ClientAction::Disconnect);
-                // A client that is gone never takes its last event. The deadline disconnects it.
+                // If the client is gone, its last event cannot be sent. The client is then
+                // disconnected at this deadline.
                 self.leaving.insert(id, now + self.timeout);
             }
             _ => {}

@@ -189,8 +189,9 @@ impl SnapshotReports {
         }
     }
 
-    /// As the leader: counts the reports, and stores the result once it is known. `members` has
-    /// every member, and whether the member counts as active because of a recent message.
+    /// As the leader: counts the reports, and stores the result once it is known. `members` yields
+    /// the id of each member with a flag. The flag is true if the member is active: the leader has
+    /// recently received a message from it.
     fn decide(
         &mut self,
         own_id: MemberId,

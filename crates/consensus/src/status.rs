@@ -136,8 +136,8 @@ impl Consensus {
         request.map(|request| &*request.catchup_endpoint)
     }
 
-    /// The session with the highest id. Compare it before and after a connect request: if it is the
-    /// same, the client got no session, because it was refused or redirected.
+    /// The session with the highest id. If a connect request does not change this value, the client
+    /// was refused or redirected, and got no session.
     #[must_use]
     pub fn newest_session(&self) -> Option<ClusterSessionId> {
         self.ctx.state.sessions.newest()

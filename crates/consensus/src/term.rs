@@ -1,9 +1,10 @@
 //! The table of leadership terms: where in the log each one begins.
 //!
-//! It has the TERM entries of recording.log, but may lack those of empty terms. For the rules of
-//! Raft, the record of a term counts as the first log entry of its leader, with a length of zero. A
-//! term without a record is empty: it begins where the next recorded term does. This rule also
-//! fills the gaps that a torn write of several records may leave (rule P2 in docs/election.md).
+//! Its records are the TERM entries of recording.log. The table may omit the records of empty
+//! terms. A term without a record counts as empty: it begins where the next recorded term does.
+//! This also applies to a term whose record is missing after a torn write of several records (rule
+//! P2 in docs/election.md). For the rules of Raft, the record of a term counts as the first log
+//! entry of that term, with a length of zero.
 
 use alloc::vec::Vec;
 
@@ -36,12 +37,12 @@ pub struct TermTable {
 }
 
 impl TermTable {
-    /// Builds the table from the records of a file in any order. With `repair` it drops records
-    /// whose base lies beyond the end of the recording, and all later ones (rule P3 in
-    /// docs/election.md). Only tests load a table without `repair`.
+    /// Builds the table from the records of a file. The records may be in any order. With `repair`,
+    /// drops records whose base lies beyond the end of the recording, and all later ones (rule P3
+    /// in docs/election.md). Only tests load a table without `repair`.
     ///
-    /// Returns the table and the lowest dropped term. Its record, and those of later terms, must be
-    /// removed from the file too.
+    /// Returns the table and the lowest dropped term. The records of that term and of all later
+    /// terms must be removed from the file too.
     ///
     /// # Errors
     /// Two records contradict each other: one term with two bases, or a base below that of an older

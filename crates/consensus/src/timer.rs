@@ -7,9 +7,9 @@
 //! timer long before this member's service reaches the log position at which the service requests
 //! that timer. And a leader may fire a timer that its service has just cancelled or moved.
 //!
-//! One rule gives the same result on all members: **an event settles the timer with its id if the
-//! timer was requested before the event in the log, and was due at the event's time**. A settled
-//! timer does not fire again.
+//! One rule gives the same result on all members. **An event settles the timer that has the same
+//! id, if the timer was requested at an earlier log position and was due at the event's time.** A
+//! settled timer does not fire again.
 //!
 //! Coracle's services send their log position with each request, so the module knows whether the
 //! request or the event came first. Aeron's services send no position. If a request without a

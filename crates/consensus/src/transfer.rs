@@ -39,7 +39,7 @@ const SEARCH_TIMEOUT: Nanos = Nanos::from_secs(5);
 const ANNOUNCE_TIMEOUT: Nanos = Nanos::from_millis(100);
 /// How long the leader waits for clients to acknowledge the pause.
 const PAUSE_TIMEOUT: Nanos = Nanos::from_millis(250);
-/// How long the leader waits until it and its successor have applied the whole log.
+/// How long the leader waits for the whole log to be applied here and by the successor.
 const DRAIN_TIMEOUT: Nanos = Nanos::from_millis(500);
 /// How long the leader waits for the other followers to apply the whole log. A follower that lacks
 /// a part has to copy it from the new leader, and so joins later.
@@ -156,8 +156,8 @@ impl Transfers {
         if is_closing && !self.survey.may_others_form_quorum(ctx) {
             return Err(TransferError::NoQuorum);
         }
-        // Unless this leader closes, it votes for its successor and follows the successor, and so
-        // counts towards the quorum itself.
+        // A leader that is not shutting down counts towards the quorum, because it votes for its
+        // successor and then becomes a follower.
         let needed = ctx.config.quorum() - usize::from(!is_closing);
         let has_quorum = self.survey.caught_up_count(ctx) >= needed;
         match candidates().find(|&id| has_quorum && self.survey.is_ready(ctx, id)) {

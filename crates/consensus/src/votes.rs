@@ -22,9 +22,9 @@ impl Votes {
     /// The promised term: this member refuses leaders of lower terms (rule V1 in docs/election.md).
     ///
     /// After a restart, the promised term begins at the stored candidate term, because votes are
-    /// not stored separately. A vote for another candidate raises it to the term of that vote. The
-    /// loss of a part of the log raises it to the candidate term: see
-    /// [`Votes::promise_candidate_term`].
+    /// not stored separately. When this member votes for another candidate, the promised term rises
+    /// to the term of that vote. When a part of the log is lost, the promised term rises to the
+    /// candidate term: see [`Votes::promise_candidate_term`].
     pub(crate) const fn promised(&self) -> LeadershipTermId {
         self.promised
     }

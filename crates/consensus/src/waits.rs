@@ -36,9 +36,9 @@ pub(crate) enum Wait {
     /// A member in the canvass waits this long after the last message of a leader. After that, it
     /// may become candidate with the reports of a quorum.
     LeaderInCanvass,
-    /// Pause after a failed copy of a leader's log. The leader may have purged the missing part, or
-    /// refuse this member's secret, and then each attempt fails. The pause grows after repeated
-    /// failures: see [`FailedCopies`].
+    /// Pause after a failed copy of a leader's log. Every attempt fails if the leader has purged
+    /// the missing part, or if the leader refuses this member's secret. So the pause grows after
+    /// repeated failures: see [`FailedCopies`].
     CopyRetry,
     /// Time between elections that this member forces (rule V2 in docs/election.md).
     ForcedElection,
@@ -198,8 +198,8 @@ impl FailedCopies {
     }
 }
 
-/// Detects the end of a catch-up under steady load. The follower then never reaches the end of the
-/// log, because new entries are appended while it syncs the earlier ones.
+/// Detects the end of a catch-up under steady load. Under such load the follower never reaches the
+/// end of the log, because new entries are appended while it syncs the earlier ones.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Pace {
     /// An earlier end of the log, and when the log ended there.

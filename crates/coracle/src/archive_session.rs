@@ -220,7 +220,7 @@ impl ArchiveSession {
     /// recording it.
     ///
     /// # Errors
-    /// The channel is not valid, or see [`RequestError`].
+    /// The channel is not valid, or the request fails: see [`RequestError`].
     pub fn stop_recording_publication(
         &self,
         channel: &str,
@@ -504,8 +504,8 @@ impl ArchiveSession {
         lock(&self.archive).archive_id()
     }
 
-    /// Closes the session, and the client of the media driver with everything that it has added.
-    /// Recordings continue, except those of the publications that are closed here.
+    /// Closes the session. Also closes the client of the media driver, with its publications and
+    /// subscriptions. Recordings continue, except those of the publications that are closed here.
     pub fn close(self) {
         lock(&self.archive).close();
         let _ = self.client.close();

@@ -39,9 +39,9 @@ impl Archive {
     /// Starts an archive. The options in `config.access` say which clients may use it: by default
     /// every client may make every request.
     ///
-    /// Returns before the archive has connected to the driver in `aeron.directory`. If there is no
-    /// driver within `aeron.driver_timeout`, the archive ends, and [`Archive::close`] returns the
-    /// cause.
+    /// The argument `aeron` has the driver's `directory` and the `driver_timeout`. This function
+    /// returns before the archive has connected to the driver. If the archive finds no driver
+    /// within the timeout, the archive ends, and [`Archive::close`] returns the cause.
     ///
     /// # Errors
     /// See [`ArchiveStartError`].

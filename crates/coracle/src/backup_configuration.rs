@@ -1,5 +1,5 @@
-//! [`BackupConfiguration`]: a backup of a cluster as its flags, property files and the environment
-//! describe it.
+//! [`BackupConfiguration`]: reads the options of a cluster backup from flags, property files and
+//! the environment.
 
 use std::path::PathBuf;
 

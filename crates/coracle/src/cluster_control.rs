@@ -39,8 +39,8 @@ pub enum ControlError {
          leader's host"
     )]
     NotLeader(String),
-    /// The leader executes another request, or its state does not allow this one. Contains the name
-    /// of its control toggle's value: see [`toggle_name`].
+    /// The leader is executing another request, or its state does not allow this one. The string is
+    /// the value of the leader's control toggle, as [`toggle_name`] formats it.
     #[error("{}", describe_busy(.0))]
     Busy(String),
 }
@@ -87,15 +87,15 @@ impl ClusterControl {
         has_heartbeat && !os::read_only::is_unlocked(&self.path.join(driver::LOCK_FILE_NAME))
     }
 
-    /// Value of a counter of the consensus module; `None` while no module runs. The last value of a
-    /// killed module stays until its client has timed out.
+    /// Value of a counter of the consensus module; `None` while no module runs. If the module was
+    /// killed, returns the last value until the driver has timed out the module's Aeron client.
     #[must_use]
     pub fn value(&self, gauge: Gauge) -> Option<i64> {
         self.record(gauge).map(|record| record.value)
     }
 
-    /// The value of another counter whose key is the cluster id, such as those of
-    /// [`wire::cluster::snapshot_join`]; `None` if the member has no such counter.
+    /// Like `value`, for any counter whose key is the cluster id, such as the counters of
+    /// [`wire::cluster::snapshot_join`]. Returns `None` if the member has no such counter.
     #[must_use]
     pub fn value_of_type(&self, type_id: CounterTypeId) -> Option<i64> {
         self.record_of_type(type_id).map(|record| record.value)
@@ -118,7 +118,8 @@ impl ClusterControl {
                 && record.key.starts_with(&key)
                 && record.state == wire::counters::state::ALLOCATED
         });
-        // The counter of a killed module stays until its client has timed out: take the newest one.
+        // The counter of a killed module stays until the module's Aeron client has timed out. So
+        // several counters may match, and the newest one is used.
         records.max_by_key(|record| record.registration_id)
     }
 

@@ -144,9 +144,9 @@ impl ClusterConnection {
         Ok(PendingAnswer { call, timeout: self.timeout })
     }
 
-    /// Sends a message, and returns its number. [`ClusterConnection::receive`] returns the answer
-    /// with the same number. Waits while the [window](ConnectOptions::window) is full, or while
-    /// 16 MiB of answers wait for `receive`.
+    /// Sends a message, and returns its number. Blocks while the [window](ConnectOptions::window)
+    /// is full, or while 16 MiB of answers wait for `receive`. [`ClusterConnection::receive`] later
+    /// returns the answer with the same number.
     ///
     /// # Errors
     /// The message is too long, the wait took too long, or the connection has ended. The message
@@ -169,7 +169,7 @@ impl ClusterConnection {
     /// Each call acknowledges every [`Received::Report`] that earlier calls have returned.
     ///
     /// # Errors
-    /// The connection has ended, and everything that arrived before was returned.
+    /// The connection has ended, and earlier calls have returned everything that had arrived.
     pub fn receive(&self, timeout: Duration) -> Result<Option<Received>, ConnectionError> {
         block_on(pin!(self.receive_async()), timeout).transpose()
     }

@@ -1,7 +1,7 @@
 //! Layer 7 of ARCHITECTURE.md: the library that programs import.
 //!
 //! [`ClusterConnection`] is the client of a cluster that most programs need: it connects by the
-//! names of the members, and has each message executed exactly once.
+//! names of the members, and ensures that each message is executed exactly once.
 //!
 //! [`Driver`], [`Archive`], [`Client`] and [`Node`] run on threads of their own. [`Wait`] blocks
 //! until a request is answered. [`ArchiveSession`] and [`ClusterSession`] are sessions with an

@@ -1,4 +1,5 @@
-//! Monitors a driver, an archive or a cluster member, of Coracle or Aeron. See docs/monitoring.md.
+//! Monitors drivers, archives and cluster members, whether they run Coracle or Aeron. See
+//! docs/monitoring.md.
 //!
 //! A [`Place`] is the directories of a driver, and of the archive and the member that use it. The
 //! driver, the archive and the member are called the parts of the place. An [`Observer`] reads the

@@ -404,10 +404,10 @@ impl NodeOptions {
         last.map(|(_, text)| text.as_str())
     }
 
-    /// Parses the id in the property `name`. Returns `key` if that property is not set.
-    fn id(&self, name: &'static str, key: Option<i32>) -> Result<Option<i32>, SettingsError> {
+    /// Parses the id in the property `name`. Returns `fallback` if that property is not set.
+    fn id(&self, name: &'static str, fallback: Option<i32>) -> Result<Option<i32>, SettingsError> {
         let parsed = self.property(name).map(|text| runtime::config::parse(name, text));
-        Ok(parsed.transpose()?.or(key))
+        Ok(parsed.transpose()?.or(fallback))
     }
 
     /// The configuration of all parts of the node. Chooses the driver's directory if none is set.

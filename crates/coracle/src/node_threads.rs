@@ -123,8 +123,8 @@ impl Node {
         // Private by default: the driver's log buffers contain the log and clients' credentials.
         let follows_umask = config.driver.directory.follows_umask.unwrap_or(false);
         os::permissions::follow_umask(&directory, follows_umask);
-        // After a pause of the whole process, the clock of the node's agents has advanced by at
-        // most this much. That is well below the heartbeat timeout, so no election begins.
+        // A pause of the whole process advances the clock of the node's agents by at most
+        // `step_max`. That is well below the heartbeat timeout, so this node starts no election.
         let step_max = Nanos(config.cluster.timeouts.leader_heartbeat_timeout.0 / 4);
         let (ports, now) = (&with_reachable_names(ports, &config, ""), os::clock::now());
         let clock = Arc::new(ActiveClock::new(step_max, now));
@@ -187,9 +187,9 @@ impl Node {
     /// Closes the services, the consensus module, the archive and the driver, in this order. The
     /// other members continue without this node.
     ///
-    /// Before that, a leader hands over its leadership, and each node waits until the other members
-    /// are a quorum without it. That usually takes up to 300 ms, and at most 8 s: see
-    /// docs/upgrade.md.
+    /// Before it closes these parts, the node hands over its leadership if it is the leader. In any
+    /// role, it also waits until the other members form a quorum without it. These steps usually
+    /// take up to 300 ms, and at most 8 s: see docs/upgrade.md.
     ///
     /// # Errors
     /// The cause, if the node had failed before.
@@ -197,7 +197,8 @@ impl Node {
         self.end()
     }
 
-    /// Blocks until the cluster can continue without this node, or waiting would not help.
+    /// Blocks until the cluster can continue without this node. Returns earlier if further waiting
+    /// would not help.
     fn prepare_to_close(&self) {
         let Some(close_handle) = &self.close_handle else { return };
         close_handle.prepare();

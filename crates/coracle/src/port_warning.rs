@@ -1,11 +1,11 @@
-//! A warning about ports of a node that the system may give to other sockets.
+//! Warns if the system may give a node's ports to other sockets.
 
 use node::Config;
 use os::ephemeral::EphemeralPorts;
 
-/// A warning for the operator if another socket can take some of the node's ports while the node is
-/// down, because they are in the system's ephemeral range. The text names these ports and the
-/// range. Returns no warning if the system does not report the range.
+/// Returns a warning for the operator if some of the node's ports are in the system's ephemeral
+/// range. Another socket can take such a port while the node is down. The text names these ports
+/// and the range. Returns no warning if the system does not report the range.
 #[must_use]
 pub fn port_warning(config: &Config) -> Option<String> {
     let addresses = &config.driver.sockets.reserved_ports.0;

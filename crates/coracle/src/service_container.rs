@@ -45,12 +45,13 @@ pub enum ServiceStartError {
     MarkFile(#[from] MarkFileError),
 }
 
-/// A service on threads of its own, as Aeron's `ClusteredServiceContainer`. It connects to a
+/// A service on threads of its own, like Aeron's `ClusteredServiceContainer`. It connects to a
 /// Coracle or Aeron node that runs in another process on the same host.
 ///
-/// The container ends when the cluster is shut down, when the consensus module or the service ends,
-/// or when it is closed or dropped. As in Aeron, the consensus module ends when one of its services
-/// ends. A node of Coracle that runs no services itself then restarts its consensus module.
+/// The container ends when it is closed or dropped, when the cluster is shut down, or when the
+/// consensus module or the service ends. As in Aeron, the consensus module ends when one of its
+/// services ends. A Coracle node restarts the module in that case, provided that all of the node's
+/// services run in separate processes.
 pub struct ServiceContainer {
     thread: Option<AgentThread>,
     /// Keeps the Aeron client alive while a callback of the service runs for a long time.

@@ -174,8 +174,9 @@ impl<'a> Channel<'a> {
         self.get(key).is_some()
     }
 
-    /// The parsed value of a key; `None` if the URI does not have this key. For an invalid value,
-    /// `refuse` creates the error from a text with the value and the rule.
+    /// The parsed value of a key; `None` if the URI does not have this key. If the value is
+    /// invalid, `refuse` creates the error. Its argument is a text that names the value and the
+    /// rule.
     fn parse_value<T>(
         &self,
         key: &str,
@@ -383,7 +384,7 @@ impl<'a> Channel<'a> {
 
     /// Where a time stamp is written, as given by the parameter `key`.
     fn time_stamp(&self, key: &str) -> Result<Option<TimestampOffset>, Refusal> {
-        self.value_or_channel_error(key, "an offset in bytes or reserved", |_| {
+        self.value_or_channel_error(key, "'reserved' or an offset in bytes", |_| {
             self.uri.timestamp_offset(key).ok().flatten()
         })
     }
@@ -530,7 +531,7 @@ mod tests {
         assert_eq!(read.send_time_stamp, Some(TimestampOffset::ReservedValue));
         assert_eq!(read.receive_time_stamp, Some(TimestampOffset::Payload(16)));
         let invalid = udp("channel-rcv-ts-offset=-1").unwrap_err().text;
-        let expected = "channel-rcv-ts-offset=-1: expected an offset in bytes or reserved";
+        let expected = "channel-rcv-ts-offset=-1: expected 'reserved' or an offset in bytes";
         assert_eq!(invalid, expected);
         assert!(udp("channel-snd-ts-offset=0|channel-rcv-ts-offset=4").is_err());
         let media = udp("channel-rcv-ts-offset=0|media-rcv-ts-offset=8").unwrap();

@@ -238,8 +238,8 @@ impl Conductor {
         EndpointId(self.endpoint_count)
     }
 
-    /// Ends the driver if its files were removed. All mappings keep working, so the process looks
-    /// healthy, but no client can connect any more.
+    /// Ends the driver if its files were removed. After such a removal the mappings keep working,
+    /// so the process looks healthy, but no client can connect any more.
     fn check_cnc_file(&self) -> Result<(), Halt> {
         let path = self.config.directory.path.join(wire::cnc::FILE_NAME);
         if !matches!(self.files.entry(&path), Ok(None)) {
@@ -268,10 +268,10 @@ impl Conductor {
         self.commands.set_heartbeat_ms(now.epoch_millis());
         self.check_clients(now);
         self.check_publications(now.mono);
-        // Requests an update of all publications, including those without subscribers and
-        // receivers, which other passes skip. A publisher may have completed a message after the
-        // last subscriber left, so its position counter must be updated. Relaxed: the conductor
-        // itself reads this value.
+        // Requests an update of all publications. Other passes skip a publication that has neither
+        // subscribers nor receivers. But its position counter may be outdated: a publisher may have
+        // completed a message after the last subscriber left. Relaxed: the conductor itself reads
+        // this value.
         self.must_update_all.store(true, Ordering::Relaxed);
         self.end_cool_downs(now);
         self.check_images(now.mono);

@@ -1,4 +1,4 @@
-//! Options of the driver in groups, each with its Aeron property name.
+//! Options of the driver, divided into groups. Each option has a property name, as in Aeron.
 //!
 //! Each value is checked when it is parsed. [`launch()`](crate::launch()) begins with
 //! [`Config::check`], which checks the rules that the parser does not know, such as the allowed
@@ -116,8 +116,8 @@ impl Config {
         config
     }
 
-    /// Options of a driver in this directory that takes little memory: buffers of 16 KiB to
-    /// 1 MiB, and terms of 64 KiB, the shortest that are allowed.
+    /// Options with which a driver takes little memory: buffers of 16 KiB to 1 MiB, and terms of
+    /// 64 KiB, the shortest that are allowed. `directory` is the driver's directory.
     ///
     /// For tests, and for machines where `/dev/shm` is small. In a container it often has 64 MiB,
     /// and with the default terms the log of a single network publication grows to 48 MiB. The

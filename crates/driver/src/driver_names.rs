@@ -314,8 +314,8 @@ mod tests {
             deliver(&mut target, &frame, "10.0.0.2:8050", Nanos(0));
         }
         let mut sent = std::collections::BTreeSet::new();
-        // There are `DRIVERS_MAX` confirmed neighbours, and the frames of one call may take at most
-        // as many datagrams. That is one for each neighbour, so each call returns a single frame.
+        // There are `DRIVERS_MAX` confirmed neighbours, and each frame goes to all of them. The
+        // limit for one call is `DRIVERS_MAX` datagrams, so each call returns a single frame.
         // An entry has 24 bytes, so 58 entries fit into a frame of 1408 bytes.
         for _ in 0..DRIVERS_MAX.div_ceil(58) {
             let frames = target.frames(1408, Nanos(0));

@@ -1,8 +1,8 @@
 //! Starts a driver: locks its directory, and creates the shared files and the agents.
 //!
-//! A driver takes over the directory of an earlier one only if the earlier one has ended. A Coracle
-//! driver has ended if its lock is free. An Aeron driver has ended if its heartbeat has stopped.
-//! With `aeron.dir.delete.on.start`, the heartbeat is not checked.
+//! The start fails if another driver is found running in the directory. A running Coracle driver is
+//! found by its lock. A running Aeron driver is found by its heartbeat, unless
+//! `aeron.dir.delete.on.start` turns off that check.
 
 pub(crate) mod directory;
 
@@ -172,10 +172,9 @@ fn create_reserved(
     Ok(mapping)
 }
 
-/// Removes the `cnc.dat` of a failed start. This matters to a node, a process that embeds this
-/// driver. If shared memory is short of space, a node normally puts the driver's directory on disk.
-/// A leftover `cnc.dat` in shared memory would make the node use shared memory again at its next
-/// start.
+/// Removes the `cnc.dat` of a failed start. A cluster node that finds this file in shared memory
+/// puts the driver's directory there again, without checking the free space. Without the file, the
+/// node can choose a directory on disk at its next start.
 fn remove_cnc_file(ports: &Ports, path: &Path) {
     let _removed = ports.files.remove(path);
 }

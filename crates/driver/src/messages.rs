@@ -98,9 +98,10 @@ pub(crate) enum ImageChange {
 
 /// From sender and receiver to the conductor.
 pub(crate) enum ConductorEvent {
-    /// A setup arrived for a stream that a subscription wants. `transport` is the registration id
-    /// of the socket's destination, or -1 for the endpoint's own socket. `control` is the address
-    /// for status messages; `None` if they go to `source`.
+    /// A setup arrived for a stream that a subscription wants. `transport` identifies the socket
+    /// that received the setup: it is the registration id of a destination, or -1 for the
+    /// endpoint's own socket. `control` is the address for status messages; `None` if they go to
+    /// `source`.
     Setup {
         endpoint: EndpointId,
         transport: i64,

@@ -41,10 +41,10 @@ impl PortPool {
         Self { range, next: range.low, taken: BTreeSet::new() }
     }
 
-    /// Returns the port to bind for a channel with the given port. For port 0, this is the next
-    /// free port of the range. If no range is configured, it is 0, and the operating system
-    /// chooses. Returns `None` if all ports of the range are taken. The port stays free until
-    /// [`PortPool::take`].
+    /// Returns the port to bind for a channel with the given port. Port 0 is replaced by the next
+    /// free port of the range. If no range is configured, port 0 is returned unchanged, and the
+    /// operating system chooses the port. Returns `None` if all ports of the range are taken. The
+    /// port stays free until [`PortPool::take`].
     pub(crate) fn choose(&mut self, channel_port: u16) -> Option<u16> {
         if channel_port != 0 || self.range.is_any() {
             return Some(channel_port);

@@ -134,7 +134,7 @@ impl<T> Outbox<T> {
         self.overflow.len() >= OVERFLOW_LENGTH
     }
 
-    /// Whether messages wait in the overflow list, so that the owner must run again soon.
+    /// Whether messages wait in the overflow list. If so, the owner must run again soon.
     pub(crate) fn has_overflow(&self) -> bool {
         !self.overflow.is_empty()
     }

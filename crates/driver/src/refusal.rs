@@ -1,5 +1,6 @@
 //! Errors that the driver returns for commands: a code and a text for the client. The conductor
-//! also uses them when a setup frame cannot create an image, and adds their text to the error log.
+//! also uses them when it cannot create an image for a setup frame. It then adds the text to the
+//! error log.
 
 use wire::control::ErrorCode;
 

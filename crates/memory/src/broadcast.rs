@@ -28,7 +28,7 @@ pub struct Transmitter {
 }
 
 impl Transmitter {
-    /// Creates the transmitter of a buffer, which ends with the trailer.
+    /// Creates the transmitter. `buffer` must include the trailer at its end.
     ///
     /// # Errors
     /// The length is not a power of two plus the trailer.
@@ -83,8 +83,8 @@ impl Transmitter {
     /// Receivers compare this position with their own to detect that they were lapped.
     fn store_tail_intent(&self, tail: i64) {
         self.buffer.store_i64_release(self.capacity + TAIL_INTENT_OFFSET, tail);
-        // Release: a receiver that sees a byte written after this fence also sees the new tail,
-        // once it has passed its own acquire fence.
+        // Release: a receiver that sees a byte written after this fence also sees the new tail
+        // intent, once the receiver has passed its own acquire fence.
         release_fence();
     }
 
@@ -123,8 +123,8 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    /// Creates a receiver that begins with the last message sent so far. The buffer ends with the
-    /// trailer.
+    /// Creates a receiver that begins with the last message sent so far. `buffer` must include the
+    /// trailer at its end.
     ///
     /// # Errors
     /// The length is not a power of two plus the trailer.

@@ -1,8 +1,8 @@
 //! The log of distinct errors. Each error has one record, with the number of its occurrences and
 //! the times of the first and the last one.
 //!
-//! Layout: [`wire::error_log`]. The writer stores the length of a record only once the text is
-//! complete, with release ordering. A length of 0 ends the log.
+//! Layout: [`wire::error_log`]. The writer first writes the text of a record, and then stores the
+//! record's length with release ordering. A length of 0 ends the log.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -144,8 +144,8 @@ mod tests {
         assert!(log.record(10, "first") && log.record(20, "second") && log.record(30, "first"));
         let errors: Vec<_> = read_errors(&buffer).collect();
         assert_eq!(errors, [record(2, 10, 30, "first"), record(1, 20, 20, "second")]);
-        // Length and count of the first record: 24 bytes precede its text, which has 5. The second
-        // record begins at the next multiple of 8.
+        // The first record has a length of 29 (24 bytes of header, 5 of text) and a count of 2.
+        // The second record begins at 32, the next multiple of 8.
         assert_eq!((buffer.load_i32(0), buffer.load_i32(4)), (29, 2));
         assert_eq!(buffer.load_i32(32), 30);
     }

@@ -5,7 +5,7 @@ use std::any::Any;
 use std::ptr::NonNull;
 use std::sync::Arc;
 
-/// Length of a page in bytes. Heap regions begin at a page, as mapped files do.
+/// Length of a page in bytes. Heap regions begin at a page boundary, as mapped files do.
 const PAGE_LENGTH: usize = 4096;
 /// Alignment in bytes that every allocation has anyway, so that requesting it causes no extra work.
 const ALLOCATOR_ALIGNMENT: usize = 8;

@@ -209,9 +209,9 @@ impl World {
         out.rewind(mark);
     }
 
-    /// Continues the step with an event that always follows. Returns the state after the event, and
-    /// the messages that were sent only once; `None` after a violation. Also adds the states after
-    /// a crash during the event.
+    /// Handles one event as a part of the current step. Returns the state after the event, and the
+    /// messages that were sent only once; `None` after a violation. Also adds the states after a
+    /// crash during the event.
     fn advance(
         &mut self,
         out: &mut Successors,
@@ -257,7 +257,7 @@ impl World {
         out.rewind(mark);
     }
 
-    /// Adds the state, and for each message of the path a copy with this message still in flight.
+    /// Adds the state, and copies of it. In each copy, one message of the path is still in flight.
     fn add_with_late_messages(&mut self, out: &mut Successors, state: &State) {
         self.add_successor(out, state, None);
         if self.setup.late_messages == 0 {
@@ -376,8 +376,8 @@ impl World {
 
     /// Adds the states after an exchange between a leader and a member that has no leader: position
     /// report, answer, and the messages of a term comparison. The exchange ends when the member
-    /// follows the leader, truncates its log or records a term. Until then the comparison changes
-    /// nothing, so no state is added for its parts, except one in which the first answer is lost.
+    /// follows the leader, truncates its log or records a term. The comparison changes nothing
+    /// until then, so only one intermediate state is added: the one with the first answer lost.
     fn ask_leader(&mut self, out: &mut Successors, state: &State, member: usize, leader: usize) {
         let mark = out.mark();
         out.event_number += 1;
@@ -419,7 +419,7 @@ impl World {
         let own = &self.member(&state, member).node;
         let is_over = match own.core.election_state() {
             ElectionState::Canvass => !self.is_comparing(&state, member),
-            // It became candidate (V2 in docs/election.md). `become_candidate` adds the ballot.
+            // The member has refused this leader, and forces an election: see `become_candidate`.
             ElectionState::CandidateBallot | ElectionState::Nominate => false,
             _ => true,
         };
@@ -533,8 +533,8 @@ impl World {
             .find(|&id| matches!(&self.message(id).body, Body::Peer(PeerMessage::RequestVote(_))))
     }
 
-    /// Delivers a vote request, then continues the ballot. The first request (`is_first`) only
-    /// makes a follower or leader give up its role. That member may vote at a second request.
+    /// Delivers a vote request, then continues the ballot. A follower or leader gives up its role
+    /// at the first request (`is_first`), but does not vote yet. It may vote at a second request.
     fn deliver_vote_request(
         &mut self,
         out: &mut Successors,

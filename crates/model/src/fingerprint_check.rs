@@ -13,7 +13,7 @@ use crate::setup::Setup;
 use crate::world::{EventKey, World};
 
 /// Members that have the same fingerprint as a known member state, but are not necessarily equal to
-/// it. The keys of the maps are the numbers of member states in [`World`].
+/// it. The keys of the maps are the ids of member states in [`World`].
 #[derive(Default)]
 pub(crate) struct FingerprintCheck {
     /// Number of members that were kept for each state.
@@ -31,7 +31,7 @@ pub(crate) struct FingerprintCheck {
 
 impl FingerprintCheck {
     /// Keeps a member for comparisons, unless `kept_max` members were already kept for this state.
-    /// `state` is the number of the known state with the same fingerprint.
+    /// `state` is the id of the known state with the same fingerprint.
     pub(crate) fn keep(&mut self, kept_max: usize, state: u32, node: Node) {
         if kept_max > 0 {
             let count = self.counts.entry(state).or_default();

@@ -1,10 +1,10 @@
 //! Liveness check: from any state, a cluster without further faults must serve again.
 //!
 //! The clocks of all members run at almost the same rate. Each message arrives in the next step,
-//! and members record the log entries that are available to them. One member may be dead, if the
-//! others that may vote are a quorum. The cluster serves again once it has a leader whose election
-//! is complete, and all living members have committed a new entry. A state is stuck if the cluster
-//! does not serve again from there.
+//! and members record the log entries that are available to them. One member may be dead, as long
+//! as a quorum of members is alive and allowed to vote. The cluster serves again once it has a
+//! leader whose election is complete, and all living members have committed a new entry. A state is
+//! stuck if the cluster does not serve again from there.
 
 use consensus::ElectionState;
 
@@ -52,10 +52,10 @@ pub fn steps_until_serving(
     (0..SCHEDULES).find_map(|seed| Cluster::new(world, state, dead, seed).run())
 }
 
-/// Whether the cluster can serve without the member `dead`: the living members that may vote are a
-/// quorum. A member that lost a part of its log may not vote until it has recovered (rule H1 of
-/// docs/election.md). In setups with replaced disks or new members, the answer is `false` whenever
-/// a member is dead.
+/// Whether the cluster is expected to serve without the member `dead`. The living members that may
+/// vote must be a quorum. A member that lost a part of its log may not vote until it has recovered
+/// (rule H1 of docs/election.md). In setups with replaced disks or new members, all members must
+/// also be alive.
 #[must_use]
 pub fn has_voting_quorum(world: &World, state: &world::State, dead: Option<usize>) -> bool {
     if world.setup.has_introductions() && dead.is_some() {

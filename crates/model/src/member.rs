@@ -232,9 +232,9 @@ pub struct Ghost {
     pub committed_in: Vec<i64>,
     /// The leader of each term.
     pub leaders: Vec<Option<usize>>,
-    /// Disks lost so far.
+    /// Disks that were emptied so far without the member noticing it.
     pub lost_disks: u32,
-    /// Disks replaced so far.
+    /// Disks that were replaced so far by empty ones, which the cluster recognises as new.
     pub replaced_disks: u32,
     /// How often a part of a recording became corrupt so far.
     pub corruptions: u32,
@@ -304,8 +304,9 @@ impl Ghost {
         is_new_leader: bool,
     ) -> Result<Self, String> {
         if self.lost_disks > 0 {
-            // After a lost disk the cluster guarantees nothing. `MemberState::violation` still
-            // checks that a member does not truncate what it committed itself.
+            // A member that does not notice its empty disk may vote at once, so the invariants of
+            // the cluster no longer hold. `MemberState::violation` still checks
+            // that a member does not truncate what it committed itself.
             return Ok(self);
         }
         let own = cluster[member];

@@ -1,9 +1,9 @@
 //! Mutation test of the model check: it switches off one rule of consensus at a time, and the check
 //! must then find a failure.
 //!
-//! Ids such as P1 or H4 are rules of docs/election.md. The rule `vote` is that a member stores the
-//! candidate term, which then binds the member after a restart. docs/model-check.md lists the
-//! results in the section "Mutation test".
+//! Ids such as P1 or H4 are rules of docs/election.md. The rule `vote` requires a member to store
+//! the candidate term on disk, so that the member cannot vote again in that term after a restart.
+//! docs/model-check.md lists the results in the section "Mutation test".
 
 use std::time::Duration;
 
@@ -56,8 +56,8 @@ struct CheckResult {
     scenario: Vec<String>,
 }
 
-/// Limits of each search, so that a test ends even if it finds no violation. The time is measured
-/// from the start of the test of a rule, so both searches of this test share it.
+/// These limits end the test of a rule even if it finds no violation. The test has two searches.
+/// `states` and `bytes` apply to each search, and `time` applies to both searches together.
 const LIMITS: Limits =
     Limits { states: 20_000_000, bytes: 6 << 30, time: Duration::from_secs(3_600) };
 /// The control search, which has all rules on, may always explore at least this many states. With a

@@ -116,8 +116,8 @@ pub struct Agent {
     pub publication: Option<Publication>,
     /// The member's archive records this publication.
     pub is_publication_recorded: bool,
-    /// Followers to which this leader replays its recording. Not stored, and so always empty,
-    /// unless [`Setup::has_late_stop_catchup`] is true.
+    /// Followers to which this leader replays its recording. The model fills this set only if
+    /// [`Setup::has_late_stop_catchup`] is true.
     pub replays: BTreeSet<usize>,
     /// The subscription to another leader's log.
     pub image: Option<Image>,
@@ -138,7 +138,8 @@ pub enum Event {
     Expire,
     /// The member crashes and restarts.
     Restart,
-    /// The member crashes, and restarts with an empty disk. It does not notice the change.
+    /// The member crashes, and restarts with an empty disk. The member does not notice that it has
+    /// lost its data.
     LoseDisk,
     /// The member crashes, and restarts with an empty disk that has a new [`Incarnation`]. So the
     /// other members learn that the disk was replaced.
@@ -219,8 +220,8 @@ fn config(setup: &Setup, id: usize, is_alone: bool) -> Config {
 /// The timeouts of the core, and the intervals of its periodic messages.
 ///
 /// In a search the intervals are 1 ns, so periodic messages are due at every step. The liveness
-/// check sets `has_even_time` and has 64 steps in a timeout, so the intervals have the length of a
-/// step.
+/// check sets `has_even_time`, and advances the clocks by 1/64 of a timeout in each step. With
+/// `has_even_time`, each interval is as long as one such step.
 fn timeouts(has_even_time: bool) -> Timeouts {
     let interval = if has_even_time { Nanos(TIMEOUT.0 / 64) } else { Nanos(1) };
     Timeouts {

@@ -32,7 +32,8 @@ pub(crate) struct Run<'a> {
     pub(crate) node: Node,
     /// All messages sent so far.
     pub(crate) sends: Vec<Message>,
-    /// Points at which a crash is possible: the disk, and the number of messages sent before.
+    /// Points at which a crash is possible. Each point has the state of the disk, and the number of
+    /// messages that were sent up to that point.
     crash_points: Vec<(Disk, usize)>,
     /// The candidate term on disk before the event.
     candidate_before: i64,
@@ -83,8 +84,8 @@ impl<'a> Run<'a> {
                 self.node = Node::start_and_tick(self.setup, self.node.id, false, disk);
             }
             Event::ReplaceDisk => {
-                // The empty disk stores no membership. `None` would stand for the membership of
-                // all configured members with their first disks.
+                // The new disk stores no membership. `None` would be wrong here, because it stands
+                // for the initial membership: all configured members with their original disks.
                 let memberships = Some(KnownMemberships::default());
                 let replacements = self.node.disk.replacements + 1;
                 let disk =
@@ -236,9 +237,9 @@ impl<'a> Run<'a> {
     fn expire_candidate_timeouts(&mut self, before: ElectionState) {
         let ballot = ElectionState::CandidateBallot;
         let is_new_candidate = before != ballot && self.node.core.election_state() == ballot;
-        // The timeout of the ballot is not affected, because it begins later: once the candidate
-        // term is on disk. If the rule `vote_saved` is switched off, no term is written, and the
-        // timeout of the ballot has already begun. An advanced clock would end the ballot at once.
+        // The clock is advanced only if the rule `vote_saved` is on. With this rule, the timeout of
+        // the ballot begins later, once the candidate term is on disk. Without the rule, the
+        // timeout has already begun, so an advanced clock would end the ballot at once.
         if is_new_candidate && self.setup.rules.vote_saved && !self.setup.has_even_time {
             self.node.now += EXPIRY_NS;
         }
@@ -475,7 +476,7 @@ impl<'a> Run<'a> {
         let may_still_arrive = |message: &&Message| {
             let Body::Peer(message) = &message.body else { return false };
             match message {
-                // A member that lost a part of its log may not become candidate (H1). But it sends
+                // A member that lost a part of its log must not become candidate (H1). But it sends
                 // requests for votes in a canvass, to force an election (V2).
                 PeerMessage::RequestVote(_) => {
                     state == ElectionState::CandidateBallot

@@ -1,7 +1,7 @@
 //! Settings of a search: bounds, faults, and the rules that are switched on.
 //!
-//! Ids such as P1 or H4 are rules of docs/election.md. docs/model-check.md explains the other names
-//! of rules, and invariants such as I-17.
+//! Ids such as P1 or H4 are rules of docs/election.md. For the other rule names, and for invariants
+//! such as I-17, see docs/model-check.md.
 
 use consensus::Rules;
 

@@ -122,7 +122,7 @@ pub struct Successors {
     pub(crate) seen: FxHashSet<State>,
     /// [`Successor::event_number`] of the states that are added next.
     pub(crate) event_number: usize,
-    /// The events since the state whose successors are being found.
+    /// The events that the current step has taken so far.
     pub(crate) path: Vec<Label>,
     /// Numbers of the messages sent on the path. Empty if the search has no late messages.
     pub(crate) sent_messages: Vec<u32>,

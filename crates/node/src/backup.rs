@@ -72,7 +72,7 @@ pub fn agent_options(config: &Config) -> Result<cluster_backup::Config, ConfigEr
 }
 
 /// Like [`launch`], but the caller passes all options of the backup agent in `backup`.
-/// [`agent_options`] derives these options from `config`.
+/// The caller can use [`agent_options`] to derive these options from `config`.
 ///
 /// # Errors
 /// See [`BackupLaunchError`].

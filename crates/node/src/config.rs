@@ -155,8 +155,8 @@ impl Config {
         self.archive_client.response_stream_id = first.saturating_add(option);
     }
 
-    /// Returns current option values by property name. Includes each group of options in which
-    /// [`Settings`](crate::Settings) derives at least one value.
+    /// Returns current option values by property name. If [`Settings`](crate::Settings) derives any
+    /// option of a group, the result includes all options of that group.
     #[must_use]
     pub fn derived_values(&self) -> BTreeMap<&'static str, String> {
         let (driver, archive, cluster) = (&self.driver, &self.archive, &self.cluster);

@@ -1,5 +1,5 @@
-//! Computes the ports that a member's driver reserves. The member uses some of them only at times.
-//! Without a reservation, another program could bind such a port while it is unused.
+//! Computes the ports that a member's driver reserves. Some of these ports are not in use all the
+//! time. Without a reservation, another program could bind such a port while it is unused.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -136,8 +136,10 @@ impl_from_str! {
 pub enum Members {
     /// The endpoints of each member, as `id,ingress,consensus,log,catchup,archive`, joined by `|`.
     Listed(String),
-    /// Member 0, 1, ... on these hosts. Member `n` has the ports from `base_port + 100 * n`: +1
-    /// archive, +2 ingress, +3 consensus, +4 log; the port for catch-up is chosen at run time.
+    /// One member on each of these hosts, with ids from 0. The first port of member `n` is
+    /// `base_port + 100 * n`. The member's endpoints have these offsets from that port: 1 for the
+    /// archive, 2 for ingress, 3 for consensus, 4 for the log. The port for catch-up is chosen at
+    /// run time.
     Hosts {
         /// Names or addresses, in the order of the members.
         hosts: Vec<String>,

@@ -42,7 +42,7 @@ pub enum StandbyLaunchError {
 /// `host:port,...`. Every `interval`, the standby asks a member for new snapshots.
 ///
 /// `config` has the directories and endpoints of the standby, as if it were a member. `report`
-/// receives messages for the operator. Blocks while it reads and creates files.
+/// receives messages for the operator. This function blocks while it reads and creates files.
 ///
 /// # Errors
 /// See [`StandbyLaunchError`].

@@ -19,8 +19,9 @@ use crate::{affinity, event_log};
 /// Smallest length of a page in bytes. To load all pages of a mapping, it is enough to access each
 /// block of this length once.
 const PAGE_LENGTH: usize = 4_096;
-/// Blocks are reserved for a new segment of a recording only if the free space is at least this
-/// many times the segment's length. With less free space, other files may need the blocks sooner.
+/// Disk space is reserved for a new segment of a recording only if the free space is at least this
+/// many times the segment's length. If less is free, the space is left for other files, which may
+/// need it sooner.
 const FREE_SPACE_FACTOR: u64 = 16;
 /// Length of the blocks in which zeros are written, in bytes.
 const ZERO_BLOCK_LENGTH: usize = 1 << 21;
@@ -28,7 +29,8 @@ const ZERO_BLOCK_LENGTH: usize = 1 << 21;
 /// Creates queues whose jobs work on the given files.
 pub struct OsWorkers {
     files: Arc<dyn Files>,
-    /// Each finished job ends a wait on this network, so that the waiting thread polls the outcome.
+    /// Each finished job wakes the thread that waits on this network, so that the thread polls the
+    /// job's outcome.
     network: Option<Arc<dyn Network>>,
 }
 
@@ -39,8 +41,8 @@ impl OsWorkers {
         Self { files, network: None }
     }
 
-    /// Makes each finished job end a wait on `network`, so that the waiting thread can poll the
-    /// outcome.
+    /// Makes each finished job wake the thread that waits on `network`, so that the thread can poll
+    /// the job's outcome.
     #[must_use]
     pub fn waking(self, network: Arc<dyn Network>) -> Self {
         Self { network: Some(network), ..self }

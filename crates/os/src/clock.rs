@@ -10,7 +10,7 @@ pub fn now() -> Now {
     Now { mono: Nanos(read(libc::CLOCK_MONOTONIC)), epoch: EpochNanos(read(libc::CLOCK_REALTIME)) }
 }
 
-/// The monotonic clock alone, at half the cost of both.
+/// Reads only the monotonic clock. This costs half as much as reading both clocks.
 #[must_use]
 pub fn now_mono() -> Nanos {
     Nanos(read(libc::CLOCK_MONOTONIC))

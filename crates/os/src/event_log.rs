@@ -21,8 +21,8 @@ use crate::signal;
 const CAPACITY: usize = 16_384;
 /// How often the thread checks for a signal while no events arrive.
 const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long the process waits for the last lines when it ends. They may never be written, for
-/// example if the reader of a pipe has stopped.
+/// How long an ending process waits until the last lines are written. The wait is limited because a
+/// write can block forever, for example if the reader of a pipe has stopped.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log that [`start`] has created last.
@@ -48,7 +48,8 @@ pub struct EventLogWriter {
 /// after another calls this function before each launch.
 ///
 /// # Errors
-/// The file in the options cannot be opened, or the system provides no thread or no signal handler.
+/// The file in the options cannot be opened, the thread cannot be started, or the signal handler
+/// cannot be installed.
 pub fn start(options: &EventOptions) -> io::Result<EventLogWriter> {
     let target: Box<dyn Write + Send> = match &options.file {
         // Uses standard output, as Aeron does. Scripts may treat output on standard error as a

@@ -40,7 +40,7 @@ pub enum Calls {
 }
 
 impl OsNetwork {
-    /// Sockets that use the fewest system calls per datagram that the system supports.
+    /// Sockets that use as few system calls per datagram as possible on this system.
     ///
     /// # Errors
     /// The system provides no way to wait on sockets.

@@ -20,9 +20,9 @@ impl<T> ControlMessage<T> {
 }
 
 impl ControlMessage<libc::c_int> {
-    /// If the kernel joined several datagrams into the message (UDP_GRO), returns the length of one
-    /// datagram. Before each call that receives, the caller must set `cmsg_len` to 0, because the
-    /// kernel sets it only if it joins datagrams.
+    /// If the kernel joined several datagrams into one received message (UDP_GRO), returns the
+    /// length of one datagram. The kernel sets `cmsg_len` only when it joins datagrams, so the
+    /// caller must set this field to 0 before each receive call.
     pub(crate) fn segment_length(&self) -> Option<usize> {
         let has_segment_length = self.header.cmsg_len >= Self::LENGTH as _
             && self.header.cmsg_level == libc::IPPROTO_UDP
@@ -46,12 +46,12 @@ const ALIGNMENT: usize = size_of::<usize>();
 pub(crate) struct TimestampControls([u8; 56]);
 
 impl TimestampControls {
-    /// Contains no control message. Set this value before each call that receives:
+    /// Contains no control message. Reset the memory to this value before each receive call:
     /// [`TimestampControls::values`] reads control messages until it finds zeros.
     pub(crate) const EMPTY: Self = Self([0; 56]);
 
     /// Returns two values. The first is the length of one datagram, if the kernel joined several
-    /// into the message. The second is the time at which the kernel received the message.
+    /// into one received message. The second is the time at which the kernel received the message.
     pub(crate) fn values(&self) -> (Option<usize>, Option<EpochNanos>) {
         let (mut segment_length, mut received) = (None, None);
         let mut rest = &self.0[..];

@@ -40,8 +40,8 @@ const RECEIVE_BATCH_LONG: usize = 2;
 const LONG_MESSAGE_LENGTH: usize = 16 << 10;
 /// Maximum number of messages sent by one call.
 const SEND_BATCH: usize = 64;
-/// Maximum number of `iovec`s in all messages of one call. The kernel accepts this number
-/// in each single message, so this limit only saves memory.
+/// Maximum total number of `iovec`s in the messages of one call. This limit only saves memory: the
+/// kernel would accept that many `iovec`s in each message.
 const IOVECS_MAX: usize = 1_024;
 /// Maximum number of datagrams in one segmented message. Every kernel that has UDP_SEGMENT
 /// accepts this number.
@@ -401,8 +401,8 @@ impl ReceiveScratch {
         count
     }
 
-    /// Number of messages to request next, from the numbers received and requested before. If only
-    /// one of several requested messages arrived, the next one probably comes alone too.
+    /// Number of messages to request in the next call. The arguments describe the last call. If
+    /// only one of several requested messages arrived, the next one probably comes alone too.
     fn next_batch(&self, messages: usize, requested: usize) -> usize {
         let last = messages.checked_sub(1).and_then(|last| self.messages.get(last));
         match last {

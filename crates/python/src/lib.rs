@@ -18,7 +18,7 @@ use pyo3::types::PyDict;
 
 use convert::{to_duration, to_exception, to_object, to_options};
 
-/// A call that waits lets Python handle signals, such as Ctrl-C, at this interval.
+/// How often a waiting call checks for signals, such as Ctrl-C, so that Python can handle them.
 const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Connects to "host1,host2,host3", "host1:9002,..." or "0=host1:9002,...".
@@ -69,7 +69,7 @@ impl Connection {
         })
     }
 
-    /// Reads the service's state without a message in the log. It is safe to repeat a query.
+    /// Reads the service's state. A query adds nothing to the log, so it is safe to repeat.
     #[pyo3(signature = (query, timeout = None))]
     fn query(
         &self,
@@ -142,8 +142,8 @@ impl Connection {
         this
     }
 
-    /// Closes the connection. After an exception it neither waits for answers nor acknowledges the
-    /// last report.
+    /// Closes the connection. If the `with` block raised an exception, this method does not wait
+    /// for answers, and does not acknowledge the report that `receive` returned last.
     fn __exit__(
         &self,
         kind: &Bound<'_, PyAny>,

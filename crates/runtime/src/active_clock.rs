@@ -21,7 +21,7 @@ pub struct ActiveClock {
     /// The longest span between two updates that counts in full. A longer one counts as a pause.
     step_max: Nanos,
     /// Monotonic time of the host at the last update, in nanoseconds. An update takes a lock, so a
-    /// pass makes one only if at least a sixteenth of `step_max` has passed since the last one.
+    /// pass updates the clock only if the last update is at least `step_max / 16` old.
     last: AtomicI64,
     /// How far this clock is behind the host's, in nanoseconds: the sum of all pauses, each without
     /// its first `step_max`. Written before `last`.
@@ -51,7 +51,8 @@ impl ActiveClock {
         (Now { mono: now.mono - paused, ..now }, paused)
     }
 
-    /// Updates `last`. If the span since the last update was a pause, adds it to `paused`.
+    /// Updates `last`. If the span since the last update is longer than `step_max`, adds the excess
+    /// to `paused`.
     #[cold]
     fn advance(&self, now: Now) {
         let _guard = self.update_lock.lock().unwrap_or_else(PoisonError::into_inner);
@@ -188,8 +189,8 @@ mod tests {
         let mut agent = ActiveClockAgent::new(Sleeping { passes: Vec::new() }, Arc::clone(&clock));
         assert_eq!(agent.do_work(at(5)), Ok(Work::NONE.due(Nanos::from_millis(15))));
         assert_eq!(agent.do_work(at(5_005)), Ok(Work::NONE.due(Nanos::from_millis(5_015))));
-        // Another thread reads the clock at 9,000 ms, before this thread runs its pass for 5,006
-        // ms.
+        // Another thread reads the clock at 9,000 ms. Only then does this thread run a pass with
+        // the host time that it read earlier, 5,006 ms.
         let _ = clock.read(at(9_000));
         let _ = agent.do_work(at(5_006));
         let passes: Vec<i64> = agent.agent.passes.iter().map(|at| at.as_millis()).collect();

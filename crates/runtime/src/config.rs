@@ -1,8 +1,9 @@
 //! Configuration options, each declared once: field, type, default, documentation, property name.
 //!
 //! One [`config!`](macro@crate::config) list generates the struct, its `Default`, a function that
-//! sets an option by property name, and the list of all options with their defaults. The caller
-//! reads environment variables: [`variable_name`] returns their names.
+//! sets an option by property name, and the list of all options with their defaults. The generated
+//! code does not read options from the environment. A caller that does so gets the name of each
+//! variable from [`variable_name`].
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -31,7 +32,8 @@ fn process_user() -> Option<String> {
     user_name(&read("/proc/self/status")?, &read("/etc/passwd")?)
 }
 
-/// Looks up the real user id from the `status` of a process in the lines of `passwd`.
+/// Reads the real user id from `status`, the status file of a process. Returns the name that
+/// `passwd` lists for this id.
 fn user_name(status: &str, passwd: &str) -> Option<String> {
     let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
     let id = ids.split_whitespace().next()?;
@@ -146,8 +148,8 @@ macro_rules! config {
     };
 }
 
-/// Options whose value Aeron reads in milliseconds if it has no unit. Aeron reads all other
-/// durations without a unit in nanoseconds.
+/// For these options, Aeron reads a duration without a unit as milliseconds. For all other options,
+/// Aeron reads such a duration as nanoseconds.
 const IN_MILLISECONDS: [&str; 1] = ["aeron.driver.timeout"];
 
 /// If an option in [`IN_MILLISECONDS`] has no unit and is at least this large, it is read as

@@ -120,8 +120,9 @@ impl<'a> DirectoryOwner<'a> {
     }
 }
 
-/// Writes the link file `link`, which contains the path of the mark file's directory. If both files
-/// are in the same directory, no link file is needed, and an old one is removed.
+/// Writes the link file `link`, which contains the path of the mark file's directory. If `link`
+/// itself lies in that directory, no link file is needed, and this function only removes an old
+/// link file.
 ///
 /// # Errors
 /// The files cannot be changed.
@@ -227,8 +228,8 @@ pub struct OwnMark {
 impl OwnMark {
     /// Creates the mark file, and removes an earlier one, which must have been taken over.
     ///
-    /// The version in `header` must be 0, because `version` is written last. After a crash in
-    /// between, the next owner finds an incomplete file and replaces it.
+    /// The version in `header` must be 0, because `version` is written last. If this process
+    /// crashes before it writes `version`, the next owner finds an incomplete file and replaces it.
     ///
     /// # Errors
     /// The files cannot be changed.

@@ -66,8 +66,9 @@ impl EventLog {
         self.now = now.epoch;
     }
 
-    /// Logs an event, if the log is on and includes it. Only then calls `describe`, which returns
-    /// the values of the event. The values may contain user-supplied text, but no credentials.
+    /// Logs an event if the log is on and the event is among the chosen ones. `describe` is called
+    /// only in that case, and returns the values of the event. The values may contain user-supplied
+    /// text, but no credentials.
     #[inline]
     pub fn log(&self, code: EventCode, describe: impl FnOnce() -> String) {
         if self.is_on() {

@@ -55,15 +55,15 @@ pub trait Files: Send + Sync {
 
     /// Creates a file of `length` zero bytes at a path that must not exist yet, and maps it.
     ///
-    /// If `allocate` is set, the disk blocks of the file are reserved. A store to the mapping then
-    /// cannot end the process with SIGBUS because the disk is full. Otherwise the file is sparse.
+    /// If `allocate` is set, the disk blocks of the file are reserved. If not, the file is sparse,
+    /// and a store to the mapping ends the process with SIGBUS if the disk is full.
     ///
     /// # Errors
     /// `AlreadyExists`, `StorageFull`, or any other I/O error. No file is left behind.
     fn create_mapped(&self, path: &Path, length: u64, allocate: bool) -> io::Result<Mapping>;
 
-    /// Reserves the disk blocks of a part of a file without changing its bytes. A store to a
-    /// mapping of that part then cannot end the process with SIGBUS because the disk is full.
+    /// Reserves the disk blocks of a part of a file without changing its bytes. Without reserved
+    /// blocks, a store to a mapping of that part ends the process with SIGBUS if the disk is full.
     ///
     /// Does nothing where the file system cannot reserve blocks.
     ///
@@ -138,9 +138,9 @@ pub trait Files: Send + Sync {
     /// Any I/O error.
     fn usable_space(&self, path: &Path) -> io::Result<u64>;
 
-    /// Whether the host caches long writes to files in this directory in large folios: groups of
-    /// pages that are allocated as one. Then one long write takes less CPU time than several short
-    /// ones. Hosts that cannot tell return false.
+    /// Whether the page cache uses large folios for the files in this directory. A large folio is a
+    /// group of pages that are allocated as one. With large folios, one long write takes less CPU
+    /// time than several short ones. Hosts that cannot tell return false.
     fn has_large_folios(&self, directory: &Path) -> bool {
         let _ = directory;
         false
@@ -252,8 +252,8 @@ pub trait File: Send + Sync {
         false
     }
 
-    /// Makes everything that was written to the file durable. Blocks: agents submit a background
-    /// job instead.
+    /// Makes everything that was written to the file durable. This call blocks, so agents submit a
+    /// background job instead.
     ///
     /// # Errors
     /// Any I/O error. After an error, do not rely on anything that was written since the last

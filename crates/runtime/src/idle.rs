@@ -265,10 +265,10 @@ impl Idle {
         is_due
     }
 
-    /// Called when the thread has yielded because of [`Idle::needs_pause`], and got the core back
-    /// after the time `after`. The thread then works at least as long before the next pause.
-    /// Otherwise it would get almost no CPU time on a core that it shares with a thread that never
-    /// yields.
+    /// Called when the thread has yielded because of [`Idle::needs_pause`]. `after` is how long the
+    /// thread waited to get the core back. The next pause is due only when the thread has worked
+    /// for at least that time. Otherwise the thread would get almost no CPU time on a core that it
+    /// shares with a thread that never yields.
     pub fn paused(&mut self, after: Nanos) {
         self.work_span = after.max(WORK_SPAN_MAX);
     }

@@ -53,8 +53,8 @@ impl Invoker {
         self.agent.is_called()
     }
 
-    /// One pass; the first call also starts the agent. If the agent stops, it is closed, which
-    /// counts as work. Later calls do nothing.
+    /// Runs one pass. The first call also starts the agent. If the agent stops, it is closed, which
+    /// counts as work. Once the agent is closed, this method does nothing.
     pub fn step(&mut self, now: Now) -> Work {
         let result = match self.state {
             State::New => {

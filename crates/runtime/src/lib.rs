@@ -1,5 +1,5 @@
-//! Layer 2 of ARCHITECTURE.md: agents, what runs them, and the traits for network, files and
-//! background jobs.
+//! Layer 2 of ARCHITECTURE.md: agents, the code that runs them, and the traits for network, files
+//! and background jobs.
 //!
 //! An [`Agent`] is a component that one thread runs in passes. Agents read no clock: each pass
 //! receives the time as `now`. Random numbers come from a seeded [`random::Rng`]. Agents use the

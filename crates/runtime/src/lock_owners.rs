@@ -1,12 +1,12 @@
 //! The processes that owned the lock of a directory, recorded in the lock file.
 //!
-//! The operating system releases the lock when its owner ends or crashes. If a process gets the
-//! lock, the processes listed in the file are therefore dead. The new owner need not wait until
-//! their mark files are *old*: a mark file is old 10 s after its last heartbeat.
+//! The operating system releases the lock when its owner ends or crashes. So a new owner knows that
+//! the earlier owners on its own host are dead. It need not wait until their mark files are *old*:
+//! a mark file is old 10 s after its last heartbeat.
 //!
-//! This is certain only within one boot of one host, because some network file systems grant the
-//! same lock once on each host. The file therefore also lists the boot id of each process. A
-//! process from another boot counts as dead only if its mark file is old or does not change.
+//! An earlier owner on another host may still be alive, because some network file systems grant the
+//! same lock once on each host. The lock file therefore also lists the boot id of each owner. An
+//! owner with another boot id counts as dead only if its mark file is old or does not change.
 //!
 //! The file contains the same line twice, each with a checksum, so that one corrupt line does no
 //! harm.
@@ -48,9 +48,9 @@ struct LockOwner {
 }
 
 impl LockOwner {
-    /// Whether a mark file with this process id and start time belongs to this process. Both must
-    /// match, because process ids are reused, and each container has a process 1. The exception is
-    /// a value that looks corrupt: then it is enough that the other value matches.
+    /// Whether a mark file with this process id and start time belongs to this process. That is the
+    /// case if both values match, or if one matches and the other looks corrupt. The process id
+    /// alone is not enough, because ids are reused, and each container has a process 1.
     fn matches(&self, process_id: i64, start_ms: i64) -> bool {
         // A value in the mark file counts as corrupt if it is impossible, or differs from the
         // recorded one in a single bit.

@@ -143,8 +143,9 @@ impl MarkFileWriter {
 }
 
 /// Checks that the mark file of an earlier process can be changed: writes its first bytes again,
-/// unchanged. Call this before you take the file over, because that stores values in a mapping of
-/// the file. On a full disk, such a store could end this process with SIGBUS.
+/// unchanged. Call this before you take the file over. Unlike `MarkFileWriter`, the takeover maps
+/// the file and stores values in the mapping. On a full disk, such a store could end this process
+/// with SIGBUS.
 ///
 /// # Errors
 /// The file cannot be read or written.

@@ -3,10 +3,10 @@
 //! A fault at such a point delays, shortens or refuses an operation: a poll returns a single
 //! fragment, an offer returns back pressure, an agent skips a part of its pass. The points are
 //! checked only in builds with the feature `points`, which only simulation tests need. Even there,
-//! a thread injects faults only after a test has called `arm` on it.
+//! a thread injects faults only after a test has called `arm` on that thread.
 
 macro_rules! points {
-    ($($(#[$doc:meta])* $name:ident: $text:literal),* $(,)?) => {
+    ($($(#[$doc:meta])* $name:ident: $description:literal, key $key:literal),* $(,)?) => {
         /// A failpoint.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Point {
@@ -17,13 +17,20 @@ macro_rules! points {
             /// All failpoints, in order.
             pub const ALL: [Self; [$(Self::$name),*].len()] = [$(Self::$name),*];
 
-            /// Describes the fault in reports and scenario files. The name also seeds the random
-            /// numbers of the point, so renaming a point would change which faults each seed
-            /// produces.
+            /// Describes the injected faults in reports.
+            #[must_use]
+            pub const fn description(self) -> &'static str {
+                match self {
+                    $(Self::$name => $description,)*
+                }
+            }
+
+            /// The key of the point in scenario files. It also seeds the point's random numbers, so
+            /// another key would change which faults each seed produces.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
-                    $(Self::$name => $text,)*
+                    $(Self::$name => $key,)*
                 }
             }
         }
@@ -32,28 +39,28 @@ macro_rules! points {
 
 points! {
     /// An offer returns back pressure, even if there is room.
-    OfferBackPressure: "offers pressed back",
+    OfferBackPressure: "back-pressured offers", key "offers pressed back",
     /// An offer returns an admin action, as if the publication were rotating to its next term
     /// buffer.
-    OfferAdminAction: "offers put off by the turn of a log",
+    OfferAdminAction: "offers with an admin action", key "offers put off by the turn of a log",
     /// A poll of an image returns at most one fragment, whatever the limit.
-    PollOne: "polls cut to one fragment",
+    PollOne: "polls limited to one fragment", key "polls cut to one fragment",
     /// A poll of an image returns no fragment, as if the data had arrived a moment later.
-    PollNothing: "polls that brought nothing",
+    PollNothing: "empty polls", key "polls that brought nothing",
     /// A block poll of an image returns a shorter block than it could. Recordings use block polls.
-    BlockShort: "short blocks",
+    BlockShort: "shortened blocks", key "short blocks",
     /// The driver reads no more commands in this pass.
-    CommandsLeft: "commands left for later",
+    CommandsLeft: "delayed commands", key "commands left for later",
     /// The sender does not send in this pass.
-    SendLeft: "sends left for later",
+    SendLeft: "delayed sends", key "sends left for later",
     /// The receiver does not poll one of its sockets in this pass.
-    ReceiveLeft: "datagrams left for later",
+    ReceiveLeft: "delayed receives", key "datagrams left for later",
     /// The archive sends no more of a control session's pending messages in this pass.
-    AnswersLeft: "answers of archives left for later",
+    AnswersLeft: "delayed archive responses", key "answers of archives left for later",
     /// The recorder does not write one of its recordings in this pass.
-    WriteLeft: "writes of recorders left for later",
+    WriteLeft: "delayed recorder writes", key "writes of recorders left for later",
     /// A replay does not continue in this pass.
-    ReplayLeft: "replays left for later",
+    ReplayLeft: "delayed replays", key "replays left for later",
 }
 
 /// Whether this build has the feature `points`, which makes it slower. If Cargo builds all packages

@@ -13,8 +13,8 @@
 //!   is kept. Callers of [`WalFile::open_log_with`] can restore or refuse it instead.
 //! - The last change was completed, but the file differs: the file is corrupt or an old copy. It is
 //!   restored from the log.
-//! - The last change was not completed, and a differing sector has other bytes: the file or the log
-//!   may be corrupt or old. The start is refused.
+//! - The last change was not completed, and a sector has neither its old nor its new bytes: the
+//!   file or the log may be corrupt or old. The start is refused.
 //! - The file differs, and the end of the log is corrupt: it is unknown which of the two is right.
 //!   The start is refused.
 //! - A record between the first and the last one is corrupt: the content that the log no longer has
@@ -68,7 +68,7 @@ pub enum WalError {
          both from a copy, or remove {0}.sum to use {0} as it is"
     )]
     Doubtful(String),
-    /// The file system returned an error, or the cause is [`CorruptChange`].
+    /// An error of the file system, or an I/O error that wraps a [`CorruptChange`].
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -105,8 +105,8 @@ pub enum ForeignChange {
     Refuse(String),
 }
 
-/// A small file. Its changes go directly to the file, or after [`WalFile::open_log`] through a
-/// write-ahead log.
+/// A small file. Until [`WalFile::open_log`] is called, changes go directly to the file. After that
+/// call, they go through a write-ahead log.
 pub struct WalFile {
     files: Arc<dyn Files>,
     path: PathBuf,

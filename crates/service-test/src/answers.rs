@@ -1,7 +1,7 @@
-//! Checks that the answers of a service are neither missing nor repeated, and equal those of the
-//! user's model. The model is a function that computes the expected answer to each request. Without
-//! a model, the check finds only repeated answers, and only if the clients number their requests
-//! for exactly-once delivery.
+//! Checks the answers of a service: no answer may be missing or repeated, and each must equal the
+//! answer of the user's model. The model is a function that computes the expected answer to each
+//! request. Without a model, the check finds only repeated answers, and only if the clients number
+//! their requests for exactly-once delivery.
 
 use cluster_service::trace::{LogEvent, Output, Payload};
 use cluster_service::{Admission, ClusterSessionId, ClusteredService, Deduplication};

@@ -26,9 +26,10 @@ pub(crate) enum Experiment {
     /// Nothing is changed, but the instance runs in a later second of the wall clock than the
     /// baseline.
     LaterWallClock,
-    /// The instance takes no snapshots, not even to read its state.
+    /// The instance takes no snapshots. Its state is not compared, because reading the state can
+    /// require a snapshot.
     NoSnapshots,
-    /// The instance takes a snapshot after every event, in addition to those that read its state.
+    /// The instance takes an additional snapshot after every event.
     TakeSnapshots,
     /// After every event, a new instance starts from a snapshot of the previous one.
     Restore,
@@ -99,8 +100,8 @@ impl<'a> Baseline<'a> {
         let Some(first) = self.log.first() else { return Ok(()) };
         let mut offline = comparer.start(experiment.conditions(), first)?;
         let is_repeating = experiment == Experiment::RepeatedMessages;
-        // A repeated message changes the state of `Deduplication`, so that experiment compares only
-        // outputs.
+        // `RepeatedMessages` compares only outputs, because a repeated message changes the state of
+        // `Deduplication`.
         let reads_state = !is_repeating && experiment != Experiment::NoSnapshots;
         let mut requests = answers::RequestFilter::new(true);
         for (entry, expected) in self.log.iter().zip(&self.observations) {
@@ -134,8 +135,8 @@ fn observe(
     })
 }
 
-/// Delivers a request a second time. Returns `first`, the observation of the first delivery, unless
-/// the service has given another answer now.
+/// Delivers a request a second time. If the service gives different answers to the two deliveries,
+/// returns the second observation. Otherwise returns `first`.
 fn repeat(
     offline: &mut OfflineInstance,
     entry: &Entry,

@@ -16,7 +16,7 @@ pub(crate) fn minimise(
     }
     let mut chunk = plan.len().div_ceil(2);
     while chunk > 0 {
-        // From the end, because the steps after the problem are never needed.
+        // Removes the last chunk first, because the steps after the failure are never needed.
         let mut end = plan.len();
         while end > 0 {
             let start = end.saturating_sub(chunk);

@@ -1,4 +1,5 @@
-//! [`Nodes`]: the simulated world with three members and a host for clients, and its faults.
+//! [`Nodes`]: the simulated world with three members and a host for clients. Also injects faults
+//! into this world.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -180,7 +181,7 @@ impl Nodes {
             }
             Fault::IsolateLeader => {
                 self.world.partition(&[leader_host]);
-                // With this addition, the partition often lasts long enough for an election.
+                // With this extra time, the partition often lasts long enough for an election.
                 span_ms += 500;
             }
             Fault::IsolateFollower => self.world.partition(&[follower_host]),

@@ -16,7 +16,8 @@ pub enum FailureKind {
     DependsOnSend,
     /// `do_background_work` changes the replicated state.
     BackgroundWork,
-    /// A snapshot does not restore the state, or taking one changes the state or does not end.
+    /// Loading a snapshot does not restore the state, taking a snapshot changes the state, or the
+    /// service never finishes a snapshot.
     Snapshot,
     /// A message that a client has repeated is executed again.
     ExecutedTwice,
@@ -74,7 +75,7 @@ impl Problem {
         let advice = match method {
             "on_snapshot" => "on_snapshot must accept every record that take_snapshot writes.",
             "on_session_message" => {
-                "In production this ends every member, and again at each start, because the \
+                "In production every member fails, also at each restart, because the \
                  message stays in the log. Answer an invalid message with an error instead."
             }
             _ => "",

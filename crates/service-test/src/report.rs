@@ -29,7 +29,7 @@ pub struct Summary {
     pub answers_compared: u64,
     /// Timers that expired.
     pub timers: u64,
-    /// Faults that were injected, including snapshots.
+    /// Faults that were injected. A request for a snapshot also counts as a fault.
     pub faults: u64,
     /// Leadership terms that began, including the first of each run.
     pub elections: u64,
@@ -63,7 +63,7 @@ impl fmt::Display for Summary {
         write!(
             f,
             "{seeds} seeds passed in {} s of simulated time: {messages} messages, \
-             {answers_compared} answers as in the model,\n{timers} timers, {faults} faults, \
+             {answers_compared} answers matched the model,\n{timers} timers, {faults} faults, \
              {elections} elections, {} starts from a snapshot",
             self.simulated_time.as_millis() / 1_000,
             self.starts_from_snapshots
@@ -78,7 +78,8 @@ impl fmt::Display for Summary {
     }
 }
 
-/// Why a test has failed. Its text explains the problem, and has the command that repeats it.
+/// Why a test has failed. The `Display` text explains the problem, and contains the command that
+/// reproduces the failure.
 #[derive(Clone)]
 pub struct Failure {
     problem: Box<Problem>,

@@ -1,6 +1,7 @@
 //! One run: executes a plan on the simulated cluster, and then checks the cluster's log. A plan is
 //! a list of client messages and faults. The checks include *experiments*: new instances of the
-//! service execute the log again, each under one changed condition, and are compared.
+//! service execute the log again, each under one changed condition. Each of them is compared with
+//! an instance that ran under unchanged conditions.
 //!
 //! Faults come one at a time, while messages are in flight. Before the next fault, all members must
 //! have caught up. So the cluster survives every plan, even if steps are removed to minimise a
@@ -74,7 +75,7 @@ struct Run {
     summary: Summary,
 }
 
-/// Times are those of the simulated world.
+/// The phase of the current fault. `at` and `until` are in simulated time.
 enum FaultPhase {
     None,
     Scheduled { at: Nanos, fault: Fault, leader: usize, rng: Rng },
@@ -147,7 +148,8 @@ impl Run {
         }
         let deadline = self.nodes.world.elapsed() + RECOVERY_TIMEOUT;
         // The log may grow without end, for example by timers, so members need not reach its end.
-        // They only have to reach `target`, its length when the clients became idle.
+        // They only have to reach `target`: the length that the log had when the clients became
+        // idle.
         let mut target = None;
         while self.nodes.world.elapsed() < deadline {
             if self.are_clients_idle() {

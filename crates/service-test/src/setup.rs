@@ -1,5 +1,6 @@
-//! [`Setup`]: what the user has given to a [`Simulation`](crate::Simulation), without the type of
-//! the service. So the rest of this crate is not generic, and is compiled only once.
+//! [`Setup`]: the settings that the user has given to a [`Simulation`](crate::Simulation). `Setup`
+//! hides the type of the service, so the rest of this crate is not generic, and is compiled only
+//! once.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ impl<S: ClusteredService + Any> AnyService for S {}
 
 /// Creates a new service, generator or model each time the test needs one.
 pub(crate) type Factory<T> = Arc<dyn Fn() -> T + Send + Sync>;
-/// Reads something from a service, which it converts to the user's type first.
+/// Downcasts a service to the user's type, and reads a value from the service.
 pub(crate) type Reader<T> = Arc<dyn Fn(&dyn Any) -> T + Send + Sync>;
 /// Returns the next message of a client.
 pub(crate) type Generator = Box<dyn FnMut(&mut Rng) -> Vec<u8>>;

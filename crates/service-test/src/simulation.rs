@@ -71,8 +71,9 @@ impl<S: ClusteredService + 'static> Simulation<S> {
         self
     }
 
-    /// Compares each answer of the service with that of a model. `execute` gets a clone of
-    /// `initial`, and each request once, in the order of the log. It returns the expected answer.
+    /// Compares each answer of the service with that of a model. The model's state begins as a
+    /// clone of `initial`. `execute` is called once for each request, in the order of the log. It
+    /// updates the state and returns the expected answer.
     ///
     /// The service must send that answer once, while it handles the request. It may send other
     /// messages too. If the model returns an empty answer, that request is not checked.

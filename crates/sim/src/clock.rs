@@ -63,7 +63,8 @@ impl Clock {
         self.base = self.base.max(world + span);
     }
 
-    /// The world time until which the clocks stand still. It has passed if they are not frozen.
+    /// The world time until which the clocks stand still. If the clocks are running, this time has
+    /// already been reached.
     pub(crate) fn frozen_until(&self) -> Nanos {
         self.base
     }

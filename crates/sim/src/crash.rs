@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_images_are_sampled_including_those_with_no_and_with_all_changes() {
+    fn the_first_sampled_image_loses_all_changes_and_the_second_keeps_all() {
         let mut events = created();
         events.push(wrote(0, &vec![7; 40 * SECTOR]));
         let drawn = images(&events, 50);

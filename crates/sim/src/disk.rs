@@ -67,7 +67,7 @@ pub(crate) struct Store {
     journal: Mutex<Option<Journal>>,
     /// The locked inodes, each with the process that holds the lock.
     locks: Mutex<Vec<(ProcessId, Arc<Inode>)>>,
-    /// Number of boots after the first. A power cut begins a new boot, and so does an image that
+    /// Number of boots after the first. A new boot begins at each power cut, and whenever `load`
     /// replaces all files.
     reboot_count: AtomicU64,
 }
@@ -219,9 +219,9 @@ impl Store {
         candidates.iter().find_map(|(path, inode)| Some(((*path).clone(), inode.corrupt(rng)?)))
     }
 
-    /// The disk refuses to let a file grow beyond 256 MiB. If that has happened, returns the path
-    /// of the longest file and the refused length. The disk does not record which file it refused,
-    /// but it was probably the longest one. Such growth is a bug: see
+    /// The disk refuses to let a file grow beyond 256 MiB. After such a refusal, this method
+    /// returns the path of the longest file, and the refused length. The disk does not record which
+    /// file it refused, but it was probably the longest one. Only a bug makes a file so long: see
     /// [`LENGTH_MAX`](crate::disk_faults::LENGTH_MAX).
     pub(crate) fn overgrown(&self) -> Option<(PathBuf, u64)> {
         let refused = Some(self.faults.overgrown()).filter(|&length| length > 0)?;

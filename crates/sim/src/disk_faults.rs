@@ -90,11 +90,12 @@ impl DiskFaults {
 
     /// Makes the next `count` syncs of files, mappings and directories fail.
     ///
-    /// A failed sync marks its pages as written although they are not, as on Linux. Processes still
-    /// read the new content. Later syncs succeed without writing these pages, unless a process has
-    /// changed them again. The new content is lost when the pages are dropped
-    /// ([`File::uncache`](runtime::files::File::uncache)) or the power is cut. Mapped files and
-    /// directories are exceptions: a later sync makes their changes durable.
+    /// For a file that is not mapped, a failed sync marks the pages as written although they are
+    /// not, as on Linux. Processes still read the new content. Later syncs succeed without writing
+    /// these pages, unless a process has changed them again. The new content is lost when the pages
+    /// are dropped ([`File::uncache`](runtime::files::File::uncache)) or the power is cut.
+    ///
+    /// For a directory or a mapped file, a later sync makes the changes durable.
     pub fn fail_syncs(&self, count: u32) {
         self.fail_syncs_after(0, count);
     }

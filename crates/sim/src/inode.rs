@@ -153,7 +153,7 @@ impl Inode {
         Ok(region)
     }
 
-    /// Gives a new file `length` zeros and maps it.
+    /// Fills a new file with zeros up to `length`, and maps the file.
     pub(crate) fn create_mapped(&self, length: u64) -> io::Result<Arc<Region>> {
         let size = usize::try_from(length).map_err(|_| io::ErrorKind::FileTooLarge)?;
         if size == 0 {
@@ -277,8 +277,8 @@ impl Inode {
                 return Some(at);
             }
         }
-        // 16 random bytes were zeros, so most bytes probably are. Chooses among all bytes that are
-        // not zero.
+        // All 16 attempts found a zero, so the file probably consists mostly of zeros. Lists all
+        // bytes that are not zero, and chooses one of them.
         let mut all = vec![0; usize::try_from(length).ok()?];
         state.content.read_at(&mut all, 0);
         let nonzero: Vec<usize> = (0..all.len()).filter(|&at| all[at] != 0).collect();

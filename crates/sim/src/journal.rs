@@ -119,7 +119,7 @@ impl Journal {
         self.push(Event::Marked { mark });
     }
 
-    /// Records what processes stored into mapped files since the last call.
+    /// Records the changes that processes have made to mapped files since the last call.
     pub fn capture(&self) {
         let files: Vec<Arc<Inode>> =
             lock(&self.shared).files.iter().filter_map(Weak::upgrade).collect();

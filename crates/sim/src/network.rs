@@ -5,7 +5,8 @@
 //! Then the faults of the link are applied. The loopback addresses of a host have no faults, unless
 //! a test sets them for the link from the host to itself.
 //!
-//! If no socket is bound to the port of a datagram, its sender learns that, as with ICMP.
+//! If no socket is bound to the destination port, the host refuses the datagram. A sending socket
+//! that is connected to this destination is then notified, as with ICMP.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
@@ -118,8 +119,8 @@ pub(crate) struct NetworkCore {
     packets: Vec<Packet>,
     /// Indices of `packets` whose buffers can be reused.
     free_packets: Vec<usize>,
-    /// The agents that the next call of `deliver` wakes. A socket of each has received a datagram,
-    /// or the notice that its own datagram was refused.
+    /// The agents that the next call of `deliver` wakes. An agent is added when one of its sockets
+    /// receives a datagram or a notice of refusal.
     agents_to_wake: Vec<OwningAgent>,
     filter: Option<Filter>,
     totals: NetworkTotals,
@@ -266,9 +267,9 @@ impl NetworkCore {
         }
     }
 
-    /// Notifies the sender of a datagram that `host` has refused it. Only a socket that is
-    /// connected to the destination notices this. The notification takes no time, and is lost if
-    /// the link back is interrupted.
+    /// Called when `host` refuses a datagram. Notifies the sending socket, but only if that socket
+    /// is connected to the destination. The notification takes no time, and is lost if the link
+    /// back to the sender is interrupted.
     fn refuse(&mut self, source: SocketAddr, destination: SocketAddr, host: usize) {
         let sender = if source.ip().is_loopback() {
             host

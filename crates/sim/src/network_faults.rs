@@ -9,8 +9,8 @@ use crate::lock;
 use crate::world::{HostId, World};
 
 impl World {
-    /// Sets the faults of the link from one host to another. If both are the same host, this is its
-    /// loopback.
+    /// Sets the faults of the link from one host to another. If `from` equals `to`, the faults
+    /// apply to the host's loopback interface.
     pub fn set_link(&mut self, from: HostId, to: HostId, faults: LinkFaults) {
         lock(&self.network).link_mut(from, to).faults = faults;
     }

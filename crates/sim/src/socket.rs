@@ -114,7 +114,7 @@ impl Socket for SimSocket {
         if self.inbox_count.load(Ordering::Relaxed) == 0 {
             return Ok(0);
         }
-        // The last datagram that `on` has handled. The network reuses its buffer.
+        // The last datagram that `on` has handled. The network reuses that datagram's buffer.
         let mut handled = None;
         let mut count = 0;
         while count < limit {

@@ -72,7 +72,7 @@ pub(crate) struct Host {
     pub(crate) clock: Clock,
     /// World time until which the disk is stalled.
     pub(crate) stalled_until: Nanos,
-    /// How often something happened that may give the agents of this host work.
+    /// Number of events so far that may have created work for the agents of this host.
     pub(crate) change_count: u64,
 }
 

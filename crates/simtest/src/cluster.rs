@@ -179,7 +179,9 @@ impl Outcome {
     pub fn rows(&self) -> Vec<(&'static str, u64)> {
         let mut rows = self.totals.rows();
         rows.extend(FaultKind::ALL.iter().map(|&kind| (kind.name(), self.fault_count(kind))));
-        rows.extend(self.failpoint_counts.iter().map(|(point, count)| (point.name(), *count)));
+        rows.extend(
+            self.failpoint_counts.iter().map(|(point, count)| (point.description(), *count)),
+        );
         rows
     }
 }

@@ -217,9 +217,9 @@ impl RunCheck<'_> {
             if let Event::Marked { mark } = event {
                 fact_count = *mark;
             }
-            // A mark changes no file, it only makes more facts known. So if the next event is a
-            // mark, the same images are possible after it. They are checked only then, when more
-            // facts are known.
+            // A mark changes no file, it only makes more facts known. So the images before and
+            // after a mark are the same. They are checked only after the mark, where the additional
+            // facts make the check stricter.
             let is_before_mark = matches!(events.get(number + 1), Some(Event::Marked { .. }));
             if is_before_mark || self.selection.event.is_some_and(|selected| selected != number) {
                 continue;

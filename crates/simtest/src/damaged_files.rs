@@ -66,7 +66,7 @@ pub enum Outcome {
 /// Results of all damaged files.
 #[derive(Clone, Debug, Default)]
 pub struct Totals {
-    /// By kind of file, kind of damage and outcome.
+    /// The number of cases for each kind of file, kind of damage and outcome.
     pub rows: BTreeMap<(FileKind, &'static str, Outcome), u64>,
     /// Damaged data that was accepted, losses that were not reported, recoveries that panicked, and
     /// nodes whose undamaged files could not be made or read. The run ends after a few failures.
@@ -90,16 +90,16 @@ impl Totals {
 /// Which damage to do.
 #[derive(Clone, Copy, Debug)]
 pub struct DamageSelection {
-    /// How many files to damage in all, unless `number` selects one.
+    /// How many cases to run in total. Each case damages one file, or exchanges two.
     pub count: u64,
     /// The first seed.
     pub first: u64,
-    /// Only the damage with this number, done to the files of the first seed.
+    /// If set, only the case with this number is run, on the files of the first seed.
     pub number: Option<u64>,
 }
 
 /// Number of times that the files of one seed are damaged, before the next seed makes new files.
-/// The damages of a seed are numbered from 0.
+/// The cases of a seed are numbered from 0.
 pub const DAMAGES_PER_SEED: u64 = 2_500;
 /// The run ends after this many failures.
 const FAILURES_MAX: usize = 5;

@@ -1,8 +1,9 @@
 //! Layer 8 of ARCHITECTURE.md: simulation tests of drivers, archives and clusters.
 //!
-//! [`transport`] and [`cluster`] build a simulated world from a seed, run unchanged production code
-//! in it, inject faults, end them, and close everything. After each step they check invariants.
-//! After the faults they check that the system recovers, and at the end that no resources are left.
+//! [`transport`] and [`cluster`] build a simulated world from a seed, and run unchanged production
+//! code in it. They check invariants after each step. A run first injects faults. Then it ends the
+//! faults, and checks that the system recovers. Finally it closes everything, and checks that no
+//! resources are left.
 //!
 //! [`crash_images`] tests the recovery from the files that a kill or a power cut can leave,
 //! and [`damaged_files`] tests the recovery from damaged files. docs/simulation.md describes all

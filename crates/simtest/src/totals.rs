@@ -1,4 +1,4 @@
-//! Counts of events in one simulation run. Counts of several runs can be added.
+//! Counts of events in one simulation run. The counts of several runs can be summed.
 
 /// Defines the type `Totals`, with a field and a name in reports for each count.
 macro_rules! totals {

@@ -12,7 +12,8 @@
 
 use crate::le::{i32_at, i64_at};
 
-/// Offset of the length of the record (`i32`): 24 bytes and the text, without padding.
+/// Offset of the length of the record (`i32`). The length includes the header of 24 bytes and the
+/// text, but no padding.
 pub const LENGTH_OFFSET: usize = 0;
 /// Offset of the number of observations (`i32`).
 pub const OBSERVATION_COUNT_OFFSET: usize = 4;

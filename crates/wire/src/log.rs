@@ -5,9 +5,9 @@
 //! | term 0 | term 1         | term 2       | filler to a page | metadata |
 //! ```
 //!
-//! Offsets are relative to the metadata, which has the last 4096 bytes of the file. Fields that
-//! change while the log is in use have only an offset here: the crate `memory` accesses them as
-//! atomics. The driver writes the others once: see [`LogDescription`].
+//! Offsets are relative to the metadata, which occupies the last 4096 bytes of the file. Fields
+//! that change while the log is in use have only an offset here: the crate `memory` accesses them
+//! as atomics. The driver writes the others once: see [`LogDescription`].
 
 use crate::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, MTU_LENGTH_MAX, flags};
 use crate::le::{bytes_at, i32_at, i64_at, put};

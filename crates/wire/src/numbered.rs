@@ -47,10 +47,9 @@ pub const MARKED_HEADER_LENGTH: usize = 40;
 /// microsecond reaches it after nine years.
 const UNMARKED_NUMBER_MAX: i64 = 1 << 48;
 /// The largest valid difference between the number and the acknowledged number in a header without
-/// a mark. Most messages without a header exceed this limit, so they are not decoded as if they had
-/// a header. For example, even two characters of text, padded with zeros to 8 bytes, decode to a
-/// number above the limit. If more zeros follow, the acknowledged number is 0, so the difference is
-/// above the limit too.
+/// a mark. This limit keeps most messages without a header from being decoded as if they had one.
+/// For example, take a text of ten letters that is padded with zeros. Its last two letters are read
+/// as a number above this limit, and the padding is read as the acknowledged number 0.
 const UNMARKED_WINDOW_MAX: i64 = 1 << 13;
 
 /// The header of a client's message.
@@ -188,7 +187,8 @@ impl AnswerHeader {
     }
 
     /// Splits an answer, with or without a mark, into header and payload; `None` if it is too
-    /// short. Any other message of 24 bytes or more is decoded as an answer without a mark.
+    /// short. Every message that has 24 bytes or more and no valid mark is decoded as an answer
+    /// without a mark.
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<(Self, &[u8])> {
         if let Some((marked, payload)) = Marked::<Self>::decode(message) {
@@ -289,8 +289,8 @@ impl EpochOpened {
     }
 }
 
-/// The acknowledged number in [`OpenEpoch`], whose own number is `i64::MAX`. A service of the first
-/// version refuses the message, because it has not executed so many messages.
+/// A service of the first version reads [`OpenEpoch`] as a request with the number `i64::MAX` and
+/// this acknowledged number. It refuses the request, because it has not executed so many messages.
 const OPEN_ACKNOWLEDGED: i64 = i64::MAX - 1;
 
 /// Seed for the mark of a [`RequestHeader`]. The four seeds are random numbers.

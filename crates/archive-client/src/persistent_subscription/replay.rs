@@ -1,9 +1,13 @@
 //! [`ReplayStart`]: requests a replay, and subscribes to it.
 //!
-//! The request must name the port to which the archive sends the replay. If the channel has port 0,
-//! the subscription is added first, so that the driver chooses a port. Otherwise the replay is
-//! requested first, so that the subscription can name the session id of the replay. For a response
-//! channel the subscription is added first too, because the request refers to it.
+//! The order of these two steps depends on the channel:
+//!
+//! - If the channel has port 0, the subscription is added first, so that the driver chooses a port.
+//!   The request must name that port.
+//! - For a response channel, the subscription is also added first, because the request refers to
+//!   the subscription.
+//! - For any other channel, the replay is requested first, so that the subscription can name the
+//!   session id of the replay.
 
 use client::Handle;
 use runtime::{Nanos, Now};

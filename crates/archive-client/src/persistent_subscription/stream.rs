@@ -34,8 +34,8 @@ impl Stream {
         }
     }
 
-    /// The image of the publisher with this session id, or of the first publisher. `None` until the
-    /// publisher is connected.
+    /// The image of the publisher with this session id. If no session id is given, the first
+    /// publisher is chosen. Returns `None` until the publisher is connected.
     pub(super) fn poll_image(
         &mut self,
         session_id: Option<SessionId>,

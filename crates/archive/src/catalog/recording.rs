@@ -88,9 +88,9 @@ impl Recording {
     /// Whether the two recordings differ only in fields that change when a recording is extended,
     /// stopped, truncated or detached.
     ///
-    /// If so, the catalog entry may be changed in place. A power cut can then leave old values in
-    /// some of these fields and new values in others, and the entry is still valid. Only the start
-    /// and stop positions must change together. They do, because they lie in the same disk sector.
+    /// If so, the catalog entry may be changed in place. The entry stays valid even if a power cut
+    /// tears the write. The start and stop positions lie in the same disk sector, so they change
+    /// together. For the other fields, any mix of old and new values is valid.
     pub(super) fn has_same_properties(&self, other: &Self) -> bool {
         let other_with_same_state = Self {
             control_session_id: self.control_session_id,

@@ -7,9 +7,9 @@ use super::{Catalog, CatalogError, Recording};
 impl Catalog {
     /// The content of the file up to the end of the last entry.
     ///
-    /// A disk may return wrong bits, and the rewrite would make them permanent. So two reads must
-    /// be equal, and the header and the valid entries must match those in memory. With a
-    /// write-ahead log, the content is kept in memory, so that no second read is needed.
+    /// A disk may return wrong bits, and the rewrite would make them permanent. So the header and
+    /// the valid entries must match those in memory. Without a write-ahead log, the file is also
+    /// read twice, and both reads must be equal. With such a log, the content comes from memory.
     pub(super) fn verified_content(&self) -> Result<Vec<u8>, CatalogError> {
         let mut content = self.file.content()?;
         if !self.file.is_logged() {

@@ -23,7 +23,8 @@ const REPLAY_ALL_AND_FOLLOW: i64 = -1;
 /// With a bounding counter, the replay ends at the value that the counter has at that time.
 const REPLAY_ALL_AND_STOP: i64 = -2;
 
-/// Lets a client send a replay request on another publication than that of its session.
+/// A client normally sends all requests on the publication of its control session. With a token,
+/// the client can send a replay request on a different publication.
 pub(super) struct ReplayToken {
     value: i64,
     pub(super) control_session_id: i64,
@@ -224,8 +225,8 @@ impl Conductor {
             }
         }
         channel::set_default(&mut uri, key::LINGER, self.config.limits.replay_linger_timeout.0);
-        // With a replay token, a request may arrive on another publication than that of its
-        // session. A replay over a response channel then goes to the sender of that publication.
+        // A request with a replay token may arrive on an image that is not the session's image. A
+        // replay over a response channel then goes to the publisher of the request.
         let is_on_other_image = self
             .sessions
             .get(&requester.session_id)

@@ -306,9 +306,9 @@ impl Conductor {
         })
     }
 
-    /// The secret of this archive, to be sent as credentials to the source archive. Empty if the
-    /// requester has not sent the secret itself. Without this rule, a client could learn the secret
-    /// by naming a source archive that the client controls.
+    /// The secret of this archive, to be sent as credentials to the source archive. Empty unless
+    /// the requester has opened its own session with this secret. Without this rule, a client could
+    /// learn the secret by naming a source archive that the client controls.
     fn shared_secret(&self, requester: Requester) -> Vec<u8> {
         let secret = &self.config.access.secret;
         let session = self.sessions.get(&requester.session_id);

@@ -383,8 +383,8 @@ impl Conductor {
         let Requester { session_id, correlation_id, .. } = requester;
         let max_count = usize::try_from(count).unwrap_or(0);
         let first = usize::try_from(index).unwrap_or(usize::MAX);
-        // A subscription has no key once a client has stopped one of its recordings by id. Such a
-        // subscription is ending, so it is not listed.
+        // When a client stops a recording by its id, the subscription of that recording loses its
+        // key. Such a subscription is ending, so it is not listed.
         let listed = self.subscriptions.values().filter(|it| it.key.is_some());
         let matching = listed.skip(first).filter(|it| {
             stream_id.is_none_or(|expected| it.stream_id == expected)

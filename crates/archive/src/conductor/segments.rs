@@ -94,8 +94,8 @@ impl Conductor {
         self.check_no_deletion(recording_id)
     }
 
-    /// Deletes segments in the background, and the end of another one if `tail` is given. Returns
-    /// how many segments will be deleted.
+    /// Deletes `segments` in the background. If `tail` is given, then also fills that part of a
+    /// remaining segment with zeros. Returns how many segments will be deleted.
     pub(super) fn delete_segments(
         &mut self,
         requester: Requester,
@@ -484,8 +484,9 @@ impl Conductor {
                 it.stop_position = source.stop_position;
             }
         })?;
-        // Without a write-ahead log, the two entries may become durable in any order. At least one
-        // of them has to cover the moved segments at any time, so the first change is synced here.
+        // Without a write-ahead log, the catalog entries of target and source may become durable in
+        // any order. At least one entry must always cover the moved segments. So the target's entry
+        // is synced before the source's entry is changed.
         if self.catalog_sync.is_sync_enabled() {
             self.catalog.settle()?;
         }

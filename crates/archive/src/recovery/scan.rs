@@ -146,9 +146,9 @@ impl<'a> Scanner<'a> {
                     // Synced data is not lost in a crash. So zeros in this frame are payload, and
                     // the frame is invalid only if `is_damaged` is true.
                     _ if position < synced => is_damaged,
-                    // A kill leaves no incomplete frames: the archive writes the length of the
-                    // first frame of a block last. So this frame is kept. If its payload is
-                    // damaged, a later replay that verifies checksums reports that.
+                    // After a kill, the scan finds only complete frames: a block's first frame gets
+                    // its length only after the whole block is written. So this frame is kept. If
+                    // its payload is damaged, a later replay that verifies checksums reports that.
                     EndedBy::Kill => false,
                     EndedBy::PowerCut if is_damaged => true,
                     // A sector of zeros may be lost data. But if the status of the frame before is

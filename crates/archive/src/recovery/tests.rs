@@ -300,8 +300,9 @@ fn a_page_of_zeros_is_kept_after_a_kill_and_removed_after_a_power_cut() {
     }
 }
 
-/// The archive writes the length of a block's first frame last. Here it was killed before that. The
-/// recording ends before the block, although the other frames of the block are complete.
+/// As the last step of writing a block, the archive stores the length of the block's first frame.
+/// In this test the archive was killed before that step. The recording ends before the block,
+/// although the other frames of the block are complete.
 #[test]
 fn a_recording_ends_before_a_block_whose_first_frame_has_no_length() {
     let mut fixture = Fixture::new(0);

@@ -83,9 +83,9 @@ impl Reader {
         checksums.is_none_or(|checksums| checksums.matches(position, frame))
     }
 
-    /// Reads from `position` on: either complete data frames of at most `length` bytes, or one
-    /// padding frame. `length` must not extend beyond the term or the recorded data. Only frames
-    /// that begin before `end` are returned. The last returned frame may extend beyond `end`.
+    /// Reads from `position` on: either one padding frame, or complete data frames of at most
+    /// `length` bytes in total. `length` must not extend beyond the term or the recorded data. Only
+    /// frames that begin before `end` are returned. The last of them may extend beyond `end`.
     ///
     /// If the bytes look corrupt, reads them again: perhaps only the read was wrong, not the stored
     /// data.

@@ -50,7 +50,8 @@ pub(crate) struct ReplayRequest {
     pub(crate) correlation_id: i64,
     pub(crate) recording: Recording,
     pub(crate) position: i64,
-    /// The replay ends at this position, or earlier if the recording or `bound` does.
+    /// The replay ends at this position. It ends earlier if the recording stops at a lower
+    /// position, or if the counter in `bound` is closed with a lower value.
     pub(crate) limit: i64,
     pub(crate) recorded: RecordedEnd,
     pub(crate) bound: Option<Bound>,
@@ -85,12 +86,13 @@ pub(crate) struct Replay {
     deadline: Nanos,
     position: i64,
     reader: Reader,
-    /// Length in bytes of a block in the reader's buffer that the publication has refused, and that
-    /// is offered again. 0 if there is none.
+    /// Length in bytes of the block that the publication has refused; 0 if there is none. The block
+    /// stays in the reader's buffer, and is offered again.
     refused_length: usize,
-    /// End position of the last failed read directly into the log. Up to there, frames are read
-    /// only into the reader's buffer. Otherwise each pass would repeat the failing read until the
-    /// replay has reached the damaged frame.
+    /// Up to this position, frames are read only into the reader's buffer, and not directly into
+    /// the log. When a direct read fails, this field is set to the end position of that read.
+    /// Without this field, each pass would repeat the failing read until the replay has reached the
+    /// damaged frame.
     buffered_until: i64,
 }
 
@@ -448,7 +450,7 @@ impl Replay {
         usize::try_from(self.reader.recording.mtu_length).unwrap_or(0).max(HEADER_LENGTH)
     }
 
-    /// Number of bytes that this pass may read from the position of the replay on.
+    /// Number of bytes that this pass may read, starting at `self.position`.
     fn readable_length(&self) -> usize {
         let term_length = i64::from(self.reader.recording.term_buffer_length);
         let term_remaining = term_length - (self.position & (term_length - 1));

@@ -8,10 +8,10 @@ use crate::Failure;
 pub(crate) const CASES: [Case; 2] = [
     Case {
         title: "archive record, 1 KiB",
-        topology: "one process with driver and archive, each on its own thread, and one with the \
-                   publisher (exclusive, IPC, offer); all threads yield; after a warm-up with \
-                   256 MiB of messages, the recording of 1 GiB is measured; sync level 0, terms of \
-                   64 MiB",
+        topology: "one process with driver and archive, each on its own thread, and a second \
+                   process with the publisher (exclusive, IPC, offer); all threads yield; after a \
+                   warm-up with 256 MiB of messages, the recording of 1 GiB is measured; sync \
+                   level 0, terms of 64 MiB",
         columns: RATE_COLUMNS,
         measure: |runner| {
             let counts = [("warm-up-count", "262144".to_string()), ("count", COUNT.to_string())];
@@ -20,10 +20,10 @@ pub(crate) const CASES: [Case; 2] = [
     },
     Case {
         title: "archive replay, 1 KiB",
-        topology: "one process with driver and archive, each on its own thread, and one with the \
-                   client; all threads yield; a recording of 1 GiB is replayed twice over IPC, and \
-                   the second replay is measured, from the request to the last message; sync level \
-                   0, terms of 64 MiB",
+        topology: "one process with driver and archive, each on its own thread, and a second \
+                   process with the client; all threads yield; a recording of 1 GiB is replayed \
+                   twice over IPC, and the second replay is measured, from the request to the last \
+                   message; sync level 0, terms of 64 MiB",
         columns: RATE_COLUMNS,
         measure: |runner| {
             let channel = ("replay-channel", "aeron:ipc".to_string());

@@ -102,21 +102,21 @@ static LENGTH_CASES: [Case; 2] = [
 ];
 
 const ANY_LENGTH_TOPOLOGY: &str = "\
-    members (driver, archive on disk, consensus module, echo service) and a client whose driver \
-    runs on its thread, each in its own process; threads of Aeron yield, those of \
+    members (driver, archive on disk, consensus module, echo service) and a client with its \
+    driver on one thread, each in its own process; threads of Aeron yield, those of \
     Coracle wait on their sockets; MTU 8 KiB, no syncs by default, all terms of 64 MiB, windows \
     and socket buffers of 2 MiB; for throughput, 1 MiB of messages is in flight, but at least one \
     message and at most 4,096";
 
 const ROUND_TRIP_TOPOLOGY: &str = "\
-    members (driver, archive on disk, consensus module, echo service) and a client whose driver \
-    runs on its thread, each in its own process; threads of Aeron yield, those of \
+    members (driver, archive on disk, consensus module, echo service) and a client with its \
+    driver on one thread, each in its own process; threads of Aeron yield, those of \
     Coracle wait on their sockets; MTU 8 KiB, no syncs by default, log terms of 64 MiB, windows \
     and socket buffers of 2 MiB";
 
 const THROUGHPUT_TOPOLOGY: &str = "\
-    members (driver, archive on disk, consensus module, echo service) and a client whose driver \
-    runs on its thread, each in its own process; MTU 8 KiB, no syncs by default, windows and \
+    members (driver, archive on disk, consensus module, echo service) and a client with its \
+    driver on one thread, each in its own process; MTU 8 KiB, no syncs by default, windows and \
     socket buffers of 2 MiB, terms of 4 MiB (for 1 KiB: 2 MiB) for log, ingress and egress; the \
     slowest follower sets the pace of the log; each side has the settings with which it is \
     fastest: threads of Aeron yield, those of Coracle wait on their sockets and take up to 1,024 \

@@ -72,7 +72,7 @@ impl Sample {
 
 /// A sample without `own`, from the text of `/proc/stat`; `None` if the format is unknown.
 fn machine_sample(text: &str) -> Option<Sample> {
-    // The first of these lines is the sum of all cores. Each core has one of the other lines.
+    // The first `cpu` line has the sums over all cores. It is followed by one line for each core.
     let mut cpus = text.lines().filter(|line| line.starts_with("cpu"));
     let ticks: Vec<u64> =
         cpus.next()?.split_ascii_whitespace().skip(1).map_while(|word| word.parse().ok()).collect();

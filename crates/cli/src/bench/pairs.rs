@@ -87,8 +87,8 @@ pub(crate) fn run(case: &Case, config: &BenchConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Measures all pairs, and prints a table with a row for each run and the medians. Each row ends
-/// with the text that `note` returns for its run.
+/// Measures all pairs, and prints a table: one row for each run, followed by the medians. The row
+/// of a run ends with the text that `note` returns for that run.
 ///
 /// # Errors
 /// A process of Coracle or Aeron fails.

@@ -14,12 +14,12 @@ use super::{cluster, latency};
 use crate::{Failure, output};
 
 const TOPOLOGY: &str = "\
-    members (driver, archive on disk, consensus module, echo service) and a client whose driver \
-    runs on its thread, each in its own process; threads of Aeron yield, those of Coracle wait on \
-    their sockets; MTU 8 KiB, no syncs by default, terms of 4 MiB for log, ingress and egress, \
-    windows and socket buffers of 2 MiB; the slowest follower sets the pace of the log; latencies \
-    begin when a message was due; at most 1 MiB and 4,096 messages are in flight, and others wait \
-    in the client";
+    members (driver, archive on disk, consensus module, echo service) and a client, each in its \
+    own process; the client shares one thread with its driver; threads of Aeron yield, those of \
+    Coracle wait on their sockets; MTU 8 KiB, no syncs by default, terms of 4 MiB for log, ingress \
+    and egress, windows and socket buffers of 2 MiB; the slowest follower sets the pace of the \
+    log; latencies begin when a message was due; at most 1 MiB and 4,096 messages are in flight, \
+    and others wait in the client";
 
 /// The achieved rate, then the columns of [`latency::values`].
 const COLUMNS: &[Column] = &[

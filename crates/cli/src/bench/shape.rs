@@ -18,7 +18,7 @@ pub(crate) struct ClusterShape {
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) sessions: u32,
     /// When archives sync the log. 0: never. 1: before a member reports its position. With 1, cold
-    /// start and failover are not measured, because they always use the default options.
+    /// start and failover are not measured, because these measurements do not support syncing.
     #[arg(long, value_name = "LEVEL", default_value_t = 0)]
     #[arg(value_parser = clap::value_parser!(u32).range(0..=1))]
     pub(crate) sync_level: u32,

@@ -159,7 +159,7 @@ impl Process {
         self.child.kill()
     }
 
-    /// Sends SIGTERM, and waits until the process has closed its output by ending. Does not collect
+    /// Sends SIGTERM, and reads the output of the process until the process ends. Does not collect
     /// the exit status, so that `/proc` still has the CPU time of the process.
     ///
     /// # Errors

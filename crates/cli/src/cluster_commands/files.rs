@@ -199,9 +199,9 @@ fn back_up(directory: &Path, content: &[u8]) -> io::Result<()> {
 /// Marks all parts of the newest snapshot as invalid.
 ///
 /// # Errors
-/// [`NegativeResult`] if there is no valid snapshot. Also fails, with another error and without
-/// changing anything, if the member needs this snapshot to start, because the log before it was
-/// deleted.
+/// [`NegativeResult`] if there is no valid snapshot. If the log before the snapshot was deleted,
+/// the member needs the snapshot to start. The command then changes nothing, and returns a
+/// different error.
 pub(super) fn invalidate_latest_snapshot(
     locked: &LockedMember<'_>,
     report: &mut Report<'_>,

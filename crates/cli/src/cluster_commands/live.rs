@@ -276,8 +276,8 @@ fn find_counter(
     Ok(Some(client.counters().writer(record.id, record.registration_id)?))
 }
 
-/// Asks the member to check whether its archive has all snapshots in `recording.log`. The member
-/// marks missing ones as invalid there.
+/// Asks the member to check that each snapshot that `recording.log` lists is in the member's
+/// archive. If a snapshot is missing, the member marks its entry in `recording.log` as invalid.
 ///
 /// # Errors
 /// [`NegativeResult`] if the member does not accept the request now.

@@ -47,7 +47,8 @@ impl Fixture {
         let mut log = RecordingLog::open(&files, &cluster, false).unwrap().0;
         let term = LeadershipTermId(0);
         log.append_term(RecordingId(0), term, Position(0), term, 7).unwrap();
-        // Recordings 1 (module) and 2 (service) are the snapshot at 64, 3 and 4 the one at 128.
+        // Recordings 1 (module) and 2 (service) are the snapshot at position 64. Recordings 3 and 4
+        // are the snapshot at position 128.
         for position in [64, 128] {
             let part = |service_id| SnapshotEntry {
                 recording_id: RecordingId(position / 32 + i64::from(service_id)),

@@ -116,7 +116,7 @@ fn check_entry(entry: &CatalogEntry, checksum: Option<Checksum>) -> Result<(), R
         return error("its entry in the catalog is corrupt");
     }
     if checksum.is_some() && entry.checksum() != checksum {
-        return error("the entry in the catalog does not have this checksum");
+        return error("its entry in the catalog has no checksum of the requested algorithm");
     }
     Ok(())
 }

@@ -84,9 +84,9 @@ impl<'a> Pass<'a> {
         self.position
     }
 
-    /// Lets the builds execute the next batch, so that they have executed at most `count_max`
-    /// events in total. Returns the result of each build; `None` if that count or the end of the
-    /// log was already reached.
+    /// Lets the builds execute the next batch. `count_max` limits the total number of events in all
+    /// batches. Returns the result of each build; `None` if this limit or the end of the log was
+    /// already reached.
     pub(super) fn next_batch(&mut self, count_max: u64) -> Result<Option<Vec<Batch>>, Failure> {
         let (before, mut length) = (self.count, 0);
         while self.count < count_max.min(before + BATCH_EVENTS) && length < BATCH_LENGTH {

@@ -62,7 +62,8 @@ impl Cluster<'_> {
         Recording { outputs, send_error }
     }
 
-    /// Makes an encoded request again through this handle, and returns it decoded.
+    /// Decodes a request that the service made through the second handle, and repeats the request
+    /// on `self`. Returns the decoded request.
     fn repeat_request(&mut self, request: &[u8]) -> Option<Output> {
         Some(match ToModule::decode(request).ok()?? {
             ToModule::ScheduleTimer(request) => {

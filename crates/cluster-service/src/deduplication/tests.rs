@@ -249,7 +249,7 @@ fn records_after_returns_the_records_that_follow() {
 fn records_of_the_first_version_are_restored() {
     let words = |words: &[i64]| words.iter().flat_map(|it| it.to_le_bytes()).collect::<Vec<u8>>();
     let mut deduplication = with_small_limits();
-    // Client 5, whose next message has the number 3. Its `admission` is 9.
+    // Client 5, whose next message has the number 3. The 9 is an arbitrary `last_admission`.
     deduplication.restore(&[&[0][..], &words(&[5, 3, 9])].concat()).unwrap();
     // An answer for client 5. The answer begins with its header: client 5, number 2, status 0.
     deduplication.restore(&[&[1][..], &words(&[5, 5, 2, 0]), b"done"].concat()).unwrap();

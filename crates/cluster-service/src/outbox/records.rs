@@ -68,7 +68,7 @@ impl Outbox {
     }
 }
 
-/// The recipient of a record, and the number of its report, or 0 for the recipient's own record.
+/// Returns the recipient and the report number of a record. A RECIPIENT record has the number 0.
 fn key_of(record: &[u8]) -> Option<(i64, i64)> {
     let (&kind, rest) = record.split_first()?;
     let ([recipient, number], _) = split_words(rest)?;

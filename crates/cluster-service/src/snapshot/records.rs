@@ -1,4 +1,4 @@
-//! Encodes and decodes the records of a snapshot that consist of numbers.
+//! Encodes and decodes snapshot records that consist of numbers.
 
 /// A record of a snapshot is corrupt, or a record that must come before it is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

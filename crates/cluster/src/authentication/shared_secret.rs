@@ -15,8 +15,8 @@ runtime::config! {
         secret: Secret = Secret::default(), "coracle.cluster.secret.file";
         /// What clients without the secret may do. `all`: everything. `read-only`: send messages,
         /// but request no snapshots (the name `read-only` comes from `coracle.archive.access`).
-        /// `secret`: nothing, and members without the secret are refused too. If unset: `secret` if
-        /// there is a secret file, otherwise `read-only`.
+        /// `secret`: nothing, and members without the secret are refused too. The default is
+        /// `secret` if a secret file is configured, and `read-only` otherwise.
         access: Option<Access> = None, "coracle.cluster.access";
         /// Ids of the members that are accepted without the secret, joined by commas. List the
         /// members that run Aeron, because they cannot prove that they know the secret.

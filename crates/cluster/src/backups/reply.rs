@@ -40,7 +40,7 @@ pub struct MemberStatus<'a> {
 
 /// Replaces the content of `buffer` by the encoded reply. Returns false, and leaves `buffer` as it
 /// is, if the reply is [`Reply::Recordings`] and this member has no log yet. `correlation_id` is
-/// that of the message to which this is the reply.
+/// the id of the message that the reply answers.
 ///
 /// # Errors
 /// A field is too long.

@@ -9,7 +9,7 @@ use wire::position::Position;
 use super::request::{Request, RequestKind};
 use crate::authentication::{self, Authenticator};
 
-/// A message to the sender of a request. Each of them ends the session, except a challenge.
+/// A message to the sender of a request. Every reply except a challenge ends the session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     /// The sender has to answer this challenge first.
@@ -22,7 +22,7 @@ pub(super) enum Reply {
     Refusal { code: EventCode, detail: String },
 }
 
-/// A request, until its reply was sent.
+/// The state of one request. The session ends when the final reply is sent.
 pub(super) struct Session {
     id: ClusterSessionId,
     /// Id of the last message of the sender, which the reply repeats.
@@ -93,8 +93,8 @@ impl Session {
         true
     }
 
-    /// Passes the answer to a challenge to the authenticator. Returns false if no challenge waits
-    /// for an answer.
+    /// Lets the authenticator check the sender's answer to a challenge. Returns false if no
+    /// challenge waits for an answer.
     pub(super) fn on_challenge_response(
         &mut self,
         correlation_id: i64,

@@ -24,8 +24,8 @@ const COPIES_MAX: usize = 256;
 /// Copies the log. First looks for an earlier copy, to continue it.
 pub(super) struct LogCopy {
     state: State,
-    /// Whether to begin a new recording if the earlier copy cannot be continued. That is the case
-    /// if the member has deleted the part of the log that follows the earlier copy.
+    /// Whether to begin a new recording if the earlier copy cannot be continued. A copy cannot be
+    /// continued once the member has deleted the part of the log that follows the copy.
     may_start_new_copy: bool,
 }
 
@@ -107,8 +107,8 @@ impl LogCopy {
         archive.stop_recording(channel, StreamId(config.log_stream_id));
     }
 
-    /// Takes the next step until the copy is active. `local` is the client of the backup's archive,
-    /// and `remote` the client of the member's archive.
+    /// Takes the next step in starting the copy. Does nothing once the copy is active. `local` is
+    /// the client of the backup's archive, and `remote` is the client of the member's archive.
     pub(super) fn poll(
         &mut self,
         (local, remote): (&mut ArchiveClient, &mut ArchiveClient),

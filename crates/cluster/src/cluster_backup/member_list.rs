@@ -14,7 +14,7 @@ use crate::members::{self, ClusterMember};
 pub const MEMBERS_FILE_NAME: &str = "backup-members.txt";
 /// A running backup shuts down cleanly when this file exists.
 pub const STOP_FILE_NAME: &str = "backup-stop.request";
-/// A longer file is not a list of members.
+/// At most this many bytes of the list of members are read.
 const LENGTH_MAX: u64 = 64 * 1024;
 
 /// Reads the members from the directory of a backup. Returns an empty list if the file is missing
@@ -48,7 +48,7 @@ pub(super) struct MemberList {
     files: Arc<dyn Files>,
     directory: PathBuf,
     members: Vec<ClusterMember>,
-    /// Whether the file has `members`. False after a failed write.
+    /// Whether `members` is stored in the file. False after a failed write.
     is_stored: bool,
 }
 
@@ -62,9 +62,11 @@ impl MemberList {
         Ok(list)
     }
 
-    /// The consensus endpoints to ask: the configured ones, then any others in the stored list,
-    /// such as that of a machine that has replaced a member. If fewer endpoints are configured than
-    /// the cluster has members, only the configured endpoints are returned.
+    /// The consensus endpoints that the backup asks, beginning with the configured ones.
+    ///
+    /// A backup that was configured with all members also asks the other endpoints in the stored
+    /// list, so that it finds a machine that has replaced a member. A backup with fewer configured
+    /// endpoints than the list has members asks only the configured ones.
     pub(super) fn endpoints<'a>(
         &'a self,
         configured: impl Iterator<Item = &'a str>,

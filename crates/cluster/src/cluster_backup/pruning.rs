@@ -90,7 +90,8 @@ fn oldest_kept(entries: &[SnapshotEntry], keep: usize) -> Position {
     positions.into_iter().nth_back(keep - 1).unwrap_or(Position(0))
 }
 
-/// The beginning of the segment with `position`, if the recording has segments before that one.
+/// The beginning of the segment that contains `position`; `None` if the recording has no earlier
+/// segment.
 fn start_after_purge(recording: &Recording, position: Position) -> Option<Position> {
     let &Recording { start_position: start, term_length, segment_length, .. } = recording;
     let position = position.max(start).0;

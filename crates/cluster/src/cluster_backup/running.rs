@@ -91,13 +91,13 @@ pub(super) enum Phase {
     Copy(Progress),
     /// Reads the copied log, and then updates recording.log.
     Scan(Box<TermScan>),
-    /// Asks again at this time.
+    /// Waits until this time, and then sends the next query.
     Wait(Nanos),
-    /// Asks again at this time, after an error.
+    /// After an error, waits until this time, and then sends the next query.
     Reset(Nanos),
 }
 
-/// The last progress of a copy.
+/// How far the copy of the log has advanced, and when it last did so.
 pub(super) struct Progress {
     position: Option<Position>,
     advanced_at: Nanos,
@@ -153,7 +153,7 @@ impl Running {
                 self.reset(now);
             }
         }
-        // Counts the fragments that the scan has read as work, so that the thread does not sleep
+        // Each fragment that the scan has read counts as work, so that the thread does not sleep
         // while a long log is scanned.
         let read = if let Phase::Scan(scan) = &self.phase { scan.work_count() } else { 0 };
         let fed = self.feed_services(now)?;
@@ -411,9 +411,9 @@ impl Running {
         self.prune(replaces_log)
     }
 
-    /// Removes all entries from recording.log, because `copied` replaces its log. The caller's next
-    /// sync makes the removal and the new entries durable together, so a crash leaves one of the
-    /// two logs usable.
+    /// Removes all entries from recording.log, because `copied` replaces the log that they
+    /// describe. The caller's next sync makes the removal and the new entries durable together, so
+    /// a crash leaves one of the two logs usable.
     fn remove_old_log_entries(&mut self, copied: CopiedLog) -> Result<(), BackupError> {
         let snapshots = self.connection.as_ref().map_or(&[][..], |it| it.snapshots.copied());
         let position = snapshots.first().map_or(Position(0), |it| it.entry.position);

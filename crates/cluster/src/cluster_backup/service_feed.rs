@@ -56,7 +56,7 @@ pub(super) enum FeedError {
     Encode(#[from] wire::bytes::EncodeError),
     #[error(
         "the cluster has deleted the log after position {0} before this standby could copy it. \
-         The standby has copied a newer snapshot: start it again, so that its services load that"
+         Restart the standby: its services will then load the newer snapshot that it has copied"
     )]
     LogPurged(i64),
     #[error(
@@ -106,8 +106,8 @@ enum State {
     Waiting(Option<Request<Option<Recording>>>),
     /// The services load the snapshot that the key of this counter names.
     Starting(Resource<Counter>),
-    /// At this time, asks the archive whether the copy of the log has grown. Then waits for the
-    /// answer.
+    /// Waits until the given time. Then asks the archive whether the copy of the log has grown, and
+    /// waits for the answer.
     Idle(Nanos, Option<Request<Position>>),
     Requesting(Request<ReplaySession>),
     /// Waits until the services have joined the replay. Holds the encoded `JoinLog` until it is

@@ -9,8 +9,9 @@ use crate::config::Settings;
 use crate::members;
 
 impl Egress {
-    /// Sends a notice. Returns `BackPressured` until the client is connected and has room for it,
-    /// because a paused client would wait forever for a notice that was dropped.
+    /// Sends a notice. Returns `BackPressured` while the client is not connected or its stream is
+    /// full. The notice must not be dropped then, because a paused client would wait for it
+    /// forever.
     pub(crate) fn send_notice(
         &mut self,
         session: ClusterSessionId,

@@ -206,8 +206,8 @@ impl Resources {
     }
 }
 
-/// Whether the driver has the state counter of another module of this cluster, which is running or
-/// has crashed shortly before.
+/// Whether the driver has the state counter of another module of this cluster. That module is
+/// either running or has crashed recently.
 fn has_other_module(client: &Client, cluster_id: i32) -> bool {
     client.counters().records().any(|record| {
         record.type_id == Gauge::ModuleState.type_id()

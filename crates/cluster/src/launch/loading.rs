@@ -23,7 +23,7 @@ use crate::directory::LogRecording;
 use crate::snapshot::Provenance;
 use crate::snapshot_archive::{SnapshotLoad, SnapshotLoadError};
 
-/// Checks the snapshots of a set, and loads the module's own into the core.
+/// Checks the snapshots of a set, and loads the module's snapshot into the core.
 pub(super) struct Loading {
     pub(super) resources: Resources,
     archive: ArchiveClient,

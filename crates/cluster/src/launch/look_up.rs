@@ -27,7 +27,7 @@ enum LookUpStep {
     List(Request<Option<Recording>>),
     /// The archive is asked to stop the recording, which is still active.
     Stop(Request<bool>),
-    /// The archive is asked to truncate a corrupt recording where the corruption begins. The
+    /// The archive is asked to truncate the recording at the position of the first corruption. The
     /// archive does not list the recording until this is done.
     Truncate(Request<i64>),
     /// Lists the recording again at this time.

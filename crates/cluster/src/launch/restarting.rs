@@ -1,9 +1,9 @@
 //! The stage `Restarting`: a running module has fetched a snapshot of another member, and waits
 //! until its services have ended. Then the module starts again, and installs the snapshot.
 //!
-//! The services end because this stage frees the commit position counter. The next module must not
-//! start before they have ended: it would mistake late messages of the old services for messages of
-//! the new ones.
+//! This stage frees the commit position counter. Each service ends when it notices that the counter
+//! is gone. The next module must not start before all services have ended: it would mistake late
+//! messages of the old services for messages of the new ones.
 
 use client::Client;
 use runtime::files::FileLock;

@@ -21,7 +21,7 @@ use crate::snapshot_join::{
     install, leftovers, usable_log_end,
 };
 
-/// Longest time for which the start waits for the answer of a leader.
+/// Longest time for which a starting member waits for the answer of a leader.
 const SEARCH_TIMEOUT: Nanos = Nanos::from_millis(500);
 /// Replaces `SEARCH_TIMEOUT` if the member cannot start without a snapshot of another member.
 const LONG_SEARCH_TIMEOUT: Nanos = Nanos::from_secs(10);
@@ -174,7 +174,7 @@ impl SnapshotJoin {
                     Ok(false) => return Ok(Next::Continue),
                     Ok(true) => {}
                     Err(error) => directory.findings.push(format!(
-                        "cannot delete a recording that a join from a snapshot has left: {error}"
+                        "cannot delete an unused recording after a join from a snapshot: {error}"
                     )),
                 }
                 file.remove()?;

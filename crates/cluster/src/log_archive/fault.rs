@@ -10,7 +10,7 @@ pub enum LogFault {
     /// A request to the archive failed.
     #[error("archive: {0}")]
     Request(#[from] RequestError),
-    /// The archive reported an error of an operation that had begun.
+    /// The archive reported that an operation failed after it had started.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     /// The recording of the log failed while it was active, so the log is not recorded to its end.

@@ -80,8 +80,9 @@ impl LogPublication {
         }
     }
 
-    /// Returns the session id only from the first call that finds the publication open. Does not
-    /// wait for destinations: a refused destination is requested again until the driver adds it.
+    /// Returns the session id once, as soon as the publication is open. All other calls return
+    /// `None`. Does not wait for destinations: a refused destination is requested again until the
+    /// driver adds it.
     pub(super) fn poll(
         &mut self,
         environment: &Environment,

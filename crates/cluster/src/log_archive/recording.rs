@@ -1,4 +1,4 @@
-//! Follows a recording in the archive, from the request until it has stopped.
+//! Tracks a recording in the archive, from the request to start it until the recording has stopped.
 
 use archive_client::{
     ArchiveClient, ArchiveError, Recording, RecordingSignal, RecordingSignalEvent, Request,
@@ -52,7 +52,8 @@ impl RecordedPosition {
 
     /// The recorded position; `None` once the archive has freed the counter.
     pub(crate) fn get(&self, handle: &Handle) -> Option<Position> {
-        // The value is read first, because the counter may be freed and reused at any time.
+        // The counter may be freed and reused at any time. So the value is valid only if the
+        // counter is still registered after the value was read.
         let value = self.reader.get();
         let is_registered = handle.counters().is_registered(self.reader.id(), self.registration_id);
         is_registered.then_some(Position(value))

@@ -122,7 +122,7 @@ impl Replay {
         }
     }
 
-    /// Closes the module's image. If there was none yet, also stops the replay.
+    /// Closes the module's subscription. If the module has no image yet, also stops the replay.
     ///
     /// A replay with an image is not stopped, because services join the replay after the module and
     /// may still read it. The archive ends the replay at the requested end, or when no subscriber

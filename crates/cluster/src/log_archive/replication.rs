@@ -108,7 +108,7 @@ impl Replication {
         self.recording_id
     }
 
-    /// Whether an error of the archive with this id belongs to this replication.
+    /// Whether `id`, the correlation id in an error from the archive, refers to this replication.
     pub(super) fn has_correlation_id(&self, id: CorrelationId) -> bool {
         match &self.state {
             State::Running(running) => running.id == id.0,

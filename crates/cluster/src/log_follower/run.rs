@@ -1,8 +1,8 @@
 //! A *run* is a series of consecutive messages of one client in the log. This module passes each
 //! run to the core (crate `consensus`) as a single event.
 //!
-//! From a client's message, the core learns only that the session is active, and the time and the
-//! position of the log. So the last message of such a run has the same effect as all of them.
+//! From a client's message, the core learns only three things: the time, the log position, and that
+//! the session is active. So the last message of a run has the same effect as the whole run.
 
 use client::Fragment;
 use consensus::Input;

@@ -188,9 +188,10 @@ impl Module {
 }
 
 /// Adds this member's catch-up endpoint to a catch-up request. The leader replays the log to that
-/// endpoint. The core does not know the endpoint, because the driver may choose the port. Returns
-/// `None` if this member has closed its subscription to the log since the core requested the
-/// catch-up, as it does in an election. The request is then dropped.
+/// endpoint. The core does not know the endpoint, because the driver may choose the port.
+///
+/// Returns `None` if this member has meanwhile closed its subscription to the log, for example in
+/// an election. The request is then dropped.
 fn with_endpoint(position: &CatchupPosition, endpoint: Option<&str>) -> Option<PeerMessage> {
     let catchup_endpoint = endpoint?.to_string();
     Some(PeerMessage::CatchupPosition(CatchupPosition { catchup_endpoint, ..position.clone() }))

@@ -11,10 +11,13 @@ use crate::channels;
 use crate::counters::Gauge;
 
 impl Module {
-    /// Answers backups and standbys if this member's election is complete, and its module is
-    /// neither starting nor ending. Otherwise drops their requests, as Aeron does, and the senders
-    /// ask another member. The exception is a request of a member that needs a snapshot to join the
-    /// cluster. It is always answered, because the leader may need that member for a quorum.
+    /// Answers two kinds of requests:
+    ///
+    /// - Backups and standbys get an answer if this member's election is complete, and its module
+    ///   is neither starting nor ending. At other times their requests are dropped, as in Aeron,
+    ///   and the senders ask another member.
+    /// - A member that needs a snapshot to join the cluster always gets an answer, because the
+    ///   leader may need that member for a quorum.
     pub(super) fn answer_backups(&mut self, now: Now) -> Work {
         let is_serving = matches!(
             self.core.module_state(),

@@ -47,9 +47,9 @@ pub(super) struct ClientMessageHandler<'a> {
     pub(super) run: Option<MessageRun>,
 }
 
-/// Consecutive messages of one session. The core decides whether the first message may be appended,
-/// and is informed when the run ends. That decision holds for the whole run, because the core gets
-/// no other input meanwhile.
+/// Consecutive messages of one session. The core decides whether the first message may be appended.
+/// That decision holds for the whole run, because the core gets no other input meanwhile. When the
+/// run ends, its messages are reported to the core.
 #[derive(Clone, Copy)]
 pub(super) struct MessageRun {
     header: SessionHeader,
@@ -132,7 +132,7 @@ impl ClientMessageHandler<'_> {
                 IngressOutcome::Of(session)
             }
             Ok(_) => IngressOutcome::Wait,
-            Err(error) if error.is_of_message() => {
+            Err(error) if error.affects_only_this_message() => {
                 let length_max = log.longest_message();
                 self.refuse_long_message(session, payload.len(), length_max);
                 IngressOutcome::Of(session)
@@ -144,8 +144,9 @@ impl ClientMessageHandler<'_> {
         }
     }
 
-    /// Reports to the client that its message is too long for the log. That is possible if the
-    /// client's ingress publication has longer term buffers than the log. The session stays open.
+    /// Reports to the client that its message is too long for the log. The session stays open. A
+    /// client can send such a message if its ingress publication has longer term buffers than the
+    /// log.
     #[cold]
     fn refuse_long_message(&mut self, session: ClusterSessionId, length: usize, length_max: usize) {
         let detail =
@@ -180,8 +181,9 @@ impl ClientMessageHandler<'_> {
                         .push(format!("a client's response channel is too long: {length} bytes"));
                     return IngressOutcome::Done;
                 }
-                // Responses may be as long as requests, so the client's channel gets at least the
-                // term length of the log, unless the client has set one.
+                // Responses may be as long as requests, so the response channel gets at least the
+                // term length of the log. If the channel already has a term length, that length is
+                // kept.
                 let term_length_min = self.settings.egress_term_length;
                 let refined =
                     channels::with_term_length(&refined, term_length.max(term_length_min));

@@ -72,8 +72,8 @@ impl Module {
         }
         if state.loss_report.is_due(is_leaderless && has_loss, REPORT_INTERVAL, now) {
             let text = "a part of the log recording is corrupt, and the other members elect no \
-                        leader to recover it from: is more than one log corrupt? \
-                        (docs/repair.md)";
+                        leader. This member needs a leader to recover its log: is more than one \
+                        log corrupt? (docs/repair.md)";
             state.warnings.push(text.to_string());
         }
         if let Some(&id) = state.corrupt_snapshots.front()

@@ -16,8 +16,8 @@ use crate::{halt, snapshot};
 
 impl Module {
     /// Passes events of archive, services, other members and operator to the core. A pass is one
-    /// duty cycle of the module, and is either full or short. A short pass handles only messages of
-    /// members and the recorded position of the log.
+    /// duty cycle of the module, and is either full or short. In a short pass, this function
+    /// handles only messages of members and the recorded position of the log.
     pub(super) fn receive_events(&mut self, is_full_pass: bool, now: Now) -> Result<Work, Halt> {
         let Self { core, log, state, persister, .. } = self;
         let held = &mut state.held_inputs;
@@ -106,12 +106,12 @@ impl Module {
         fragments
     }
 
-    /// Informs the core if messages to another member are refused, because no socket is bound to
-    /// their port. The process of that member has then probably ended.
+    /// Informs the core if another member's host refuses messages. A refusal means that no socket
+    /// is bound to the member's port, so the member's process has probably ended.
     ///
     /// Call this after the messages of members were received. A leader's last message may have
-    /// arrived just before the refusal, and the core must handle that message first, because the
-    /// refusal makes it begin an election.
+    /// arrived just before the refusal. The core must handle that message first, because the
+    /// refusal makes the core begin an election.
     pub(super) fn receive_unreachable_ports(&mut self, now: Now) {
         let Self { client, core, peers, .. } = self;
         client.poll_events(|event| {

@@ -1,6 +1,7 @@
 //! Connects [`Retention`](crate::retention::Retention) to the other parts of the consensus module.
-//! If this member is a follower that takes a snapshot alone, this file also sends the commands for
-//! that snapshot to the services.
+//!
+//! A follower can take a snapshot while the other members take none. The code here also sends the
+//! commands for such a snapshot to the follower's services.
 
 use consensus::{Outcome, SnapshotCommand};
 use runtime::{Halt, Now, Work};

@@ -9,7 +9,7 @@ use super::{Module, failed};
 use crate::transfer::counters::TransferCounters;
 use crate::transfer::service_positions::ServicePositions;
 
-/// What the module keeps for transfers between its passes (duty cycles).
+/// State for transfers of leadership. The module keeps it from one pass (duty cycle) to the next.
 #[derive(Default)]
 pub(super) struct TransferState {
     /// `None` before the first pass.

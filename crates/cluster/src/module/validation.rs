@@ -1,6 +1,6 @@
-//! Handles the node control toggle (counter type 233). With it an operator makes a member check
-//! whether its archive still has the snapshots that recording.log names. Those that are missing are
-//! marked as invalid in recording.log.
+//! Handles the node control toggle (counter type 233). When an operator sets the toggle, the member
+//! checks whether its archive still has the snapshots that recording.log names. Missing snapshots
+//! are marked as invalid in recording.log.
 
 use std::collections::VecDeque;
 

@@ -1,5 +1,5 @@
-//! Converts the messages that members send each other. The core (crate `consensus`) and the crate
-//! `wire` have their own types for these messages.
+//! The core (crate `consensus`) and the crate `wire` have separate types for the messages that
+//! members send each other. This module converts between these types.
 
 use consensus::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, LeadershipTermId, MemberId,

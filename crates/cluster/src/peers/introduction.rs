@@ -1,9 +1,9 @@
 //! Encodes, decodes and checks introductions. Members append them to some of their messages.
 //!
 //! An introduction identifies the sender's cluster directory and lists the memberships (sets of
-//! voting members) that the sender knows ([`consensus::Introduction`]). It also has options that
-//! must be the same on all members: the cluster id and the consensus endpoints. Only the names of
-//! the hosts in these endpoints may differ, because a host may have several names.
+//! voting members) that the sender knows ([`consensus::Introduction`]). It also has the sender's
+//! cluster id and its list of consensus endpoints. All members must agree on the cluster id, the
+//! member ids and the ports. Host names may differ, because a host may have several names.
 
 use std::collections::BTreeMap;
 
@@ -167,8 +167,8 @@ fn host_and_port(endpoint: &str) -> (&str, &str) {
 mod tests {
     use super::*;
 
-    /// Options of a cluster with one member on each host, with ids from 0. The consensus endpoint,
-    /// the second one, has port 20 for member 0, 21 for member 1 and so on.
+    /// Options of a cluster with one member on each host, with ids from 0. The consensus endpoint
+    /// has port 20 for member 0, 21 for member 1 and so on.
     fn options(hosts: &[&str]) -> Options {
         let member = |(id, host): (usize, &&str)| {
             let text =

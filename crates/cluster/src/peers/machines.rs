@@ -149,7 +149,7 @@ impl Peers {
         }
     }
 
-    /// Sends a notice to all other members. Skips those to which it cannot be sent now.
+    /// Sends a notice to all other members. Skips a member if the notice cannot be sent now.
     pub(crate) fn broadcast(&mut self, notice: &Notice) -> Result<(), PeerError> {
         let bytes = notice.encode(self.proofs.cluster_id())?;
         for (&member, (_, link)) in &mut self.links {
@@ -179,8 +179,8 @@ impl Peers {
             let pending = self.handle.add_exclusive_publication(channel, self.stream_id);
             (Link::Requested(pending), *now + UNLISTED_MACHINE_TIMEOUT)
         });
-        // Only an open publication gets more time. One that the driver has refused expires, so that
-        // a later answer requests it again.
+        // Only an open publication gets more time. If the driver has refused the publication, the
+        // entry expires, and a later call of this method requests the publication again.
         if matches!(link, Link::Open(_)) {
             *until = *now + UNLISTED_MACHINE_TIMEOUT;
         }

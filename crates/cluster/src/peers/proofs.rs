@@ -6,9 +6,9 @@
 //! algorithm needs no change.
 //!
 //! A proof is valid only for one message to one receiver. It does not reveal the secret, and a
-//! receiver that lacks the secret cannot use it to pose as the sender towards a third member. Any
-//! process that knows the secret can pose as any member. A proof does not prevent the replay of a
-//! captured message to the same receiver.
+//! receiver cannot reuse the proof to pose as the sender towards a third member. But any process
+//! that knows the secret can pose as any member. A proof does not prevent the replay of a captured
+//! message to the same receiver.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,9 @@
 //! Accepts the messages of only one machine for each member id.
 //!
 //! A second machine sends under the same id if a replaced machine comes back, or if an operator has
-//! started a node with a wrong id. Members append an introduction to some of their messages, which
-//! names the consensus endpoint of the sender. Messages without an introduction are recognised by
-//! the session id of their publication.
+//! started a node with a wrong id. Members append an introduction to some of their messages. The
+//! introduction names the consensus endpoint of the sender. For a message without an introduction,
+//! the session id of its publication identifies the sender.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ struct Sender {
     refused: Option<(SessionId, bool)>,
 }
 
-/// What to do with a message that has an introduction.
+/// What to do with a message of a type that can have an introduction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     Accept,
@@ -58,8 +58,9 @@ impl Senders {
         sender.is_announced = is_announced;
     }
 
-    /// `claimed_endpoint` is the endpoint that the introduction names for its sender. Members that
-    /// run Aeron send no introduction, and so name none.
+    /// Whether to accept a message of a type that can have an introduction. `claimed_endpoint` is
+    /// the sender's endpoint according to the introduction. It is `None` if the sender runs Aeron,
+    /// because Aeron sends no introductions.
     pub(super) fn on_introduction(
         &mut self,
         (member, session): (MemberId, SessionId),

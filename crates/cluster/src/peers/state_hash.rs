@@ -10,13 +10,14 @@ use super::{PeerError, Peers};
 pub(super) const RECEIVED_MAX: usize = 64;
 
 impl Peers {
-    /// Removes and returns the oldest hash of another member that [`Peers::receive`] has read.
+    /// Removes and returns the oldest hash that [`Peers::receive`] has read from another member.
     pub(crate) fn next_state_hash(&mut self) -> Option<StateHash> {
         let is_member = |hash: &StateHash| self.links.contains_key(&MemberId(hash.member_id));
         std::iter::from_fn(|| self.state_hashes.pop_front()).find(is_member)
     }
 
-    /// Sends a hash to all other members. A hash that cannot be sent now is dropped.
+    /// Sends a hash to every other member that is authenticated or needs no authentication. A hash
+    /// that cannot be sent now is dropped.
     pub(crate) fn send_state_hash(&mut self, hash: &StateHash) -> Result<(), PeerError> {
         let members: Vec<MemberId> = self.links.keys().copied().collect();
         for to in members {

@@ -26,9 +26,9 @@ const REFUSALS_MAX: usize = 16;
 /// While this many bytes wait for a slow client, further answers to it are dropped. The client then
 /// repeats its queries.
 const BACKLOG_BYTES_MAX: usize = 8 << 20;
-/// The authenticator sees query sessions with ids from here upwards, far above those of other
-/// clients. They must be positive, because an authenticator treats negative ids as those of
-/// backups.
+/// The id by which the authenticator knows the first query session. Later sessions get higher ids.
+/// These ids are far above those of other clients. Negative ids cannot be used, because an
+/// authenticator treats them as ids of backups.
 const FIRST_AUTHENTICATOR_ID: i64 = 1 << 62;
 const CLIENT_REFUSED: &str = "refused a query client: its credentials were rejected";
 

@@ -135,9 +135,9 @@ pub(super) fn read_entries<'a>(
 /// member wrote last, from the write-ahead log.
 pub(super) fn check_foreign_change(changed: &[u8], logged: &[u8]) -> ForeignChange {
     let Some(corruption) = find_corruption(changed, logged) else { return ForeignChange::Keep };
-    // Other software appends its new entries, which makes the file longer. If the file is not
-    // longer, `logged` has all of its entries and can replace it. The exception is a file that
-    // belongs to another log.
+    // Other software appends its new entries, which makes the file longer. A longer file is
+    // refused, because restoring `logged` would lose these entries. A file that belongs to another
+    // log is refused too. Any other file is restored from `logged`.
     if changed.len() > logged.len() || belongs_to_another_log(changed, logged) {
         ForeignChange::Refuse(corruption)
     } else {
@@ -145,9 +145,9 @@ pub(super) fn check_foreign_change(changed: &[u8], logged: &[u8]) -> ForeignChan
     }
 }
 
-/// Whether the file has content, but no entry of `logged`. This can happen after `ClusterTool` was
-/// asked to begin a new log from a snapshot. If there is no snapshot, the tool deletes
-/// `recording.log`, and Aeron's consensus module then creates a new file.
+/// Whether `changed` has content, but shares no entry with `logged`. This can happen after
+/// `ClusterTool` was asked to begin a new log from a snapshot. If there is no snapshot, the tool
+/// deletes `recording.log`, and Aeron's consensus module then creates a new file.
 fn belongs_to_another_log(changed: &[u8], logged: &[u8]) -> bool {
     let known: Vec<Entry<'_>> = entry_slots(logged).collect();
     let is_known = |found: Entry<'_>| known.iter().any(|entry| is_same_entry(entry, &found));
@@ -161,8 +161,8 @@ fn entry_slots(file: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     slots.filter_map(|slot| Entry::read(&mut Reader::new(slot)).ok().flatten())
 }
 
-/// Describes what is wrong with a file that other software has changed, in a clause that names the
-/// file; `None` if it is valid.
+/// Describes what is wrong with a file that other software has changed. The description includes
+/// the name of the file. Returns `None` if the file is valid.
 ///
 /// Aeron's consensus module appends entries, sets the end of a term, and marks snapshots as invalid
 /// or takes them again. `ClusterTool` can also sort the entries, or replace all of them by a

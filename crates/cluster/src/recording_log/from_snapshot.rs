@@ -10,7 +10,7 @@ use super::rewrite::encode;
 use super::{GAP_MAX, RecordingLog, snapshot_entry};
 
 impl RecordingLog {
-    /// The ids of all recordings that the file names, also those of invalid snapshots.
+    /// All recording ids in the file, including those of invalid snapshots.
     pub(crate) fn recording_ids(&self) -> Vec<i64> {
         let snapshots = self.snapshots.iter().map(|snapshot| snapshot.entry.recording_id);
         self.recording_id().into_iter().chain(snapshots).map(|id| id.0).collect()

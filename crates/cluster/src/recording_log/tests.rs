@@ -312,7 +312,7 @@ fn changes_that_aeron_and_its_tools_make_are_kept() {
     // Changes the order of the entries, as `ClusterTool sort-recording-log` may do.
     let (_, _, findings) = open_after_change(|bytes| bytes.rotate_left(64)).unwrap();
     assert!(findings[0].contains("used as it is"), "{findings:?}");
-    // Begins a new log with a snapshot.
+    // Replaces all entries by one snapshot, from which a new cluster log begins.
     let seed = encoded(EntryKind::Snapshot, 2, 0, 0);
     let (terms, snapshots, _) = open_after_change(|bytes| *bytes = seed).unwrap();
     assert_eq!((terms, snapshots), (vec![], vec![Position(0)]));
@@ -332,8 +332,8 @@ fn a_corrupt_file_with_entries_that_its_write_ahead_log_lacks_is_refused() {
 }
 
 /// The new file is shorter than the old one, as if entries were lost. Its only entry is for term 0,
-/// but with another time than the entry for term 0 in the write-ahead log. So the file belongs to
-/// another log.
+/// but with another time than the entry for term 0 in the write-ahead log. So the file describes
+/// another cluster log.
 #[test]
 fn a_new_log_of_other_software_is_not_replaced_by_the_old_one() {
     let first = encoded(EntryKind::Term, 0, 0, -1);

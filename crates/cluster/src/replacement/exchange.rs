@@ -30,8 +30,8 @@ impl ReplacementExchange {
             && config.member.replace
         {
             let text = format!(
-                "cannot replace a member with the endpoint {endpoint}: the other members cannot \
-                 send to it; configure each endpoint as a host:port that they can reach"
+                "cannot replace a member: the other members cannot send to this machine's \
+                 endpoint {endpoint}; configure each endpoint as a host:port that they can reach"
             );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }

@@ -45,9 +45,9 @@ impl Machines {
         self.0.values().map(|entry| &entry.machine)
     }
 
-    /// Whether `machine` has replaced the one that is known. Two machines that replace the same
-    /// member at the same time may get the same generation. All members then choose the one whose
-    /// consensus endpoint sorts last.
+    /// Whether `machine` is newer than the machine that is known for the same member. If two
+    /// machines replace a member at the same time, they may get the same generation. All members
+    /// then choose the machine whose consensus endpoint sorts last.
     pub(super) fn is_outdated_by(&self, machine: &Machine) -> bool {
         let known = self.get(machine.member.id);
         let known = known.map_or((0, ""), |it| (it.generation, it.member.consensus.as_str()));
@@ -61,7 +61,8 @@ impl Machines {
         let mut all = self.0.remove(&id).map(|entry| entry.former).unwrap_or_default();
         all.extend(former.filter(|it| !all.contains(it)));
         if all.len() > FORMER_MAX {
-            // Keeps the first entry: a configuration that was never updated names it.
+            // Keeps the oldest endpoints, because a configuration that was never updated still has
+            // them.
             all.remove(1);
         }
         self.0.insert(id, Entry { machine, former: all });
@@ -70,9 +71,10 @@ impl Machines {
     /// Updates those of the configured `members` that still have the endpoints of a replaced
     /// machine.
     ///
-    /// Forgets the machine of a member that is not configured, or is configured with endpoints that
-    /// are not stored for it here. The operator has then changed the cluster, or has copied the
-    /// directory to another cluster, which must not send to the machines of this one.
+    /// Forgets a member's machine if the member is not configured, or if its configured endpoints
+    /// are not stored here. In these cases the operator has changed the cluster, or has copied the
+    /// directory to another cluster. That other cluster must not send messages to the machines of
+    /// the original cluster.
     ///
     /// Returns messages for the error log.
     pub(super) fn reconcile(

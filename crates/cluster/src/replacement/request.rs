@@ -12,8 +12,8 @@ use crate::members::ClusterMember;
 const ANSWER_LIFETIME: Nanos = Nanos::from_secs(2);
 /// Once enough members consent, the request waits this long for objections from the other members.
 const OBJECTION_WAIT: Nanos = Nanos::from_secs(2);
-/// The request fails if members keep objecting for this long. A member needs much less time to
-/// notice that the old machine has stopped: 6 s with the default options.
+/// The request fails if members keep objecting for this long. A member objects until it notices
+/// that the old machine has stopped. With the default options, noticing this takes only 6 s.
 const REFUSAL_TIMEOUT: Nanos = Nanos::from_secs(15);
 /// When the first report about missing answers is due, and the interval of further ones.
 const REPORT_DELAY: Nanos = Nanos::from_secs(3);
@@ -89,7 +89,7 @@ impl Request {
         let (own, objecting, silent) = (own.0, objecting.join(", "), silent.join(", "));
         if self.objected_since.is_some_and(|at| now >= at + REFUSAL_TIMEOUT) {
             return Progress::Refused(format!(
-                "member {own} was not replaced: its machine still answers members {objecting}. \
+                "member {own} was not replaced: its machine still answers member ids {objecting}. \
                  Check the member id, or stop that machine first"
             ));
         }
@@ -99,7 +99,7 @@ impl Request {
         self.next_report = Some(now + REPORT_INTERVAL);
         Progress::Waiting(Some(if objecting.is_empty() {
             format!(
-                "waiting to replace member {own}: {needed} members must consent, and members \
+                "waiting to replace member {own}: {needed} members must consent, and member ids \
                  {silent} do not answer. They must run Coracle, with the same cluster id and secret"
             )
         } else {

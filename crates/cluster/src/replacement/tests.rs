@@ -17,7 +17,7 @@ fn new_member(id: usize, hosts: &str) -> Replacements {
     start(id, hosts, &Machines::default(), None)
 }
 
-/// The machine `x`, which asks to become member 2.
+/// A new machine that asks to become member 2. Its host is the third one in `hosts`.
 fn requester(hosts: &str) -> Replacements {
     start(2, hosts, &Machines::default(), Some(7))
 }
@@ -67,7 +67,7 @@ fn one_objection_prevents_a_replacement() {
     let mut others = [0, 1, 3, 4].map(|id| new_member(id, "abcde"));
     let mut new = requester("abxde");
     let texts = run(&mut others.iter_mut().chain([&mut new]).collect::<Vec<_>>(), &[4]);
-    assert!(texts.contains("not replaced: its machine still answers members 4"), "{texts}");
+    assert!(texts.contains("not replaced: its machine still answers member ids 4"), "{texts}");
     assert!(new.is_requesting() && others.iter().all(|it| it.members() == list("abcde")));
 }
 
@@ -75,7 +75,7 @@ fn one_objection_prevents_a_replacement() {
 fn a_replacement_waits_for_a_majority() {
     let (mut first, mut new) = (new_member(0, "abc"), requester("abx"));
     let texts = run(&mut [&mut first, &mut new], &[]);
-    assert!(texts.contains("2 members must consent, and members 1 do not answer"), "{texts}");
+    assert!(texts.contains("2 members must consent, and member ids 1 do not answer"), "{texts}");
     assert!(new.is_requesting() && first.members() == list("abc"));
 }
 

@@ -1,4 +1,4 @@
-//! Copies a snapshot that this member lacks from the archive of another member.
+//! If this member lacks a snapshot, copies the snapshot from the archive of another member.
 
 use archive_client::{ArchiveClient, Deletion, Secret};
 use client::Handle;
@@ -37,7 +37,7 @@ pub(super) struct Copier {
 
 struct Current {
     member: MemberId,
-    /// The snapshot with the recording ids of that member.
+    /// The snapshot to copy. Its recording ids refer to the archive of `member`.
     original: SnapshotSet,
     term_base: Position,
     source: SourceArchive,
@@ -79,8 +79,8 @@ impl Copier {
         sources.get(self.failures as usize % sources.len()).copied()
     }
 
-    /// Begins to copy the newest snapshot in `status`. The archive of that member receives requests
-    /// on `stream_id`.
+    /// Begins to copy the newest snapshot of the member that has sent `status`. The archive of that
+    /// member receives requests on `stream_id`.
     pub(super) fn begin(
         &mut self,
         status: &Status,

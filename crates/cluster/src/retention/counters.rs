@@ -5,7 +5,7 @@ use client::{Counter, CounterTypeId, Handle, Pending};
 /// Value of [`SnapshotCounter::FollowerToggle`] while this member is not the leader, or its
 /// election is not complete.
 pub const TOGGLE_INACTIVE: i64 = 0;
-/// Value of the toggle while the leader accepts a request.
+/// Value of the toggle while the leader is ready for a request.
 pub const TOGGLE_NEUTRAL: i64 = 1;
 /// The value with which an operator replaces [`TOGGLE_NEUTRAL`] to request a snapshot. It stays
 /// until [`SnapshotCounter::FollowerResult`] has the result.

@@ -21,15 +21,15 @@ pub(crate) fn newest_snapshots(
 
 /// The position of the oldest of the `keep` newest snapshots. `snapshots` has the newest first.
 ///
-/// Returns 0 while there are fewer snapshots: if all of them are corrupt, the member can then still
-/// start from the beginning of its log. Also returns 0 if `keep` is 0.
+/// Returns 0 while there are fewer than `keep` snapshots. The member then keeps its whole log, and
+/// can still start if all snapshots are corrupt. Also returns 0 if `keep` is 0.
 pub(crate) fn oldest_kept(snapshots: &[SnapshotSet], keep: usize) -> Position {
     let oldest = keep.checked_sub(1).and_then(|index| snapshots.get(index));
     oldest.map_or(Position(0), |set| set.position)
 }
 
 /// The highest position such that a quorum of members has a snapshot at that position or later.
-/// `newest` has the position of the newest snapshot of each member for which it is known.
+/// `newest` has the position of each member's newest snapshot. Unknown positions are left out.
 pub(super) fn covered_by_quorum(newest: impl Iterator<Item = Position>, quorum: usize) -> Position {
     let mut positions: Vec<Position> = newest.collect();
     positions.sort_unstable_by(|left, right| right.cmp(left));

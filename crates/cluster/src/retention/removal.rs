@@ -10,7 +10,7 @@
 //! | purge each recording that an invalid entry names | an unknown recording counts as purged |
 //! | remove that entry | the entry is removed later |
 //! | purge the segments of the log | the next purge also deletes segments that were left |
-//! | purge snapshots that no entry names, which a crash or a failure has left | they are found again |
+//! | purge snapshots that have no entry because of a crash or a failure | they are found again |
 
 use archive_client::{
     ArchiveClient, ArchiveErrorCode, Recording, RecordingSignal, Request, RequestError,
@@ -82,12 +82,12 @@ enum Step {
     RemovingEntry(RecordingId),
     DescribingLog(Request<Option<Recording>>),
     PurgingLog(Position, Request<i64>),
-    /// Waits until the files of a purge of the log are deleted, at most until this time.
+    /// Waits until the archive has deleted the purged segments of the log, or until this deadline.
     DeletingLog(CorrelationId, Nanos),
     Searching(Request<Vec<Recording>>),
 }
 
-/// The refusals in a row of one kind of request.
+/// Counts how many times in a row the archive has refused one kind of request.
 #[derive(Default)]
 struct Refusals {
     count: u32,

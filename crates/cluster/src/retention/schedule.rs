@@ -23,7 +23,8 @@ const READING_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// How long the chosen follower may take to write its snapshot. At the default rate, that is enough
 /// for about 112 GiB.
 const WRITING_TIMEOUT: Nanos = Nanos::from_secs(30 * 60);
-/// A follower's snapshot has failed if no quorum has it, and no member was copying for this long.
+/// The leader waits until a quorum has a follower's snapshot. If no member is copying during this
+/// time, the leader stops waiting, and the snapshot counts as failed.
 const COPY_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// Shortest time from a failed snapshot to the next automatic one.
 const FAILURE_PAUSE: Nanos = Nanos::from_secs(5);
@@ -31,8 +32,9 @@ const FAILURE_PAUSE: Nanos = Nanos::from_secs(5);
 /// What the leader knows now.
 pub(super) struct LeaderState<'a> {
     pub(super) now: Nanos,
-    /// The cluster time now, and that of the newest snapshot of any member, both since 1970.
+    /// The present cluster time, since 1970.
     pub(super) log_time: Nanos,
+    /// The cluster time of the newest snapshot that any member has.
     pub(super) snapshot_time: Option<Nanos>,
     pub(super) own: &'a Status,
     /// The recent statuses of the followers that have completed the election of this term.
@@ -43,7 +45,8 @@ pub(super) struct LeaderState<'a> {
     pub(super) accepts_requests: bool,
     /// Whether an operator waits for a snapshot by a follower.
     pub(super) is_requested: bool,
-    /// The log position after the last request to a follower; `None` until it is in the log.
+    /// Log position just after the last snapshot request to a follower; `None` until that request
+    /// is in the log.
     pub(super) request_position: Option<Position>,
     /// The result of the last snapshot that all members took.
     pub(super) result_by_all: Option<&'a SnapshotResult>,
@@ -219,7 +222,8 @@ impl Schedule {
             return Some(self.end(Some(position), state));
         }
         if newest().all(|newest| newest < position) {
-            // The follower has ended before any other member had a copy.
+            // No member reports the snapshot any more: the follower that took it has failed before
+            // another member had a copy.
             self.on_follower_failed(self.last_follower?, state);
         } else if state.members().any(|status| status.is_copying) {
             self.phase = Phase::Copying { position, deadline: state.now + COPY_TIMEOUT };

@@ -33,8 +33,8 @@ impl Session {
     pub(super) fn open(&mut self, now: Now) {
         if matches!(self.state, State::Closed { retry_at } if retry_at <= now.mono) {
             let (config, credentials) = (self.config.clone(), Box::new(NoCredentials));
-            // An error is ignored: it would mean an invalid channel, but the session of the log was
-            // opened with the same channels.
+            // `connect` fails only if a channel is invalid. That cannot happen here, because the
+            // session for the log was already opened with the same channels.
             if let Ok(connecting) = ArchiveClient::connect(config, credentials, &self.handle, now) {
                 self.state = State::Connecting(Box::new(connecting));
             }

@@ -174,8 +174,8 @@ impl Fetch {
             return Step::Finished(FetchResult::Unnecessary);
         }
         context.progress.begin();
-        // A snapshot at position 0 is the beginning of a log, and has no leadership term. So the
-        // search accepts only later snapshots.
+        // A snapshot at position 0 comes before all entries of the log, and has no leadership term.
+        // So the search accepts only later snapshots.
         let position_min = log.start_position.max(Position(1));
         let leader = self.leader.leader_member_id;
         let search = SnapshotSearch::begin(context, leader, position_min, self.failed_attempts);

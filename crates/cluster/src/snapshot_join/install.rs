@@ -3,12 +3,14 @@
 //! One atomic change of recording.log switches from the old state to the new one. The writes before
 //! it keep the old state valid. Votes, incarnation and memberships stay as they are.
 //!
-//! The snapshot's position is committed. There are three cases. If that position lies beyond the
-//! end of the old log, the member gives up that log: the snapshot covers everything that the member
-//! has acknowledged and that can still be committed. If the old log continues from the snapshot,
-//! the member keeps that log, and only adds the snapshot. Otherwise the member records a loss
-//! before it gives up the old log. It then does not vote until it has recovered the lost part of
-//! the log (rules H1 to H4 in docs/election.md).
+//! The log is committed up to the snapshot's position. There are three cases:
+//!
+//! - That position lies beyond the end of the old log. The member gives up the old log: the
+//!   snapshot covers everything that the member has acknowledged and that can still be committed.
+//! - The old log continues from the snapshot. The member keeps that log, and only adds the
+//!   snapshot.
+//! - Otherwise the member records a loss before it gives up the old log. It then does not vote
+//!   until it has recovered the lost part of the log (rules H1 to H4 in docs/election.md).
 
 use std::io;
 use std::path::Path;

@@ -26,7 +26,7 @@ use runtime::files::{Files, SyncKind, read_exact_at, write_all_at};
 use wire::position::Position;
 
 const FILE_NAME: &str = "snapshot-join.dat";
-/// The next content, until it replaces the file.
+/// Name of the temporary file to which new content is written. It is then renamed to `FILE_NAME`.
 const NEW_FILE_NAME: &str = "snapshot-join.dat.new";
 
 /// The content of the file.

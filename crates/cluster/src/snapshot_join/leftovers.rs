@@ -1,6 +1,6 @@
 //! Finds and deletes the recordings that remain after a member has joined the cluster from a
-//! snapshot, or has tried to. These are incomplete copies, and the member's old log and snapshots
-//! once the copied snapshot has replaced them.
+//! snapshot, or has tried to. A failed attempt leaves incomplete copies. A successful join leaves
+//! the member's old log and old snapshots, which the copied snapshot has replaced.
 
 use archive_client::{ArchiveClient, Deletion, Recording, Request, RequestError};
 use runtime::Now;

@@ -1,10 +1,12 @@
 //! Creates the recording in which the log continues after a snapshot.
 //!
-//! The recording ends at the position of the snapshot, and consists of one padding frame. It must
-//! not be empty: a replication into an empty recording begins at the start of the source instead.
-//! Readers of the log skip padding. Another member that copies the frame misses no log entry. Every
-//! entry is longer than the frame, so that member's log can end at the start of the frame only if
-//! the leader's log has padding there too.
+//! The recording ends at the position of the snapshot, and consists of one padding frame. The frame
+//! is needed because a replication into an empty recording would begin at the start of the source,
+//! not at the snapshot. Readers of the log skip padding.
+//!
+//! If another member copies the frame, that member misses no log entry. It copies the frame only if
+//! its own log ends where the frame begins. Every entry is longer than the frame, so the leader's
+//! log must then have padding at that position too.
 
 use archive_client::{ArchiveClient, Recording, RecordingSignal, Request, SourceLocation};
 use client::{ExclusivePublication, Handle, OfferError, Pending};

@@ -8,8 +8,8 @@ use wire::cluster::snapshot_join::{
 };
 use wire::position::Position;
 
-/// Types and names of the counters, in the order of [`Progress::values`]. The phase is the last
-/// one, so that a reader finds the values of a phase as soon as it sees that phase.
+/// Types and names of the counters, in the order of [`Progress::values`]. The phase is stored last,
+/// so that the other counters are already up to date when a reader sees a new phase.
 const COUNTERS: [(CounterTypeId, &str); 5] = [
     (BYTES_COPIED_TYPE, "bytes copied"),
     (BYTES_TOTAL_TYPE, "bytes total"),
@@ -18,7 +18,8 @@ const COUNTERS: [(CounterTypeId, &str); 5] = [
     (PHASE_TYPE, "phase"),
 ];
 
-/// The values of the counters. A member that never joins from a snapshot does not create them.
+/// The values of the counters. The counters are created only when this member first begins to join
+/// from a snapshot.
 pub(crate) struct Progress {
     cluster_id: i32,
     pub(crate) phase: JoinPhase,

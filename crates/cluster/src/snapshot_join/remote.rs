@@ -140,7 +140,7 @@ impl SnapshotSearch {
                     reply.snapshots.iter().map(|snapshot| snapshot.entry).collect();
                 match newest_snapshot(&entries, context.settings.consensus.service_count) {
                     Some(set) if set.position >= self.log_start => return Ok(Some((member, set))),
-                    Some(_) => format!("the snapshot of member {} is older", member.0),
+                    Some(_) => format!("the snapshot of member {} is too old", member.0),
                     None => format!("member {} has no snapshot with all services", member.0),
                 }
             }

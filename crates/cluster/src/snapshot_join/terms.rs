@@ -1,9 +1,9 @@
-//! Asks the leader where each leadership term up to a snapshot begins.
+//! Asks the leader for the base position of each leadership term, up to the term of a snapshot.
 //!
 //! A member that joins from the snapshot needs a record (id and base position) for each of these
-//! terms, although its log has no entries of them. When it leads later, its followers compare their
-//! term records with these (rule F1 in docs/election.md). If an old term were missing here, a
-//! follower would truncate its log at that term.
+//! terms, although its log begins only at the snapshot. If the member becomes the leader, its
+//! followers compare their term records with the member's records (rule F1 in docs/election.md). If
+//! the member lacked the record of an old term, a follower would truncate its log at that term.
 
 use consensus::{
     CanvassPosition, LeadershipTermId, MemberId, NewLeadershipTerm, PeerMessage, SnapshotSet,
@@ -19,9 +19,9 @@ pub(super) const QUESTION_INTERVAL: Nanos = Nanos::from_millis(20);
 /// How long the leader may take to answer a question.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
 
-/// Asks a member which term follows `log_term` in its log. Only a leader answers. The question is a
-/// `CanvassPosition` with the log position -1, so that no member takes it for a report of this
-/// member's log.
+/// Asks `member` which term follows `log_term` in its log. Only a leader answers. The question is a
+/// `CanvassPosition` with the log position -1, so that the receiver does not mistake it for a
+/// report of the sender's log position.
 pub(super) fn ask_for_next_term(
     context: &mut JoinContext<'_>,
     member: MemberId,

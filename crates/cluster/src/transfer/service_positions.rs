@@ -1,7 +1,8 @@
 //! Finds out how far the services of this member have read the log.
 //!
-//! Services do not report that to the consensus module. But the driver has a counter with the
-//! position of each subscriber, so this also works with Aeron's service containers.
+//! Services do not report their positions to the consensus module. So the positions are read from
+//! the driver, which has a position counter for each subscriber. That also works with Aeron's
+//! service containers.
 
 use client::{CounterReader, CounterTypeId, Handle};
 use consensus::LeadershipTermId;

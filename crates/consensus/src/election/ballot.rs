@@ -111,9 +111,9 @@ pub(crate) fn propose(ctx: &mut Context, membership: Membership) -> bool {
     has_room
 }
 
-/// Whether this member may vote for the candidate: both are configured with the same members, and
-/// the candidate's membership has the id of this member's present cluster directory. A member whose
-/// directory was replaced, as after the loss of a disk, counts as a different member
+/// Whether this member may vote for the candidate. Both must be configured with the same members,
+/// and the candidate's membership must contain the id of this member's present cluster directory. A
+/// member whose directory was replaced, as after the loss of a disk, counts as a different member
 /// (docs/membership.md). Candidates that run Aeron send no membership and are accepted.
 fn may_vote_for(ctx: &Context, candidate: MemberId) -> bool {
     let membership = ctx.members.get(candidate).and_then(Member::membership);
@@ -246,7 +246,7 @@ impl CandidateBallot {
         let (term, quorum) = (ctx.votes.candidate(), ctx.config.quorum());
         let is_elected = is_elected(ctx);
         // The candidate wins at once if it has the votes of all members except `closed_leader`.
-        // That member is the last leader, if it has shut down or has probably crashed.
+        // `closed_leader` is set only if the last leader has shut down or has probably crashed.
         if is_elected && ctx.members.is_unanimous_leader(term, ctx.leadership.closed_leader, quorum)
         {
             return leader::win(ctx);

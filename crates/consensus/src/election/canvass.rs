@@ -273,9 +273,9 @@ impl Canvass {
         if answer_if_older_leader(ctx, leader, term) {
             return Election::Canvass(self);
         }
-        // The leader's set of voting members does not include this member with its present cluster
-        // directory, for example because this member's disk was replaced. The leader may begin
-        // another election to include this member.
+        // The leader's membership lacks this member, or names another cluster directory for it, for
+        // example because this member's disk was replaced. The leader may begin another election to
+        // include this member.
         if !ctx.is_in_membership_of(leader) {
             return Election::Canvass(self);
         }
@@ -513,8 +513,9 @@ impl TermComparison {
         self.next_run(log, self.run.base)
     }
 
-    /// Continues with the run below. Returns true if there is none, or if the present run begins in
-    /// the part that is committed here, which both logs have. The comparison is then done.
+    /// Continues with the run below, or returns true if the comparison is done. It is done if there
+    /// is no run below. It is also done if the present run begins in the committed part of our log,
+    /// because the leader's log has that part too.
     fn next_run(&mut self, log: &Log, end_at_leader: Position) -> bool {
         let is_committed = log.committed().0 > 0 && self.run.base <= log.committed();
         if self.run.is_first || is_committed {

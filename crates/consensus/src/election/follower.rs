@@ -296,10 +296,10 @@ impl Follower {
         }
     }
 
-    /// Whether this member terminates, and so elects no other leader. That is so if its services
-    /// were asked to terminate. It is also so if this member's election is complete and its present
-    /// leader has requested a termination. A request of an earlier leader does not count: it may
-    /// never be committed.
+    /// A terminating member elects no other leader. Returns true if this member's services were
+    /// asked to terminate. Also returns true if this member has completed its election and its
+    /// present leader has requested a termination. A request of an earlier leader does not count,
+    /// because it may never be committed.
     fn is_terminating(&self, ctx: &Context) -> bool {
         let is_requested = |term| term == self.term && matches!(self.step, Step::Following);
         ctx.control.termination.is_some_and(|it| it.deadline.is_some() || is_requested(it.term))
@@ -568,8 +568,9 @@ impl Follower {
 
     /// Reports the append position to the leader: when it grows, and as a heartbeat.
     ///
-    /// While this member copies a part of the log, it sends only heartbeats, and these are canvass
-    /// positions: it may not have recorded the leader's term yet (F3).
+    /// While this member copies a part of the log, the leader's term may still be missing from
+    /// recording.log, so the member must not report an append position (F3). It sends its canvass
+    /// position instead, and only as a heartbeat.
     fn report(&mut self, ctx: &mut Context) {
         let (now, interval) = (ctx.mono(), ctx.wait(Wait::HeartbeatInterval));
         let recorded = ctx.log.recorded;

@@ -28,8 +28,8 @@ use crate::waits::{Pace, Wait, is_due, is_heartbeat_due};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// LEADER_LOG_REPLICATION: waits until the log's publication exists, and a quorum has recorded
-    /// the term and the log up to its base.
+    /// LEADER_LOG_REPLICATION: waits for the log's publication and for a quorum. Each member of the
+    /// quorum must have recorded both the term and the log up to the base of the term.
     Replication,
     /// LEADER_REPLAY: replays this member's recording up to the base.
     Replay(Replay),
@@ -119,8 +119,8 @@ impl Leader {
         }
     }
 
-    /// Adds this phase to the fingerprint of the core's state ([`crate::fingerprint`]): the phase's
-    /// number 7, then its data.
+    /// Adds this phase to the fingerprint of the core's state ([`crate::fingerprint`]): first the
+    /// number 7, which identifies the phase, then the data of the phase.
     ///
     /// Quorum positions that have the same effect give the same fingerprint:
     ///
@@ -287,8 +287,8 @@ impl Leader {
         let (term, rules) = (ctx.leadership.term, ctx.config.rules);
         let log = (report.log_leadership_term_id, report.log_position);
         if report.log_position.0 < 0 {
-            // A member that joins from a snapshot asks where a term begins. It does not report its
-            // log.
+            // A negative position is not a report of a log. A member that joins from a snapshot
+            // sends such a position to ask where a term begins.
             return self.send_term(ctx, Some(id), report.log_leadership_term_id.min(term));
         }
         if ctx.is_newcomer(id) {

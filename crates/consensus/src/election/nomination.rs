@@ -9,7 +9,8 @@ use crate::input::Input;
 use crate::message::PeerMessage;
 use crate::waits::{Wait, is_due};
 
-/// This member becomes candidate at `at`, unless it finds a leader or votes for a candidate before.
+/// This member becomes candidate at the time `at`, unless by then it has found a leader or has
+/// voted for another candidate.
 #[derive(Clone, Debug)]
 pub(crate) struct Nominate {
     at: Nanos,

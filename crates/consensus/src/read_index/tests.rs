@@ -10,7 +10,7 @@ struct Member {
     seat: Seat,
     term: i64,
     leader: usize,
-    /// As the leader: the commit position.
+    /// The commit position. Only a leader advances it.
     commit: i64,
     index: ReadIndex,
     /// For each query: its ticket, and the cluster's highest commit position at the query's

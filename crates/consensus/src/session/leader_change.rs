@@ -35,8 +35,8 @@ impl Sessions {
             let Some(session) = self.sessions.get_mut(&id) else { continue };
             // Only sessions with a committed open event continue under the next leader.
             if !is_pending(session.stage) && session.opened <= position {
-                // An OK event that still waits for the client is dropped with its queue. This
-                // member sends the event when it next becomes leader.
+                // `disconnect` clears the client's queue, which may contain an unsent OK event.
+                // This member then sends the OK event when it next becomes leader.
                 let is_ok_waiting =
                     self.queues.get(&id).is_some_and(|queue| queue.iter().any(is_ok_event));
                 session.is_ok_sent &= !is_ok_waiting;
@@ -65,8 +65,8 @@ impl Sessions {
     /// instead, as Aeron does.
     pub(crate) fn begin_leadership(&mut self, is_first: bool, info: ClusterInfo<'_>, now: Nanos) {
         self.next_id = self.next_committed_id;
-        // A leader has read its whole log, so it cannot find the rest of an uncommitted open event
-        // there any more.
+        // `first_uncommitted` waits for the remaining fragments of an open event. A new leader has
+        // read its whole log, so these fragments can no longer follow.
         self.first_uncommitted = None;
         self.disconnect_leaving();
         let ids: Vec<ClusterSessionId> = self.sessions.keys().copied().collect();

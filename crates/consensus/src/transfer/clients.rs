@@ -1,4 +1,5 @@
-//! Pauses the clients before the leader hands over, so that no message is on its way to the leader.
+//! Pauses the clients before a transfer of leadership, so that no message is on its way to the
+//! leader when the leader steps down.
 //!
 //! A client acknowledges a notice on its ingress stream, after its last message. So the leader has
 //! appended all messages of the client when the acknowledgement of the pause arrives.
@@ -18,9 +19,10 @@ use crate::action::Outcome;
 use crate::id::{ClusterSessionId, LeadershipTermId};
 use crate::session::{Sessions, Stage};
 
-/// How long the leader waits for further messages if some clients stop sending without an
-/// acknowledgement. For clients that connected after the leader announced the transfer, the wait
-/// begins with the pause. For diverted clients, the wait restarts with each message.
+/// How long the leader waits for the last messages of clients from which it expects no
+/// acknowledgement of the pause. For clients that connected after the leader announced the
+/// transfer, the wait begins with the pause. For diverted clients, the wait restarts with each
+/// message.
 const UNACKNOWLEDGED_WAIT: Nanos = Nanos::from_millis(10);
 
 /// A message that the agent has to send to a client during a transfer of leadership.

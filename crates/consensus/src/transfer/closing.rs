@@ -11,9 +11,9 @@ use super::survey::Survey;
 use crate::Consensus;
 use crate::id::LeadershipTermId;
 
-/// Minimum time for which a member keeps running after its hand-over. Its driver can then
-/// retransmit the last answers to clients if they were lost. A client notices such a loss at the
-/// driver's next heartbeat, which follows within 100 ms.
+/// Minimum time for which a member keeps running after its hand-over. If its last answers to
+/// clients were lost, its driver can retransmit them during this time. A client notices such a loss
+/// at the driver's next heartbeat, which follows within 100 ms.
 const LINGER: Nanos = Nanos::from_millis(250);
 /// Longest time of the whole preparation: the search for a successor, and 2 s for the later steps.
 const CLOSING_TIMEOUT: Nanos = Nanos(SEARCH_TIMEOUT.0 + Nanos::from_secs(2).0);

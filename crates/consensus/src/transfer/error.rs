@@ -76,7 +76,7 @@ impl fmt::Display for TransferError {
             Self::SnapshotUnderWay => "a snapshot is still under way after 5 s: try again later",
             Self::NoAnswer => {
                 "no successor answers: a successor must be running a version of Coracle that \
-                 supports transfers, not Aeron"
+                 supports transfers (Aeron does not support them)"
             }
             Self::NoQuorum => "too few other members are running to form a quorum",
             Self::Behind => {

@@ -1,4 +1,4 @@
-//! Asks a leader for a snapshot by one follower, and waits for the result.
+//! Asks a leader to have one follower take a snapshot, and waits for the result.
 
 use cluster::retention::counters::{SnapshotCounter, TOGGLE_NEUTRAL, TOGGLE_REQUESTED};
 use runtime::Nanos;
@@ -60,7 +60,8 @@ impl ClusterControl {
                     return match self.snapshot_counter(SnapshotCounter::FollowerResult) {
                         Some(position @ 1..) => Ok(Position(position)),
                         Some(..0) => Err(FollowerSnapshotError::Failed),
-                        // An election has cancelled the request, although this member won it.
+                        // This member was elected again, but the election has cancelled the
+                        // request.
                         Some(0) | None => Err(FollowerSnapshotError::Deposed),
                     };
                 }

@@ -238,7 +238,8 @@ mod tests {
 
     use super::*;
 
-    /// Passes the due messages to an echo service with this state, and its replies back.
+    /// Lets `exchange` send its messages to an echo service, and passes the replies to `exchange`.
+    /// `service` is the state of that service.
     fn round_trip(exchange: &mut Exchange, service: &mut Deduplication) {
         let mut replies = Vec::new();
         let sent = exchange.send(Nanos(0), |message| {

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-/// The inbox holds about this many bytes of answers. The same limit applies separately to all other
-/// messages.
+/// Approximate limit for the bytes of answers in the inbox. The same limit applies separately to
+/// all other messages.
 const LENGTH_MAX: usize = 16 << 20;
 
 /// What [`ClusterConnection::receive`](super::ClusterConnection::receive) returns.
@@ -18,22 +18,23 @@ pub enum Received {
     Message { timestamp: i64, payload: Vec<u8> },
     /// The next report: a numbered message that the service's `Outbox` keeps until the connection's
     /// [recipient](super::ConnectOptions::recipient) acknowledges it. The next call of `receive` or
-    /// `close` does that. The connection never drops a report.
+    /// `close` acknowledges the report. The connection never drops a report.
     Report { number: u64, payload: Vec<u8> },
     /// The service has discarded the next `count` reports, which end with the number `last`.
     ReportsLost { count: u64, last: u64 },
-    /// An election has taken place. Messages that the connection does not execute or deliver
-    /// exactly once may have been lost, both to and from the service.
+    /// An election has taken place. Messages without a number may have been lost, both to and from
+    /// the service. Reports, numbered messages and their answers are not lost.
     NewLeader { leader_member_id: i32 },
-    /// The session was lost, and this one replaces it. Messages may have been lost, as with
-    /// `NewLeader`. If the service keeps state for each session, such as the topics that the client
-    /// wants, the caller has to send its requests for this state again.
+    /// The session was lost, and the connection has opened a new one with the id `session_id`.
+    /// Messages may have been lost, as with `NewLeader`. If the service keeps state for each
+    /// session, such as the topics that the client wants, the caller has to repeat the requests
+    /// that created this state.
     NewSession { session_id: i64 },
     /// The message with this number gets no answer, because the service has forgotten the client.
     /// It may or may not have been executed.
     Unanswered { number: u64 },
     /// At this point in the sequence, `count` messages and events were dropped, because 16 MiB of
-    /// them waited for `receive`. Answers are never dropped.
+    /// earlier ones were still waiting for `receive`. Answers are never dropped.
     Dropped { count: u64 },
 }
 

@@ -25,8 +25,8 @@ pub(super) enum WorkerEvent {
     Open {
         longest_message: usize,
     },
-    /// An answer, another message or an event. The mailbox passes answers to requests to their
-    /// callers, and everything else to the inbox.
+    /// An answer, another message or an event. The answer to a request goes to the caller that made
+    /// the request. Everything else goes to the inbox.
     Received(Received),
     /// The driver has taken a message without a number.
     Offered,
@@ -48,7 +48,7 @@ struct State {
     ended: Option<ConnectionError>,
     /// Accepted messages that the worker has not taken yet.
     outgoing: VecDeque<Vec<u8>>,
-    /// Messages are numbered from 1, in the order of `outgoing`.
+    /// The number of accepted messages, which is also the number that `accept` returned last.
     last_number: u64,
     unfinished_messages: usize,
     free_slots: usize,
@@ -403,7 +403,7 @@ mod tests {
         mailbox
     }
 
-    /// Delivers an event; returns the messages that were accepted since the last one.
+    /// Delivers an event; returns the messages that were accepted since the previous event.
     fn deliver(mailbox: &Mailbox, event: WorkerEvent) -> VecDeque<Vec<u8>> {
         let mut unsent = VecDeque::new();
         mailbox.synchronize(&mut vec![event], &mut unsent);

@@ -77,8 +77,9 @@ impl ConnectOptions {
     /// Whether messages are numbered, so that each is executed exactly once; true by default. The
     /// service must then use `Deduplication`.
     ///
-    /// With false, each message is sent once and unchanged, as any service expects. A message may
-    /// be lost when the leader changes, and `request` is not available.
+    /// With false, each message is sent once and unchanged, so the service does not need
+    /// `Deduplication`. A message may then be lost when the leader changes, and `request` is not
+    /// available.
     pub fn numbered(self, is_numbered: bool) -> Self {
         Self { is_numbered, ..self }
     }
@@ -140,8 +141,8 @@ impl ConnectOptions {
         Self { name: name.into(), ..self }
     }
 
-    /// Receives the reports that the service's `Outbox` has for this recipient, such as the id of
-    /// an account: see docs/reports.md. None by default.
+    /// The id of a recipient, such as an account; none by default. The connection receives the
+    /// reports that the service's `Outbox` has for this recipient: see docs/reports.md.
     pub fn recipient(self, recipient: i64) -> Self {
         Self { recipient: Some(recipient), ..self }
     }

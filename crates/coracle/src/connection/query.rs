@@ -17,8 +17,9 @@ use super::{ClusterConnection, ConnectionError, block_on};
 
 impl ClusterConnection {
     /// Reads the state of the service with its method `ClusteredService::query`, without a message
-    /// in the log. The answer reflects every message whose answer had reached a client before this
-    /// call. A follower answers if possible; if a member fails, the query goes to another one.
+    /// in the log. The read is linearizable: if any client got the answer to a message before this
+    /// call, the query sees the effect of that message. A follower answers the query if possible.
+    /// If a member fails, the query goes to another member.
     ///
     /// # Errors
     /// The service refused the query or does not support queries, the query exceeds 120 KiB, no
@@ -51,7 +52,7 @@ impl ClusterConnection {
     }
 }
 
-/// The answer to a query that is on its way: await it, or call [`PendingQuery::wait`].
+/// A query that was started. To get its answer, await this value or call [`PendingQuery::wait`].
 #[must_use = "dropping it cancels the query"]
 pub struct PendingQuery {
     mailbox: Arc<Mailbox>,

@@ -6,8 +6,8 @@ use cluster_client::reports::{ReportEvent, ReportReceiver};
 use super::mailbox::WorkerEvent;
 use super::{ConnectionError, Received};
 
-/// Passes a message to the receiver, and its result to the mailbox. Returns false if the message
-/// does not concern reports.
+/// Passes a message to `receiver`. If the result is a report or a loss of reports, adds it to
+/// `to_mailbox`. Returns false if the message does not concern reports.
 pub(super) fn on_message(
     receiver: &mut ReportReceiver,
     message: &[u8],

@@ -2,8 +2,8 @@
 //! session, and runs the embedded media driver.
 //!
 //! ```text
-//! Pausing --driver found--> FindingDriver --driver's client created--> Session
-//!    ^_____________________________|_________any temporary error__________|
+//! Pausing --driver chosen--> FindingDriver --connected to the driver--> Session
+//!    ^______________________________|_________any temporary error__________|
 //! ```
 //! Each session gets a new client of the driver. So the same steps recover from a lost session, a
 //! restarted driver, a suspended process and a new address of the host.
@@ -34,7 +34,8 @@ const FRAGMENT_LIMIT: usize = 256;
 /// Term buffer length in bytes. It is enough for the longest message that a cluster accepts by
 /// default.
 const INGRESS_TERM_LENGTH: i32 = 16 << 20;
-/// Datagrams and callers wake the thread, so with an embedded driver it may sleep for long.
+/// The idle strategy with an embedded driver. The thread may sleep for a long time, because
+/// datagrams and callers wake it.
 const EMBEDDED_IDLE: IdleStrategy =
     IdleStrategy::Wait { yields: 50, span_max: Nanos::from_millis(10) };
 /// After the session is closed, an embedded driver sends what is left. It ends once it has had no
@@ -137,7 +138,7 @@ struct Worker {
     driver: MediaDriver,
     exchange: Exchange,
     queries: QueryWorker,
-    /// When the first attempt to connect gives up; `None` once the connection is open.
+    /// When the worker stops trying to open the connection; `None` once the connection is open.
     connect_deadline: Option<Nanos>,
     /// The leadership term of the connected leader; `None` while none is connected.
     leadership_term_id: Option<i64>,
@@ -271,7 +272,7 @@ impl Worker {
         Ok(Work::done(1))
     }
 
-    /// Reports changes of the leader's connection, and sends the messages that are due.
+    /// Reports a new or lost connection to a leader, and sends the messages that are due.
     fn send(&mut self, now: Now) -> Result<Work, ConnectionError> {
         let Phase::Session(session) = &mut self.phase else { return Ok(Work::NONE) };
         let (Some(session_id), Some(leader_member_id), Some(longest)) =
@@ -311,8 +312,8 @@ impl Worker {
         let egress_term_parameter = term_length.map(|length| format!("|term-length={length}"));
         let ingress_term_length = term_length.unwrap_or(INGRESS_TERM_LENGTH);
         let defaults = cluster_client::Config::default();
-        // At least one attempt should fail within the connect timeout, because its error shows
-        // which members were reached.
+        // If the cluster does not answer, an attempt should time out before the connect timeout
+        // expires, because the attempt's error shows which members were reached.
         let attempt_timeout = to_nanos(*connect_timeout / 2).max(Nanos::from_secs(1));
         Ok(cluster_client::Config {
             ingress_channel: format!("aeron:udp?term-length={ingress_term_length}"),

@@ -30,7 +30,8 @@ impl Counters {
         records.find(|record| record.id.0 == counter as i32).map(|record| record.value)
     }
 
-    /// The counters of a type that belongs to streams, each with its decoded key.
+    /// The counters of this type, each with its decoded key. The keys of this type must have the
+    /// layout of a `StreamKey`.
     pub(super) fn of_streams(
         &self,
         type_id: CounterTypeId,

@@ -153,8 +153,8 @@ impl Watcher {
                 EventFormat::None => String::new(),
             };
             self.recent.add(event);
-            // One call, so that the line does not mix with the output of other threads. If it
-            // cannot be written, for example to a full disk, it is lost.
+            // Writes the line in one call, so that it does not mix with the output of other
+            // threads. If the write fails, for example because the disk is full, the line is lost.
             let _ = self.target.write_all(line.as_bytes());
         }
         status

@@ -108,8 +108,8 @@ fn serve(mut poll: Poll, listener: &TcpListener, mut handler: impl Handler) {
     loop {
         let now = os::clock::now();
         handler.on_tick(now);
-        // Accepts only one connection in each round. So a flood of new connections cannot displace
-        // a connection before it had many chances to be served.
+        // Accepts only one connection in each round. So even in a flood of new connections, each
+        // connection is served for many rounds before the server closes it to make room.
         let accepted = listener.accept().ok();
         let timeout = if accepted.is_some() { Duration::ZERO } else { POLL_TIMEOUT };
         if let Some((mut socket, _)) = accepted {
@@ -161,7 +161,8 @@ enum State {
 }
 
 impl Connection {
-    /// Reads and writes until the exchange is complete, or fails with `WouldBlock`.
+    /// Reads the request and writes the response. Returns `Ok` once the exchange is over, and the
+    /// error `WouldBlock` if the socket is not ready.
     fn advance(&mut self, handler: &mut impl Handler, now: Now) -> io::Result<()> {
         let mut chunk = [0; 4096];
         loop {

@@ -29,9 +29,9 @@ const CORACLE_TYPES: [i32; 2] = [1140, 1141];
 /// The names and values of the labels of a series.
 type Labels<'a> = &'a [(&'a str, &'a dyn Display)];
 
-/// The metrics of a driver, an archive and a cluster member (the "parts"). A part that does not run
-/// has only its `_up` metric. The exception is the free space of an archive, which is reported even
-/// then.
+/// The metrics of a driver, an archive and a cluster member (the "parts"). A driver or member that
+/// does not run has only its `_up` metric. An archive that does not run has its `_up` metric and
+/// the metric for its free space.
 pub(super) fn render(sample: &Sample, losses: &[LossRecord]) -> String {
     let (Sample { status, counters }, mut metrics) = (sample, Metrics::default());
     metrics.add("healthy", "1 if all parts run.", &[], u8::from(status.is_healthy));
@@ -180,7 +180,7 @@ fn add_consensus(metrics: &mut Metrics, consensus: &ConsensusStatus, labels: Lab
     }
     for follower in &consensus.followers {
         let labels = &[labels, &[("follower_id", &follower.member_id)]].concat();
-        let help = "Log of the leader that the follower has not reported yet.";
+        let help = "How far the follower's reported position is behind the leader's recorded log.";
         metrics.add("follower_lag_bytes", help, labels, follower.lag_bytes);
         let help = "Time since the leader has received a message of the follower.";
         metrics.add("follower_silence_seconds", help, labels, follower.silence_ms as f64 / 1e3);

@@ -31,7 +31,7 @@ const PEER_COUNT_MAX: usize = 64;
 pub(super) struct Peers {
     /// Id of the module's driver client.
     client_id: i64,
-    /// For each image by its correlation id, the position at which its newest message was read.
+    /// The position up to which each image was read. The key is the image's correlation id.
     read_positions: BTreeMap<i64, i64>,
     /// The newest report of each member by its id, and when it was read.
     reports: BTreeMap<i32, (PositionReport, Nanos)>,
@@ -94,8 +94,8 @@ impl Peers {
 
 /// The images of the consensus stream, as their correlation ids and the module's positions in them.
 ///
-/// The id of this stream is configurable. It is the only stream that the module both sends and
-/// receives over UDP.
+/// The stream id is configurable, so this function cannot look for a fixed id. It looks for the
+/// only stream that the module both sends and receives over UDP.
 fn consensus_images(counters: &Counters, client_id: i64) -> BTreeMap<i64, i64> {
     let keys = |type_id| counters.of_streams(type_id).map(|(key, _)| key);
     let sent: BTreeSet<i32> =

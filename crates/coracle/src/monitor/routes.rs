@@ -13,7 +13,7 @@ use super::observer::{Observer, Sample};
 use super::status::Status;
 
 const STATUS_PAGE: &str = include_str!("status_page.html");
-/// A sample is used for all requests within this time, which limits the work for many requests.
+/// All requests within this time share one sample, so that frequent requests cause little work.
 const SAMPLE_LIFETIME: Nanos = Nanos::from_millis(50);
 /// Time between two points of the plots on the status page.
 const POINT_INTERVAL: Nanos = Nanos::from_secs(1);
@@ -29,8 +29,8 @@ pub(super) struct Routes {
     point_deadline: Nanos,
 }
 
-/// The values of one moment that the status page plots. A value is `None` if its source (the
-/// driver, the archive or the member) does not run.
+/// One point in time in the plots of the status page. A value is `None` if its source (the driver,
+/// the archive or the member) is not running.
 #[derive(Serialize)]
 struct Point {
     time_ms: i64,

@@ -116,7 +116,8 @@ pub struct ConsensusStatus {
     pub election_state: String,
     pub leadership_term_id: i64,
     pub commit_position: i64,
-    /// Position up to which the archive has recorded the log; `None` while it does not record it.
+    /// Position up to which the archive has recorded the log; `None` while the log is not being
+    /// recorded.
     pub recorded_position: Option<i64>,
     /// Log position of the newest snapshot; `None` if there is none, or if the cluster directory is
     /// not known.

@@ -53,7 +53,7 @@ pub struct Stream {
     pub receiver_position: Option<i64>,
     /// The subscribers on this driver, including spies.
     pub subscribers: Vec<Subscriber>,
-    /// How far the slowest of the sender and the subscribers is behind `position`.
+    /// How far the slowest reader is behind `position`. Readers are the sender and the subscribers.
     pub backlog_bytes: i64,
 }
 

@@ -114,9 +114,9 @@ pub(super) static KEYS: [Key; 17] = [
     },
 ];
 
-/// Substrings of property names. The matching properties determine where a member is, how it keeps
-/// its data, and which clients may use it. `is_variable_ignored` selects by this list. `coracle.`
-/// matches all of Coracle's own properties.
+/// The substrings that `is_variable_ignored` looks for in a property name. The matching properties
+/// determine where a member is, how it keeps its data, and which clients may use it. The substring
+/// `coracle.` matches all of Coracle's own properties.
 const IGNORED_VARIABLE_PATTERNS: [&str; 15] = [
     ".dir",
     ".channel",

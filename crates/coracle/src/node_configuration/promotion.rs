@@ -25,12 +25,12 @@ use wire::position::StreamId;
 use crate::directory::DriverDirectory;
 use crate::{Client, Driver, Wait as _};
 
-/// How long the members have to answer before they count as lost.
+/// A member counts as lost if it does not answer within this time.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(3);
 /// How long a running standby may take to end.
 const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
-/// Time to wait after a standby has unlocked its directories, because the standby then still closes
-/// its sockets and removes files.
+/// Time to wait after a standby has unlocked its directories. At that point the standby still has
+/// to close its sockets and remove files.
 const CLOSE_GRACE_PERIOD: Nanos = Nanos::from_millis(500);
 const POLL_INTERVAL: Nanos = Nanos::from_millis(20);
 /// Type of a backup's counter for the end of its copy of the log.
@@ -62,10 +62,10 @@ impl Setting for Promotion {
     }
 }
 
-/// Checks that the node may start as a member. Before a standby is promoted or replaces a member,
-/// checks that the old cluster or the replaced member does not answer, and ends the standby. That
-/// blocks for a few seconds. For an ordinary start, checks that the node would not begin a second
-/// cluster from a copy by mistake.
+/// Checks that the node may start as a member. Before a promotion, checks that the old cluster does
+/// not answer. Before a replacement, checks that the replaced member does not answer. In both cases
+/// this function then ends the standby, and it blocks for a few seconds. Before an ordinary start,
+/// checks that the node would not begin a second cluster from a copy by mistake.
 ///
 /// # Errors
 /// An I/O error, or the reason why the promotion is refused.

@@ -205,7 +205,7 @@ pub static BACKUP: Program = Program {
     parts: &[&DRIVER, &ARCHIVE],
 };
 
-/// The programs that have tables of their own.
+/// The programs that list unsupported options themselves, not only through their `parts`.
 static PROGRAMS: [&Program; 5] = [&DRIVER, &ARCHIVE, &SERVICE, &NODE, &BACKUP];
 
 /// Options of Aeron that every program ignores, because Coracle does not need them.

@@ -12,7 +12,7 @@ pub(super) struct Property {
     /// Number of the line on which the property begins, from 1.
     pub(super) line: usize,
     pub(super) name: String,
-    /// The value, with white space at its end if the file has it there.
+    /// The value. Trailing white space is kept.
     pub(super) value: String,
 }
 

@@ -239,7 +239,8 @@ impl AddressResolver<'_> {
         Ok(with_scope(ip, port, scope_id))
     }
 
-    /// The address of a host, and the interface index if the host ends in `%` and an interface.
+    /// Returns the address of a host and an interface index. The index is 0 unless `host` has the
+    /// form `address%interface`.
     fn host(&self, host: &str) -> Result<(IpAddr, u32), ResolveError> {
         if let Some((address, interface)) = host.split_once('%')
             && let Ok(address) = address.parse::<Ipv6Addr>()
@@ -311,10 +312,10 @@ impl AddressResolver<'_> {
         Ok(self.local_address(matching.ok_or_else(unmatched)?, port))
     }
 
-    /// The local address of a multicast channel without `interface=`. As in Aeron, it is the
-    /// address of the interface with the longest network prefix. Loopback is used only if no other
-    /// interface supports multicast. Link-local IPv6 addresses come after others, because routers
-    /// do not forward them.
+    /// The local address of a multicast channel without `interface=`. Loopback is used only if no
+    /// other interface supports multicast. Link-local IPv6 addresses are avoided, because routers
+    /// do not forward them. Among the remaining addresses, the one with the longest network prefix
+    /// is chosen, as in Aeron.
     fn multicast_interface(&self, is_v6: bool) -> SocketAddr {
         let usable = self.interfaces.iter().filter(|interface| {
             interface.address.is_ipv6() == is_v6
@@ -335,10 +336,10 @@ impl AddressResolver<'_> {
     }
 }
 
-/// Selects the address that channels use for a host name with these addresses. As in Aeron, this is
-/// the first IPv4 address or, if there is none, the first address.
+/// Selects one of the addresses of a host name. Like Aeron, this function prefers IPv4: it returns
+/// the first suitable IPv4 address or, if there is none, the first address.
 ///
-/// An IPv4 loopback address is selected only if the list begins with a loopback address. The reason
+/// An IPv4 loopback address is suitable only if the list begins with a loopback address. The reason
 /// is that Debian maps a machine's own name to an IPv4 loopback address, which other hosts cannot
 /// reach.
 pub(crate) fn preferred_address(addresses: &[IpAddr]) -> Option<IpAddr> {

@@ -77,8 +77,9 @@ impl Conductor {
 
     /// Removes clients whose heartbeat has not changed for the client liveness timeout.
     ///
-    /// When a client closes, Aeron's driver sets its heartbeat to 0, and removes the client later.
-    /// This driver removes the client at once, so a heartbeat of 0 has no special meaning here.
+    /// When a client closes, Aeron's driver sets the client's heartbeat to 0, and removes the
+    /// client later. This driver removes the client at once, so a heartbeat of 0 has no special
+    /// meaning here.
     pub(super) fn check_clients(&mut self, now: Now) {
         let timeout = self.config.timeouts.client_liveness;
         let mut timed_out = Vec::new();

@@ -119,8 +119,8 @@ impl Conductor {
             Ok(command) => match self.execute(&command, now) {
                 Ok(Progress::Done) => None,
                 Ok(Progress::Waiting(reason)) => Some(reason),
-                // This code comes only from `Conductor::bind`. It means that the driver is still
-                // closing a socket on the same port.
+                // Only `Conductor::bind` returns this error code. It means that the driver is still
+                // closing a socket on the port that the command needs.
                 Err(refusal) if refusal.code == ErrorCode::RESOURCE_TEMPORARILY_UNAVAILABLE => {
                     Some(WaitReason::Socket)
                 }

@@ -3,9 +3,9 @@
 //! ```text
 //!   setup -> (log is created) -> Active -> Draining -> Linger -> (freed)
 //! ```
-//! The receiver starts to drain an image when its stream has ended, or when the conductor asks for
-//! it because no subscriber is left. If the sender falls silent, the receiver drops the image
-//! instead. The conductor makes the later transitions, usually in its timer passes.
+//! The receiver starts to drain an image when its stream has ended, or at the conductor's request
+//! once no subscriber is left. If the sender falls silent, the receiver drops the image instead.
+//! The conductor makes the later transitions, usually in its timer passes.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -144,8 +144,8 @@ impl ImageRecord {
         furthest - window + window / 4
     }
 
-    /// Whether an image that has drained since `since` can be released: all data was consumed, and
-    /// the sender was notified of the end for long enough. A revoked image is released at once.
+    /// Whether an image that began to drain at `since` can be released: either it is revoked, or
+    /// all its data was consumed and the receiver has reported the end of stream for long enough.
     fn is_drained(&self, since: Nanos, status_timeout: Nanos, now: Nanos) -> bool {
         if self.shared.is_revoked() {
             return true;
@@ -170,7 +170,7 @@ impl Conductor {
             let correlation_id = self.correlation_ids.next_correlation_id();
             let path = self.logs.path(LogDirectory::Images, correlation_id);
             // If space is scarce, the receiver drops data beyond the reserved part, and the sender
-            // has to send this data again. So more is reserved then.
+            // has to send this data again. To avoid that, the conductor reserves a larger part.
             let is_scarce = self.logs.is_space_scarce;
             let reserved = if is_scarce { space::RESERVED_AHEAD } else { space::RESERVED_AT_START };
             let plan = ImagePlan {
@@ -344,7 +344,7 @@ impl Conductor {
         }));
     }
 
-    /// Adds a subscription to all images of its endpoint that it wants.
+    /// Adds a subscription to all images that match its endpoint, stream and session.
     pub(super) fn join_images(&mut self, subscription: i64, now: Nanos) {
         let Some(record) = self.subscriptions.get(&subscription) else { return };
         let mut joinable = Vec::new();
@@ -459,8 +459,8 @@ impl Conductor {
         }
     }
 
-    /// Notifies the subscribers of a released image that it is unavailable. Its log stays for a
-    /// while, because clients may still be reading it.
+    /// Called when an image is released. Notifies the subscribers that the image is unavailable.
+    /// The log stays for a while, because clients may still be reading it.
     fn linger_image(&mut self, id: i64, now: Nanos) {
         let Some(image) = self.images.get_mut(&id) else { return };
         image.phase = Phase::Linger { since: now };

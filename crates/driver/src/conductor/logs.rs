@@ -44,8 +44,8 @@ pub(crate) struct Logs {
     pub(crate) background: Box<dyn Background>,
     config: DirectoryConfig,
     system: SystemCounters,
-    /// Whether the file system has little free space, so that publishers and the receiver must stay
-    /// within reserved space.
+    /// Whether the file system has little free space. If so, publishers and the receiver may write
+    /// only to the parts of a log for which disk space is reserved.
     pub(crate) is_space_scarce: bool,
     /// Jobs that reserve space, each with the id of its publication or image.
     reservations: BTreeMap<Ticket, i64>,

@@ -25,7 +25,7 @@ const RECEIVE_BATCH: usize = 16;
 /// An address from an option, as `host:port`.
 struct HostPort {
     text: String,
-    /// `None` while the host name is unknown.
+    /// `None` until the host name is resolved.
     address: Option<SocketAddr>,
     /// The running lookup of the host name.
     lookup: Option<Ticket>,

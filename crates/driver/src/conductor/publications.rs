@@ -102,8 +102,8 @@ pub(crate) struct PublicationRecord {
     trip_limit: i64,
     /// Where the stream ends; `i64::MAX` until its publishers have closed it.
     end_position: i64,
-    /// Consumer position at the last check, and since when it has not moved although publishers are
-    /// ahead of it.
+    /// The consumer position at the last check, and the time since which the consumer has been
+    /// stuck. The consumer is stuck if it does not advance although publishers are ahead of it.
     stuck_at: (i64, Nanos),
     /// Number of consecutive updates that have changed nothing.
     unchanged_updates: u8,
@@ -202,8 +202,9 @@ impl PublicationRecord {
         }
     }
 
-    /// Positions of the slowest and of the furthest attached subscriber. Clients write them, so
-    /// they are capped at one term past the publisher limit: no publisher can get further.
+    /// Positions of the slowest and of the furthest attached subscriber. Clients write these
+    /// positions, so the values may be invalid. They are capped at one term past the publisher
+    /// limit, because no publisher can get further.
     fn bounds(&self) -> Option<(i64, i64)> {
         let ceiling = self.limit.get().saturating_add(i64::from(self.shape.term_length));
         self.subscribers.bounds(ceiling)

@@ -242,7 +242,7 @@ impl Conductor {
         )?;
         let id = self.next_endpoint_id();
         self.next_receiver_id = self.next_receiver_id.wrapping_add(1);
-        // Skips the id 0, because in RTT measurement frames 0 stands for any receiver.
+        // Skips the id 0, because an RTT measurement frame uses that id to address any receiver.
         if self.next_receiver_id == 0 {
             self.next_receiver_id = 1;
         }
@@ -400,8 +400,8 @@ impl Conductor {
     }
 
     /// Counts the removal of a subscription to a stream of an endpoint, or to a single session of
-    /// the stream. When the last of these subscriptions is removed, the receiver accepts only data
-    /// for the remaining subscriptions of the endpoint.
+    /// the stream. When the last of these subscriptions is removed, the receiver stops accepting
+    /// their data, except for data that another subscription of the endpoint needs.
     pub(super) fn remove_interest(
         &mut self,
         endpoint: EndpointId,

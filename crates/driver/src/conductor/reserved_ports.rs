@@ -26,8 +26,8 @@ impl ReservedPort {
         Self { address, placeholder: None }
     }
 
-    /// The options of the placeholder, which is connected to its own address. If this is the
-    /// wildcard address, the placeholder is connected to the loopback address instead.
+    /// The socket options of the placeholder. A placeholder with a specific address is connected to
+    /// that address. A placeholder with the wildcard address is connected to the loopback address.
     fn options(&self) -> SocketOptions {
         let ip = match self.address.ip() {
             IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
@@ -40,8 +40,8 @@ impl ReservedPort {
 }
 
 impl Conductor {
-    /// Binds placeholders to the reserved ports that are free. Errors are ignored here: if another
-    /// process has taken a port, the next command that adds a channel with this port reports it.
+    /// Binds placeholders to the reserved ports that are free. Errors are ignored here. If another
+    /// process has taken a port, the next command that adds a channel with this port fails.
     pub(super) fn hold_reserved_ports(&mut self) {
         for port in self.reserved_ports.iter_mut().filter(|port| port.placeholder.is_none()) {
             port.placeholder = self.network.bind(&port.options()).ok();

@@ -46,7 +46,7 @@ impl BoundAddress {
 
 /// What prevents a socket from being bound to an address that is in use.
 enum PortConflict {
-    /// No socket of this driver.
+    /// A socket that does not belong to this driver.
     None,
     /// Sockets that this driver is closing.
     Closing,

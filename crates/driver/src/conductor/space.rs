@@ -1,9 +1,9 @@
 //! Reserves disk space for a sparse log in the background, ahead of the stream.
 //!
 //! On a full file system, a store to an unreserved part of a mapped file ends the process with
-//! SIGBUS. A load from a part that was never written does the same. Reserving whole logs would cost
-//! 48 MiB for each publication with terms of 16 MiB, most of which is rarely used. So each part of
-//! a log is reserved shortly before publishers or the receiver reach it.
+//! SIGBUS. A load from a part that was never written does the same. With terms of 16 MiB, reserving
+//! whole logs would cost 48 MiB for each publication, and most of that space is rarely used. So
+//! each part of a log is reserved shortly before publishers or the receiver reach it.
 //!
 //! With plenty of free space, nothing waits for the reservation, and only active streams reserve
 //! space. When space is scarce, the publisher limit and the receiver stay within the reserved part.
@@ -97,8 +97,8 @@ impl ReservedSpace {
         if self.reserved >= self.end || self.pending.is_some() || self.has_failed {
             return None;
         }
-        // A log with terms of at most `RESERVED_AHEAD` bytes is reserved only if its stream waits
-        // for space. Otherwise the job would cost more than it saves.
+        // If a log has terms of at most `RESERVED_AHEAD` bytes, a job would cost more than it
+        // saves. So such a log gets a job only if its stream waits for space.
         let is_due = waits_for_space || position > self.start && self.term_length > RESERVED_AHEAD;
         if !is_due {
             return None;
@@ -131,7 +131,7 @@ impl ReservedSpace {
         }
     }
 
-    /// Whether a job is running, after which the next range may be due.
+    /// Whether a job is running. When the job ends, the next range may be due.
     pub(crate) const fn is_reserving(&self) -> bool {
         self.pending.is_some()
     }

@@ -55,8 +55,9 @@ pub(crate) struct SubscriptionRecord {
     pub(crate) stream: StreamId,
     pub(crate) channel: String,
     pub(crate) origin: Origin,
-    /// The only session that the subscription receives. `None` stands for all sessions. In a
-    /// response subscription it means that the session of the responses is not known yet.
+    /// The only session that the subscription receives. With `None`, an ordinary subscription
+    /// receives all sessions. A response subscription has `None`, and receives nothing, until it
+    /// knows the session of its responses.
     pub(crate) session: Option<SessionId>,
     pub(crate) parameters: SubscriptionParameters,
     pub(crate) untethered: UntetheredParameters,

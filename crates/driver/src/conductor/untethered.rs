@@ -1,7 +1,7 @@
 //! Untethered subscribers: a stream does not wait for them when they fall too far behind.
 //!
 //! ```text
-//!            behind for the window limit            linger over, rejoin
+//!             behind for `window_limit`             linger over, rejoin
 //!   Active ------------------------------> Linger ---------------------> Resting --+
 //!     ^                                       | linger over, no rejoin             |
 //!     |                                       v                                    |

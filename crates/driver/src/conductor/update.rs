@@ -1,4 +1,5 @@
-//! Updates the limits of publications in each full pass, and reserves space ahead of streams.
+//! Updates the limits of publications in each full pass of the conductor, and reserves disk space
+//! for the logs of publications and images.
 //!
 //! A driver may have thousands of streams, and an update of one stream causes several cache misses.
 //! So a pass skips the publications that cannot have changed, and updates only some of the images.
@@ -12,7 +13,7 @@ use super::Conductor;
 use super::publications::PublicationRecord;
 
 /// Maximum number of images for which one pass reserves space, unless space is scarce. With plenty
-/// of space, no image waits for its reservation, so the other images can wait for their turn.
+/// of space, an image receives data even without a reservation, so a later pass is early enough.
 const IMAGES_PER_PASS: usize = 32;
 
 /// Decides which publications and images the next pass updates. It holds their registration ids.
@@ -100,7 +101,7 @@ impl Conductor {
         } else {
             busy.retain(|&id| self.publications.get_mut(&id).is_some_and(|it| update(id, it)));
         }
-        // A publisher that writes fast soon needs a new limit, so the next full pass comes earlier.
+        // If a fast publisher will need a new limit soon, the next full pass comes earlier.
         self.pass_timer.set_awaited(needs_new_limit_soon);
         count
     }

@@ -27,8 +27,8 @@ fn io_error(path: &Path) -> impl FnOnce(io::Error) -> LaunchError + '_ {
 }
 
 /// Takes over the directory: locks it, removes its content except for the lock file, and creates
-/// the directories for logs. With `delete_on_start`, the lock keeps out other Coracle drivers, but
-/// a running Aeron driver is not noticed.
+/// the directories for logs. Fails if another Coracle driver holds the lock. Also fails if an Aeron
+/// driver is running in the directory, unless `delete_on_start` is set.
 pub(super) fn prepare(config: &Config, ports: &Ports, now: Now) -> Result<Lock, LaunchError> {
     let directory = &config.directory.path;
     let files = ports.files.as_ref();
@@ -101,8 +101,8 @@ fn is_active(config: &Config, files: &dyn Files, lock_path: &Path, now: Now) -> 
     let Some(previous) = read_previous_driver(&config.directory.path, files) else {
         // `cnc.dat` is missing or incomplete: perhaps an Aeron driver is starting. An Aeron driver
         // first deletes the whole directory, and the lock file with it. In that case `prepare` has
-        // just created the lock file, and it names no owner yet. If the lock file names an owner, a
-        // Coracle driver has died while it was starting.
+        // just created a new lock file, which names no owner yet. If the lock file names an owner,
+        // a Coracle driver has died while it was starting.
         return read_owner(lock_path, files).is_none() && is_starting(config, files, now);
     };
     let owner = (previous.header.pid, previous.header.start_timestamp_ms);

@@ -35,8 +35,8 @@ pub(crate) struct Transport {
     /// The registration id of the destination, or -1 for the endpoint's own socket.
     pub(crate) registration_id: i64,
     pub(crate) socket: Box<dyn Socket>,
-    /// Where status messages and NAKs are sent. `None` if they go to the source of the data: for
-    /// unicast channels without `control=`.
+    /// Where status messages and NAKs are sent. `None` for a unicast channel without `control=`:
+    /// they are then sent to the source of the data.
     pub(crate) control: Option<SocketAddr>,
     /// Whether setups are requested from `control` periodically: for unicast channels with
     /// `control=`.

@@ -50,7 +50,8 @@ impl OptimalDelay {
     /// Delays of at most `backoff_max` for about `group_size` receivers.
     #[allow(clippy::cast_precision_loss)] // Nanoseconds of a short span.
     pub(crate) fn new(backoff_max: Nanos, group_size: u32, rng: Rng) -> Self {
-        // Both arguments count as at least 1: the logarithm and the divisions fail for 0.
+        // Raises `group_size` and `backoff_max` to at least 1, because the logarithm and the
+        // divisions are not defined for 0.
         let lambda = f64::from(group_size.max(1)).ln() + 1.0;
         let span = backoff_max.0.max(1) as f64;
         let growth = lambda.exp() - 1.0;

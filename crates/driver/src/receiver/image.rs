@@ -362,8 +362,8 @@ impl ReceiverImage {
         done
     }
 
-    /// From this time on, a pass sends the next periodic status message. It is a quarter of the
-    /// timeout before the deadline, so that an idle thread wakes up once for many images.
+    /// The earliest time for the next periodic status message: three quarters of `status_timeout`
+    /// after the previous one. Sending early lets an idle thread wake up once for many images.
     fn next_early_status(&self) -> Nanos {
         let interval_min = Nanos(self.settings.status_timeout.0 / 4 * 3);
         self.status.sent_at.map_or(Nanos(i64::MIN), |sent| sent + interval_min)
@@ -459,8 +459,8 @@ impl ReceiverImage {
         self.connections.for_each_live(now, |transport, to| feedback.send(transport, to, &frame));
     }
 
-    /// When the image has to act without new input. The liveness timeout has to be exceeded, so its
-    /// deadline is 1 ns later.
+    /// The time at which the image has to act without new input. 1 ns is added to the liveness
+    /// timeout, because the image ends only once that timeout is exceeded.
     pub(crate) fn next_deadline(&self) -> Nanos {
         let timeout = self.settings.status_timeout;
         let mut deadline = self.status.sent_at.map_or(Nanos(0), |sent| sent + timeout);

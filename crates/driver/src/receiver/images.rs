@@ -1,8 +1,8 @@
 //! The images of an endpoint, by stream and session.
 //!
 //! Datagrams of one session usually come in a row, so the image that was used last is checked
-//! first. An endpoint may have thousands of images, so passes skip the idle ones without reading
-//! them.
+//! first. An endpoint may have thousands of images, so the receiver skips the idle images in each
+//! pass.
 
 use runtime::Nanos;
 

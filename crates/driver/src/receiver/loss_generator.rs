@@ -10,9 +10,9 @@ use wire::frame::{FrameType, TYPE_OFFSET, decode_data};
 
 use crate::config::{FixedLoss, Interceptor, InterceptorConfig, MultiGapLoss, RandomLoss};
 
-/// Largest number of streams in which ranges are dropped. Once it is reached, no more ranges are
-/// dropped in any stream. Datagrams can name any stream, so without this limit they could fill the
-/// memory.
+/// Largest number of streams for which a `LossGenerator::Ranges` keeps state. Once a generator has
+/// reached this limit, it drops no more data in any stream. Without the limit, datagrams with many
+/// different stream ids or session ids could fill the memory.
 const STREAMS_MAX: usize = 1000;
 
 /// The configured interceptors. A datagram that one of them drops does not reach the next.

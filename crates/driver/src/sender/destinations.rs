@@ -54,8 +54,8 @@ impl Destination {
         }
     }
 
-    /// Whether status messages with this receiver id and source come from this destination,
-    /// whatever their IP address.
+    /// Whether this destination has the given receiver id and the same port as `source`. The IP
+    /// addresses are not compared.
     fn has_id_and_port(&self, receiver_id: i64, source: SocketAddr) -> bool {
         self.receiver_id == Some(receiver_id)
             && self.address.is_some_and(|address| address.port() == source.port())

@@ -1,5 +1,5 @@
-//! Flow control: computes the limit, the position up to which a sender may send, from the status
-//! messages of its receivers.
+//! Flow control: computes a sender's limit from the status messages of its receivers. The limit is
+//! the position up to which the sender may send.
 //!
 //! The caller passes in all status messages and times. Each publication in the sender has its own
 //! [`FlowControl`].
@@ -130,8 +130,8 @@ impl FlowControl {
         Self { strategy, retransmit_windows: windows }
     }
 
-    /// Whether [`FlowControl::receiver_count`] is meaningful, so that the publication has a counter
-    /// for it.
+    /// Whether the strategy tracks its receivers. Only then does the publication have a counter for
+    /// [`FlowControl::receiver_count`].
     pub(crate) fn counts_receivers(&self) -> bool {
         matches!(self.strategy, Strategy::Min(_))
     }

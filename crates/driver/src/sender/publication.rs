@@ -74,8 +74,8 @@ struct KnownReceiver {
     last_status: Nanos,
 }
 
-/// The state of a connected publication that has sent everything. Passes read only this state and
-/// the length of the next frame, because a driver may have thousands of such publications.
+/// The state of a connected publication that has sent everything. A driver may have thousands of
+/// such publications, so each pass checks only this state and the length of the next frame.
 struct Idle {
     next_frame: FrameWatch,
     /// When a pass has work even without a new frame, such as an early heartbeat.
@@ -527,8 +527,9 @@ impl SenderPublication {
         }
     }
 
-    /// When the publication has to act without new input. A receiver is removed only once its
-    /// silence exceeds the connection timeout, so its deadline is 1 ns later.
+    /// The time at which the publication has to act even without new input. The deadline for a
+    /// silent receiver is 1 ns after its connection timeout, because the receiver is removed only
+    /// once that timeout is exceeded.
     pub(crate) fn next_deadline(&self) -> Nanos {
         if let Some(idle) = &self.idle {
             return idle.deadline;

@@ -15,7 +15,8 @@ const INTERVAL: Nanos = Nanos::from_millis(20);
 /// receiver reaches this number after about five seconds. A driver may have thousands of such
 /// publications, and would need much CPU time to send all their setups every 20 ms.
 const SETUPS_BEFORE_SLOWDOWN: u32 = 250;
-/// Interval between all later setups. It equals the interval between heartbeats.
+/// Interval between the later setups, while no receiver asks for a setup. It equals the interval
+/// between heartbeats.
 const SLOW_INTERVAL: Nanos = Nanos::from_millis(100);
 
 /// The setups that a publication has sent.

@@ -24,7 +24,7 @@ impl Counter {
         self.id
     }
 
-    /// The value, as its only writer sees it.
+    /// The current value, loaded with relaxed ordering.
     #[inline]
     #[must_use]
     pub fn get(&self) -> i64 {

@@ -121,9 +121,10 @@ impl CountersReader {
 
     /// The writer of a counter that is in use for this registration.
     ///
-    /// The caller must own the counter and call this only once. Two writers would overwrite each
-    /// other's changes, and this function does not detect a second writer. Only toggles (counters
-    /// through which a tool requests an action) may have two writers: see [`Counter::replace`].
+    /// A toggle (a counter through which a tool requests an action) may have two writers: see
+    /// [`Counter::replace`]. For any other counter, the caller must be the owner and must call this
+    /// function only once. Two writers would overwrite each other's changes, and this function does
+    /// not detect a second writer.
     ///
     /// # Errors
     /// Not in use, or in use for another registration.
@@ -136,8 +137,8 @@ impl CountersReader {
     /// function. Clients use it only for toggles, and for counters whose id they have just received
     /// from the driver.
     ///
-    /// A client must own the counter and call this only once, except for toggles: see
-    /// [`Counter::replace`].
+    /// Unless the counter is a toggle (see [`Counter::replace`]), a client must own the counter and
+    /// must call this function only once.
     ///
     /// # Errors
     /// [`CounterError::NotAllocated`].

@@ -136,9 +136,9 @@ impl LogBuffer {
         Claim { term, offset, length, position, is_open: true }
     }
 
-    /// Claims space by adding `framed_length` to the tail counter. `framed_length` is the length of
-    /// the message with headers and alignment. Returns the buffer and the id of the term, and the
-    /// offset of the claimed space in this term. `length` is the length of the message alone.
+    /// Claims space by adding `framed_length` to the tail counter. `length` is the length of the
+    /// message alone, and `framed_length` also includes headers and alignment. Returns the term
+    /// buffer, the term id, and the offset of the claimed space in the term.
     #[inline(always)]
     pub(super) fn claim_range(
         &self,

@@ -12,11 +12,11 @@ const BLOCK_LENGTH: usize = 4096;
 
 impl LogBuffer {
     /// Zeroes the log from the position `cleaned` towards `target`, at most to the end of the term,
-    /// and at most `length_max` bytes. Returns the position up to which the log is now clean. Both
-    /// positions are multiples of 8. Called by the driver only.
+    /// and at most `length_max` bytes. Returns the position up to which the log is now clean.
+    /// `cleaned` and `target` are multiples of 8. Called by the driver only.
     ///
-    /// Zeroes the first word last, because it has the length of the first frame. So once a reader
-    /// sees no frame there, the other bytes are zero too.
+    /// The word at `cleaned` contains the length field of the first frame, and is zeroed last. So
+    /// once a reader sees no frame there, the other bytes are zero too.
     ///
     /// Changes the header of each frame first, and only then zeroes the payload. This matters to a
     /// reader that does not hold back the publisher, because a payload may be zeroed while such a
@@ -65,7 +65,7 @@ impl LogBuffer {
 /// Zeroes the bytes from `offset + 8` to `end`. Changes the header of each frame first, and only
 /// then zeroes the payload.
 fn zero_headers_first(term: &AtomicBuffer, offset: usize, end: usize) {
-    // The header of the first frame, without its first word, which has the length.
+    // The header of the first frame, except the word that contains the length field.
     zero_words(term, offset + 8, end.min(offset + DATA_HEADER_LENGTH), 8);
     for start in (offset + 8..end).step_by(BLOCK_LENGTH) {
         let block_end = end.min(start + BLOCK_LENGTH);

@@ -101,7 +101,7 @@ pub(crate) fn length_at(term: &AtomicBuffer, offset: usize) -> i32 {
     term.load_i32_acquire(offset + FRAME_LENGTH_OFFSET)
 }
 
-/// A frame that was found published.
+/// A published frame that a reader has found in a term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PublishedFrame {
     /// Length of header and payload.
@@ -123,7 +123,8 @@ pub(crate) fn published_at(term: &AtomicBuffer, offset: usize) -> Option<Publish
     if length < HEADER_LENGTH {
         return None;
     }
-    // The highest lengths wrap to a negative `i32`. As `usize`, this exceeds the rest of any term.
+    // Aligning a length close to `i32::MAX` gives a negative result. As a `usize`, that result is
+    // larger than any term, so the check below refuses it.
     let aligned = align_frame(length) as usize;
     let room = term.length() - offset;
     if aligned > room {

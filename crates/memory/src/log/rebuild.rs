@@ -7,14 +7,14 @@ use super::LogBuffer;
 use super::frame;
 
 impl LogBuffer {
-    /// Inserts a datagram with data at `position`. The caller has checked the datagram and the
+    /// Inserts a received datagram at `position`. The caller has checked the datagram and the
     /// position. The datagram contains whole frames; the last one may be a padding header without
     /// its body. Returns false if nothing was inserted, for example because the log already has a
     /// frame at this position.
     ///
-    /// Writes the first word of the datagram last, because it has the length of the first frame.
-    /// Until then readers stop before this frame, so they see either all frames of the datagram or
-    /// none. Called by the receiver only.
+    /// The first word of the datagram contains the length field of the first frame, and is written
+    /// last. Until then readers stop before this frame, so they see either all frames of the
+    /// datagram or none. Called by the receiver only.
     pub fn insert(&self, position: Position, datagram: &[u8]) -> bool {
         let (term, offset) = self.term_at(position);
         let Some((header, rest)) = datagram.split_first_chunk::<DATA_HEADER_LENGTH>() else {

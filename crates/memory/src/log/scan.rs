@@ -37,8 +37,8 @@ pub struct ScannedFrames<'a> {
     term: &'a AtomicBuffer,
     begin: usize,
     end: usize,
-    /// Whether the last frame is padding whose body is not sent. The next frame begins after this
-    /// body, so the bytes to send would not be consecutive.
+    /// Whether the last frame is padding whose body is not sent. If so, the scan ends here, because
+    /// the next frame would not directly follow the bytes to send.
     has_padding: bool,
 }
 
@@ -59,8 +59,8 @@ impl ScannedFrames<'_> {
     /// not overwrite them meanwhile, as described at [`LogBuffer::with_scanned`].
     pub fn with_bytes<R>(&self, send: impl FnOnce(&[u8]) -> R) -> R {
         #[allow(clippy::needless_borrow)] // With Loom, `borrow_published` returns a `Cow`.
-        // SAFETY: `scan_next` has found the frames published. The driver cleans and reuses only
-        // bytes that are more than a term behind the sender's position (condition 4 of
+        // SAFETY: `scan_next` has checked that the frames are published. The driver cleans and
+        // reuses only bytes that are more than a term behind the sender's position (condition 4 of
         // `AtomicBuffer`).
         send(&unsafe { self.term.borrow_published(self.begin, self.end - self.begin) })
     }
@@ -103,8 +103,8 @@ impl LogBuffer {
             return send(&copy);
         }
         #[allow(clippy::needless_borrow)] // With Loom, `borrow_published` returns a `Cow`.
-        // SAFETY: `is_published` has found the frames published. The driver cleans and reuses only
-        // bytes that are more than a term behind the sender's position (condition 4 of
+        // SAFETY: `is_published` has checked that the frames are published. The driver cleans and
+        // reuses only bytes that are more than a term behind the sender's position (condition 4 of
         // `AtomicBuffer`).
         send(&unsafe { term.borrow_published(offset, length) })
     }

@@ -366,7 +366,7 @@ fn a_block_that_does_not_begin_with_a_data_frame_is_refused() {
 }
 
 #[test]
-fn an_extended_block_is_published_at_once_and_its_incomplete_frame_is_erased() {
+fn an_extended_block_is_published_atomically_and_its_incomplete_frame_is_erased() {
     let (source, target) = (log(), log());
     (0..4).for_each(|_| assert!(append(&source, 32).is_ok()));
     let mut frames = Vec::new();

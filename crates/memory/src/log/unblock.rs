@@ -71,7 +71,8 @@ impl LogBuffer {
         Unblocked::Padded
     }
 
-    /// Completes a rotation from the term `term_id`, whose active term count is `active`.
+    /// Completes an interrupted rotation. `active` and `term_id` are the term count and the id of
+    /// the old term.
     fn complete_rotation(&self, active: i32, term_id: wire::position::TermId) -> Unblocked {
         if self.rotate(active, term_id) { Unblocked::Rotated } else { Unblocked::No }
     }

@@ -95,8 +95,8 @@ impl World {
     }
 }
 
-/// Index of the renaming that gives each member its place in `order` as the new id. The elements of
-/// `order` are rank and id of a member.
+/// Index of the renaming that gives each member its place in `order` as the new id. Each element of
+/// `order` holds the rank and the id of a member.
 fn renaming_by_order(order: &[(u64, usize)]) -> usize {
     // The new ids, by old id.
     let mut new_ids = [0; MEMBERS_MAX];

@@ -99,7 +99,7 @@ fn profile_safe_syncs_and_profile_aeron_defaults_does_not() {
 fn the_stream_id_of_archive_responses_can_be_set() {
     let mut config = Settings { cluster_id: 3, ..base_settings() }.config().unwrap();
     config.set("aeron.archive.control.response.stream.id", "50").unwrap();
-    // Setting any other option calculates the id again, which must not change it.
+    // The id is calculated again whenever another option is set. The result must be the same.
     config.set("aeron.archive.message.timeout", "3s").unwrap();
     // The consensus module uses the id 3 * 100 + 100 + 50. The service stores the value 50
     // unchanged, and calculates its id from that value when it connects to the archive.

@@ -77,10 +77,12 @@ impl FullPassTimer {
 
     /// Called at the start of each pass. Returns whether the pass is a full one.
     ///
-    /// Besides the regular full passes, these are full: all passes within 500 us after a request, a
-    /// pass at or after the deadline of the last full pass, and a pass with the same `now` as the
-    /// pass before. The last rule is for tests and simulations, which repeat passes without
-    /// advancing the clock until no work is left.
+    /// Full passes come at regular intervals. A pass is also full in each of these cases:
+    ///
+    /// - There was a request in the last 500 us.
+    /// - The deadline that the last full pass returned has been reached.
+    /// - `now` is the same as in the previous pass. This rule is for tests and simulations, which
+    ///   stop the clock and repeat passes until no work is left.
     pub fn is_full_pass(&mut self, now: Now) -> bool {
         let now = now.mono;
         let is_repeated = self.last.replace(now) == Some(now);

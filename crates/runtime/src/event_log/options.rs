@@ -16,7 +16,7 @@ use crate::config::Setting;
 /// `PART` is [`DRIVER`], [`ARCHIVE`] or [`CLUSTER`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventSet<const PART: usize> {
-    /// A bit for the number of each event.
+    /// Bit N is set if the set contains the event with the number N.
     bits: u64,
     /// The words that name no event.
     unknown: Vec<String>,
@@ -45,7 +45,7 @@ crate::config! {
     }
 }
 
-/// The events that a log includes, of all parts.
+/// The events that a log includes: one set each for the driver, the archive and the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Events([u64; 3]);
 
@@ -234,7 +234,8 @@ mod tests {
         for code in driver::ALL {
             assert_eq!(chosen.contains(*code), expected.contains(code), "{}", code.name());
         }
-        assert!(!chosen.contains(archive::CMD_IN_START_RECORDING), "it has the number 3 too");
+        // This event of the archive also has the number 3.
+        assert!(!chosen.contains(archive::CMD_IN_START_RECORDING));
         let all = options(&[("aeron.event.log", "All"), ("aeron.event.log.disable", "FRAME_IN")]);
         assert!(!all.chosen().contains(driver::FRAME_IN));
         assert!(all.chosen().contains(driver::FRAME_OUT));

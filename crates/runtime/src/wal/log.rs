@@ -119,7 +119,7 @@ impl Log {
         sequence: u64,
     ) -> io::Result<Self> {
         // After a crash the newest log may still be at `new_path`, where `begin` would remove it.
-        // It is needed until the log that `begin` creates is durable, so it is renamed first.
+        // That log is renamed first, because it must survive until its replacement is durable.
         if files.entry(&new_path(file_path))?.is_some()
             && ReplayedLog::is_newest(files, &new_path(file_path), file_path)?
         {
@@ -369,8 +369,8 @@ impl ReplayedLog {
             || super::equals_resized(old, actual)
     }
 
-    /// Takes from the file itself those sectors whose content is unknown because records are
-    /// corrupt.
+    /// If records are corrupt, the content of some sectors is unknown. Copies these sectors from
+    /// `file`, the bytes of the file that the log protects.
     pub(super) fn fill_from(&mut self, file: &[u8]) {
         let Some(known) = &self.known_sectors else { return };
         // Each change contains the length of the file. So the length is unknown only if no change

@@ -75,8 +75,8 @@ fn describe((outcome, count): (&Outcome, &u64)) -> String {
 }
 
 /// If the run of a protocol itself fails, the message has the form `PROTOCOL SEED: CAUSE`. This
-/// function adds the word `seed` to it, and the command that repeats the run. The message for an
-/// image that fails its check already has both, and is returned as it is.
+/// function inserts the word `seed`, and appends the command that repeats the run. The message for
+/// an image that fails its check already has the word and the command, so it is returned unchanged.
 fn with_seed(failure: &str) -> String {
     let rewritten = PROTOCOLS.iter().find_map(|Protocol { name, .. }| {
         let (seed, cause) = failure.strip_prefix(name)?.split_once(": ")?;

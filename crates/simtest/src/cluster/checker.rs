@@ -322,7 +322,7 @@ impl MemberChecker {
         oracle.violations.is_empty()
     }
 
-    /// Checks a state of a member that differs from its last one.
+    /// Checks a member whose state has changed since the last check. `view` is the new state.
     fn check_change(&mut self, member: usize, view: CoreView) {
         let last = self.members[member].last;
         let record = &mut self.members[member];

@@ -66,9 +66,10 @@ impl Clients {
         if any_length {
             let mut rng = Rng::new(message_seed(self.seed, (id, number)), "length");
             let length = draw_length(&mut rng, LONGEST_PAYLOAD);
-            // `on_executed` recognizes the process of a message by the content. A message below
-            // `DISTINCT_LENGTH` could be equal to one that an earlier process of this name had in
-            // flight. The first process of a name has no predecessor.
+            // `on_executed` uses the content of a message to find the process that sent it. A
+            // message shorter than `DISTINCT_LENGTH` could equal one that an earlier process with
+            // this name had in flight. So only the first process with a name sends such short
+            // messages.
             let is_first = self.processes.values().any(|ids| ids.first() == Some(&id));
             let shortest = if is_first { 0 } else { DISTINCT_LENGTH };
             client.lengths.insert(number, length.max(shortest));

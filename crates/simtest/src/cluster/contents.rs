@@ -18,7 +18,7 @@ pub(super) const LONGEST_MESSAGE: usize = TERM_LENGTH as usize / 8 - SESSION_HEA
 /// header, which contains the number of the message.
 pub(super) const LONGEST_PAYLOAD: usize = LONGEST_MESSAGE - MARKED_HEADER_LENGTH;
 
-/// The purpose of a message. Each purpose has its own numbers.
+/// The purpose of a message. Messages are numbered separately for each purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Purpose {
     /// An answer to a client. Its number is that of the log event that the service answers.
@@ -49,7 +49,7 @@ impl Purpose {
 /// The contents of all messages of one run.
 pub(super) struct Contents {
     seed: u64,
-    /// Until this virtual time the length of each message is drawn from 0 to the longest.
+    /// Until this virtual time, each message gets a random length between 0 and the maximum.
     pub(super) any_length_until: Nanos,
     /// Until this virtual time clients and services also send messages above the limit.
     pub(super) oversized_messages_until: Nanos,
@@ -118,8 +118,8 @@ impl Contents {
     }
 }
 
-/// Draws a length from 0 to `length_max`, evenly distributed over its logarithm. One length in 20
-/// is `length_max` itself.
+/// Draws a length from 0 to `length_max`. All orders of magnitude are about equally likely. One
+/// draw in 20 returns `length_max` itself.
 pub(super) fn draw_length(rng: &mut Rng, length_max: usize) -> usize {
     if rng.chance(0.05) {
         return length_max;

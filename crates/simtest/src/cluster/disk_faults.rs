@@ -80,7 +80,8 @@ impl SimulationRun {
         (state.elections_before, state.failed_operations_before) =
             (elections_before, failed_operations_before);
         state.disk_fault = Some((kind, until));
-        // With these two faults a member must continue. With all other faults its process may end.
+        // Most disk faults may end the member's process. Only short writes and ignored syncs must
+        // not end it.
         if !matches!(kind, FaultKind::ShortWrite | FaultKind::IgnoredSyncs) {
             state.fault_since_start = Some(kind);
         }

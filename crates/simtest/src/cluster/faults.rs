@@ -253,8 +253,9 @@ impl SimulationRun {
                 self.world.pause_agent(id, agent, span);
             }
         }
-        // A frozen host sees no time pass, so no timeout expires and its member must not end. A
-        // freeze therefore skips `on_paused`, which allows a member to end after a long pause.
+        // `on_paused` records a long pause, after which the test tolerates an exit of the member's
+        // process. A freeze is not recorded in this way: no time passes on a frozen host, so no
+        // timeout expires, and the process must keep running.
         if kind == FaultKind::Freeze {
             let state = &mut self.members[member];
             state.paused_until = state.paused_until.max(now + span);

@@ -198,14 +198,14 @@ impl Fixture {
         self.simulation.members[member].start_at = Nanos::MAX;
     }
 
-    /// Cuts the power of a member's host. If the member's disk may be corrupt, only kills its
-    /// process. The member stays down until the test or [`Fixture::finish`] starts it.
+    /// Ends a member by a power cut if its disk is intact, or by a kill if its disk may be corrupt.
+    /// The member stays down until the test or [`Fixture::finish`] starts it.
     pub fn cut_power(&mut self, member: usize) {
         self.simulation.cut_power(member, 0, &mut self.rng);
         self.simulation.members[member].start_at = Nanos::MAX;
     }
 
-    /// Starts a member that is down, as soon as the cluster runs again.
+    /// Starts a member that is down. The start happens in the next step of the simulation.
     pub fn start(&mut self, member: usize) {
         self.simulation.members[member].start_at = Nanos(0);
     }
@@ -334,7 +334,8 @@ impl Fixture {
         self.simulation.request_snapshot();
     }
 
-    /// How many snapshots the main services of all members have written so far.
+    /// How many snapshots all members have written so far. If a member has two services, only the
+    /// main service counts, which is the one that talks to clients.
     #[must_use]
     pub fn snapshots(&self) -> u64 {
         lock(&self.simulation.oracle).snapshots_written

@@ -48,7 +48,7 @@ impl Fixture {
     /// connection.
     ///
     /// # Errors
-    /// The first violation, or that there is no answer within 5 s.
+    /// An invariant is violated, or there is no answer within 5 s.
     pub fn run_operator<T, F>(
         &mut self,
         member: usize,
@@ -78,7 +78,7 @@ impl Fixture {
     /// Sends one request to the archive of a member. The inner result is the archive's answer.
     ///
     /// # Errors
-    /// The first violation, or that there is no answer within 5 s.
+    /// An invariant is violated, or there is no answer within 5 s.
     pub fn ask_archive<T: archive_client::FromAnswer + Send + 'static>(
         &mut self,
         member: usize,
@@ -131,7 +131,7 @@ impl Fixture {
     /// is returned.
     ///
     /// # Errors
-    /// This method returns no error. It has the type of the other methods, so that tests can use
+    /// This method never fails. It returns a `Result` like the other methods, so that tests can use
     /// `?`.
     pub fn try_start(&mut self, member: usize) -> Result<Option<String>, Failure> {
         match self.simulation.try_start(member) {

@@ -92,9 +92,9 @@ impl Disk {
         }
         // A member that skipped a term may record it after newer terms.
         terms.sort_by_key(|term| term.leadership_term_id);
-        // A member must have entries for all terms, even if it has purged their log, because
-        // followers compare their own terms with these entries. A member without a snapshot is
-        // exempt: a crash while it removed its terms may have left only the later ones.
+        // A member with a snapshot must have entries for all terms, even if it has purged the log
+        // of these terms. Followers compare their own terms with these entries. A member without a
+        // snapshot may have only the later entries, if it crashed while it was removing its terms.
         let first = terms.first().filter(|_| !snapshots.is_empty());
         if let Some(first) = first.filter(|term| term.term_base_log_position > 0) {
             return Err(format!("the terms before {first:?} are missing"));

@@ -53,12 +53,12 @@ impl Fixture {
         self.counter(member, SOURCE_TYPE)?.try_into().ok()
     }
 
-    /// Makes the snapshots of the main service longer, so that their copy takes several steps.
+    /// Makes the snapshots of the main service longer, so that copying one takes several steps.
     pub fn lengthen_snapshots(&mut self) {
         lock(&self.simulation.oracle).contents.long_snapshots_until = Nanos::MAX;
     }
 
-    /// Records all changes to those files of a member that are created from now on.
+    /// Records all changes to a member's files. Only files created after this call are covered.
     pub fn watch_files(&mut self, member: usize) -> Journal {
         let host = self.host(member);
         self.simulation.world.watch(host, Path::new("/"))

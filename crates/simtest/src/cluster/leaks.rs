@@ -9,13 +9,13 @@ use wire::counters::SystemCounter;
 use super::node::DRIVER_DIRECTORY;
 use crate::counters;
 
-/// How many counters of one type, or log buffers, the driver of a member may gain before this
-/// counts as a leak. A change of role can add some: a follower that caught up receives the log from
-/// another source.
+/// The driver of a member may gain this many log buffers, and this many counters of each type.
+/// More growth counts as a leak. A change of role can cause some growth: a follower that caught up
+/// receives the log from another source.
 const GROWTH_MAX: usize = 2;
-/// Growth that is allowed in addition if members take or remove snapshots automatically. Such a
-/// member opens a second session with its archive, which adds two subscriber position counters. A
-/// follower adds a third one when it takes a snapshot without the other members.
+/// Extra growth that is allowed if members take or remove snapshots automatically. Such a member
+/// opens a second session with its archive, which adds two subscriber position counters. A follower
+/// adds a third one when it takes a snapshot without the other members.
 pub(super) const RETENTION_GROWTH: usize = 3;
 
 /// Counters and log buffers that a driver has at one time.
@@ -71,8 +71,8 @@ impl DriverResources {
     /// log buffers nor the number of counters of any type may grow by more than [`GROWTH_MAX`]
     /// plus `allowance`. Returns `None` if there is no leak.
     ///
-    /// `self` has the maxima of all members' drivers at the time when all members had completed an
-    /// election for the first time.
+    /// `self` is the baseline, which is measured once all members have completed their first
+    /// election. For each kind of resource, the baseline has the highest count among the members.
     pub(super) fn find_member_leak(&self, later: &Self, allowance: usize) -> Option<String> {
         for (kind, labels) in &later.labels_by_type {
             let initial = self.labels_by_type.get(kind).map_or(&[][..], Vec::as_slice);

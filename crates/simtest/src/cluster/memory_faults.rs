@@ -64,7 +64,7 @@ impl SimulationRun {
     /// (`Plan::is_hostile`). Also skips it while the disk has a fault, because a stalled disk
     /// delays the end of the member.
     ///
-    /// Ends the fault of a full shared memory when its time is over.
+    /// Also makes the shared memory available again once the time `full_until` is reached.
     pub(super) fn check_memory(&mut self, member: usize) -> Result<(), Failure> {
         let now = self.world.elapsed();
         let processes::Member { memory_faults, paused_until, disk_fault, .. } =

@@ -182,8 +182,8 @@ impl Oracle {
         self.clients.next_content(id, any_length)
     }
 
-    /// The content of message `number` of the service to itself. It has 8 bytes unless another
-    /// length is drawn.
+    /// The content of message `number` of the service to itself. The content has 8 bytes, or a
+    /// random length if it is first requested before `Contents::any_length_until`.
     pub(super) fn service_message(&mut self, number: i64) -> Vec<u8> {
         self.contents.content((Purpose::Service, number.cast_unsigned()), 8, self.now)
     }

@@ -211,7 +211,8 @@ pub struct Plan {
     pub(super) sync: SyncLevel,
     /// Whether recorded frames have checksums.
     pub(super) checksums: bool,
-    /// Whether a power cut keeps or loses single sectors of 512 bytes, instead of blocks of 4 KiB.
+    /// Whether a power cut can tear a block of 4 KiB. If true, each sector of 512 bytes is kept or
+    /// lost separately.
     pub(super) tears_blocks: bool,
     /// Whether members are sometimes killed right after they voted.
     pub(super) kills_voters: bool,

@@ -43,9 +43,10 @@ pub(super) struct Member {
     pub(super) observer: ProcessId,
     /// The present fault of its disk, and when this fault ends.
     pub(super) disk_fault: Option<(FaultKind, Nanos)>,
-    /// A fault since its last start that allows the process to end by itself.
+    /// A fault that allows the process to end by itself. Cleared when the member starts.
     pub(super) fault_since_start: Option<FaultKind>,
-    /// The number of failed disk operations at the last start of the process or of a disk fault.
+    /// The number of disk operations that had failed before the present process started. Updated
+    /// when a disk fault begins.
     pub(super) failed_operations_before: u64,
     /// How many elections the member had entered before the present disk fault.
     pub(super) elections_before: u64,
@@ -329,7 +330,8 @@ impl SimulationRun {
     /// A process ended by itself without a fault that explains it, or a member continues although
     /// syncs have failed or its shared memory was removed.
     pub(super) fn handle_exits_and_expired_faults(&mut self) -> Result<(), Failure> {
-        // The label seeds these choices. Rewording it would change the run of every seed.
+        // This text is part of the generator's seed. Rewording it would change the run of every
+        // seed.
         let mut rng = self.world.rng(&format!("burial at {}", self.world.elapsed().0));
         for member in 0..self.members.len() {
             let Member { id: Some(id), fault_since_start, .. } = self.members[member] else {

@@ -4,7 +4,7 @@
 //! its log and its snapshot, has started its services, and has every committed entry. Members with
 //! new disks and new members must copy these entries first.
 //!
-//! Even after faults have ended, a member can terminate as a late effect of one. If that leaves no
+//! A fault can make a member terminate later, even after all faults have ended. If that leaves no
 //! majority, the time without a leader is counted from 0 again once a majority has recovered.
 
 use consensus::ElectionState;

@@ -46,10 +46,11 @@ pub(super) struct PurgeHistory {
 
 impl SimulationRun {
     /// Checks the purges since the last call (invariant I-30 in docs/simulation.md). A member may
-    /// purge only the log before a snapshot of its own, and only if a quorum of members has had
-    /// snapshots at or after the new start of the log. The start of a log also moves when its
-    /// member joins from a snapshot. That happens only in an election, so the check ignores moves
-    /// across an election or a restart.
+    /// purge its log up to a position only if it has a snapshot at or after that position. A quorum
+    /// of members must also have had such a snapshot.
+    ///
+    /// The start of a log also moves when its member joins from a snapshot. That happens only in an
+    /// election, so the check ignores moves across an election or a restart.
     pub(super) fn check_purges(&mut self) {
         if self.plan.snapshots.keep == 0 {
             return;

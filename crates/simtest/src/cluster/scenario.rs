@@ -4,7 +4,7 @@
 //! Removing faults from a scenario does not change the remaining ones: the random choices of each
 //! fault depend only on the seed and the number of the fault.
 //!
-//! User events, such as the restart of a client, are ordinary events of operation. They are
+//! User events are events that occur in normal operation, such as the restart of a client. They are
 //! scheduled like faults. docs/simulation.md describes them, the faults and the text format.
 
 use std::fmt;
@@ -60,8 +60,8 @@ impl Scenario {
         Self::draw_with(seed, &[])
     }
 
-    /// The scenario of a seed, with user events of all kinds in `requested`. Each other kind of
-    /// user event is scheduled in one run of three.
+    /// The scenario of a seed. Each kind of user event that `requested` lists is always scheduled.
+    /// Any other kind is scheduled in a third of the runs.
     #[must_use]
     pub fn draw_with(seed: u64, requested: &[FaultKind]) -> Self {
         let mut scenario = Self::draw_settings_and_faults(seed);
@@ -252,8 +252,8 @@ impl FromStr for Scenario {
     }
 }
 
-/// Draws one to three user events of one kind. A kind that is not requested gets events in only one
-/// run of three. Events of some kinds have several steps, one after the other: see
+/// Draws one to three user events of one kind. A kind that is not requested gets events in only a
+/// third of the runs. Events of some kinds have several steps, one after the other: see
 /// [`FaultKind::steps`].
 fn draw_events(seed: u64, kind: FaultKind, is_requested: bool) -> Vec<FaultEvent> {
     let mut rng = Rng::new(seed, kind.name());

@@ -1,9 +1,9 @@
 //! The main service of the simulated cluster: a chain of hashes over all events of the log.
 //!
-//! Its state consists of an event count and a hash, pending timers, messages to itself in flight,
-//! and the deduplication of client messages. It reports every event to the [`Oracle`], which
-//! compares the members. The id I-14 in error messages names an invariant: see docs/simulation.md,
-//! "Invariants".
+//! The service's state consists of an event count, a hash, pending timers, counts of the messages
+//! that it sends to itself, and the deduplication of client messages. The service reports every
+//! event to the [`Oracle`], which compares the members. The id I-14 in error messages names an
+//! invariant: see docs/simulation.md, "Invariants".
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

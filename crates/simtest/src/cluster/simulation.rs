@@ -60,8 +60,8 @@ pub(super) struct SimulationRun {
     client_observers: Vec<ProcessId>,
     /// Per host of clients: the resources of its driver before there were clients.
     client_baselines: Vec<DriverResources>,
-    /// The maximum of each resource that the driver of any member held when all members had
-    /// completed an election for the first time; `None` before that.
+    /// For each resource: the highest amount among the drivers of the members. It is measured once,
+    /// as soon as all members have completed an election; `None` before that.
     member_baseline: Option<DriverResources>,
     /// When the next snapshot is due.
     next_snapshot: Nanos,
@@ -251,8 +251,8 @@ impl SimulationRun {
     }
 
     /// Runs without faults until the run has lasted for at least `span`, then compares the final
-    /// states and closes everything. Sessions of dead clients get the time to expire. A hostile run
-    /// is only closed.
+    /// states and closes everything. Before the comparison, the run always continues long enough
+    /// for the sessions of dead clients to expire. A hostile run is only closed.
     pub(super) fn finish(mut self, span: Nanos) -> Result<Outcome, Failure> {
         let terms = self.checker.terms();
         let end = span.max(self.world.elapsed() + SESSION_EXPIRY_TIME);
@@ -354,10 +354,10 @@ impl SimulationRun {
     }
 
     /// Closes all clients and checks that the drivers release their resources (I-24). Then stops
-    /// all members. Returns how many datagrams the drivers of clients counted as invalid.
+    /// all members. Returns how many datagrams the drivers on client hosts counted as invalid.
     ///
-    /// A driver of clients must hold no more than before there were clients. A driver of a member
-    /// must hold about as much as `member_baseline`.
+    /// The driver on a client host must hold no more resources than before there were clients. The
+    /// driver of a member must hold about as many resources as `member_baseline` records.
     fn close(&mut self) -> Result<u64, Failure> {
         for id in self.clients.iter_mut().filter_map(|client| client.id.take()).collect::<Vec<_>>()
         {

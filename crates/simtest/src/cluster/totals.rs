@@ -55,7 +55,8 @@ totals! {
     snapshot_restarts: "restarts from a snapshot",
     /// How often a member joined the cluster from a snapshot of another member.
     joins: "joins from a snapshot",
-    /// Joins from a snapshot that restarted services which were already running.
+    /// How often a member that was already running joined from a snapshot. Such a join restarts the
+    /// member's services.
     running_joins: "joins of running members",
     /// Starts of members that had a log on their disk.
     restarts: "restarts with a log",
@@ -93,9 +94,8 @@ totals! {
     flapped: "dropped by flapping links",
     /// Datagrams that drivers of clients counted as invalid.
     invalid: "counted as invalid",
-    /// How often a fault was injected into all links, and their delay then differed from
-    /// `Delay::LOCAL`.
-    delays: "links delayed",
+    /// How often the test set faults for all links that included a delay other than `Delay::LOCAL`.
+    delays: "phases with delayed links",
     /// Datagrams dropped by cut links.
     cut: "dropped by cut links",
     /// Leaders that were separated from all other members.

@@ -67,8 +67,8 @@ impl Oracle {
 }
 
 impl SimulationRun {
-    /// Asks the leader to hand over, as an operator does: to any follower, or to a random member,
-    /// which may be down or the leader itself.
+    /// Asks the leader to hand over, as an operator does. The request either lets the leader choose
+    /// its successor, or names a random member. That member may be down, or may be the leader.
     pub(super) fn request_transfer(&mut self, rng: &mut Rng) {
         let Some(leader) = self.checker.leader() else { return };
         let successor = i32::try_from(draw_index(rng, self.members.len())).ok().map(MemberId);
@@ -99,8 +99,8 @@ impl SimulationRun {
         self.count_fault(FaultKind::Sigterm);
     }
 
-    /// Stops the members that have prepared their shutdown. `have_faults_ended` is true when faults
-    /// end: then this also stops the members that are still preparing.
+    /// Stops the members that have prepared their shutdown. If `have_faults_ended` is true, also
+    /// stops the members that are still preparing.
     pub(super) fn stop_closing_members(&mut self, have_faults_ended: bool) {
         for member in 0..self.members.len() {
             let is_due = |it: &MemberTransfers| {

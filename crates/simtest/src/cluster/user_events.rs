@@ -116,10 +116,9 @@ impl SimulationRun {
         for member in members.collect::<Vec<_>>() {
             let mut options =
                 if rng.chance(0.7) { options.clone() } else { self.draw_options(rng) };
-            // The new options may switch off checksums. Without them, a member detects neither
+            // The new options may switch off checksums. Without checksums, a member detects neither
             // earlier corruption nor torn blocks. So a member whose disk was corrupt keeps its
-            // checksums. And from now on, power cuts tear no blocks on the disk of any member that
-            // gets new options.
+            // checksums. And once a member gets new options, power cuts tear no blocks on its disk.
             options.checksums |= self.checker.was_corrupt(member);
             self.world.disk_faults(self.members[member].host).tear_blocks(false);
             self.members[member].options = Some(options);
@@ -170,7 +169,8 @@ impl SimulationRun {
     }
 
     /// Sets the list of members for all later starts: the first `listed` members, or all members
-    /// for `None`. Changes the plan of the run, and the options of each member that has its own.
+    /// for `None`. Stores the list in the plan of the run. If a member has its own options, also
+    /// stores the list in these options.
     fn set_member_list(&mut self, listed: Option<usize>) {
         let options = self.members.iter_mut().filter_map(|member| member.options.as_mut());
         std::iter::once(&mut self.plan)
@@ -220,7 +220,8 @@ impl SimulationRun {
         }
     }
 
-    /// Kills a client process with messages in flight. The next process uses its client name again.
+    /// Kills a client process with messages in flight. The process that replaces it uses the same
+    /// client name.
     pub(super) fn restart_client(&mut self, rng: &mut Rng) {
         let index = draw_index(rng, self.clients.len());
         let Some(client) = lock(&self.clients[index].ids).take() else { return };

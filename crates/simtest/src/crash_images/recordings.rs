@@ -204,7 +204,7 @@ pub(super) fn live_write(seed: u64) -> Result<RecordedRun, CheckFailure> {
     }
     for (publication, id) in [(&first_publication, first), (&second_publication, second)] {
         run.fixture.await_recorded(id, publication.position())?;
-        // The crash images are compared with this content. An image may contain only a part of it.
+        // The crash images are compared with this content. Some images contain only a part of it.
         let position = publication.position().0;
         run.save_content_until(id, position)?;
         run.fixture.record_fact(Fact::Recorded { id, position });

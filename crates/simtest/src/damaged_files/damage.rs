@@ -133,7 +133,7 @@ fn draw_index(rng: &mut Rng, count: usize) -> usize {
     usize::try_from(rng.below(count.max(1) as u64)).unwrap_or(0)
 }
 
-/// An offset in a file, mostly before the zeros at its end.
+/// Draws an offset in a file. If the file ends with zeros, the offset usually lies before them.
 fn draw_offset(bytes: &[u8], rng: &mut Rng) -> usize {
     let used = bytes.iter().rposition(|&byte| byte != 0).map_or(0, |at| at + 1);
     let limit = if rng.chance(0.9) { used } else { bytes.len() };

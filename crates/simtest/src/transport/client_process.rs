@@ -1,5 +1,5 @@
-//! A client process: an agent with a client of the driver, which uses the planned publishers and
-//! subscribers.
+//! A client process: an agent that connects to the driver as a client, and runs the publishers and
+//! subscribers of its plan.
 
 use std::sync::{Arc, Mutex};
 

@@ -12,7 +12,7 @@ use crate::counters;
 /// simulated host.
 pub(super) const DIRECTORY: &str = "/dev/shm/driver";
 
-/// The directory of one driver.
+/// Reads the counters and files in the directory of one driver.
 pub(super) struct DriverObserver {
     ports: Ports,
     counters: CountersReader,

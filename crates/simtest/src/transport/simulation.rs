@@ -36,7 +36,8 @@ struct Process {
 pub(super) struct SimulationRun {
     seed: u64,
     bug: InjectedBug,
-    /// Whether datagrams arrive with flipped bits. Then received messages are not compared.
+    /// Whether datagrams may arrive with flipped bits. If so, the ledger does not compare the
+    /// received messages with the published ones.
     corrupts_datagrams: bool,
     world: World,
     hosts: Vec<HostId>,

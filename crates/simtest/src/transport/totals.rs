@@ -15,7 +15,7 @@ totals! {
     back_pressured: "offers back-pressured",
     /// Images that subscribers got.
     images: "images",
-    /// Of those, images joined after the start of their stream.
+    /// Images that a subscriber joined after the start of the stream.
     late_joins: "images joined late",
     /// Datagrams that were sent.
     datagrams: "datagrams",

@@ -161,7 +161,7 @@ fn a_replacement_needs_the_secret() {
     fixture.secret = "";
     fixture.replace(9, NEW);
     fixture.run(8_000);
-    assert!(fixture.errors(9).contains("members 0, 1 do not answer"));
+    assert!(fixture.errors(9).contains("member ids 0, 1 do not answer"));
     let errors = fixture.errors(1);
     assert!(
         errors.contains("refused member 2: it has no secret") && !errors.contains("new machine")

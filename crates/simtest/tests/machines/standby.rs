@@ -156,7 +156,7 @@ fn a_standby_that_the_purges_have_overtaken_begins_again_at_a_snapshot() {
         fixture.world.heal();
         if is_running {
             fixture.until("the end of the standby", |it| it.failure(9).is_some());
-            assert!(fixture.failure(9).unwrap().contains("start it again"));
+            assert!(fixture.failure(9).unwrap().contains("Restart the standby"));
         }
         start_standby(&mut fixture);
         fixture.echo(MEMBERS);

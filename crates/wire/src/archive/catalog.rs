@@ -168,8 +168,8 @@ pub fn frame_length(descriptor: &RecordingDescriptor<'_>, alignment: usize) -> u
     (HEADER_LENGTH + descriptor.body_length()).next_multiple_of(alignment.max(1))
 }
 
-/// Writes the frame of a descriptor and fills the rest of `frame` with zeros, which become a part
-/// of the frame. [`frame_length`] returns the right length for `frame`.
+/// Encodes a descriptor as a frame that fills the whole buffer `frame`. The bytes after the
+/// descriptor are set to zero. [`frame_length`] returns the right length for the buffer.
 ///
 /// To add a frame to a mapped catalog, encode it into another buffer. Then copy `frame[32..]` first
 /// and the header last, because readers expect a complete frame as soon as its length is not 0.

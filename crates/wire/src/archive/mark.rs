@@ -17,8 +17,8 @@ use crate::message::{Body, HEADER_LENGTH, messages, offset};
 
 /// Name of the mark file. By default it is in the archive directory.
 pub const MARK_FILE_NAME: &str = "archive-mark.dat";
-/// Name of a file in the archive directory. If the mark file is in another directory, this file has
-/// the path of that directory.
+/// Name of the link file in the archive directory. If the mark file is in another directory, the
+/// link file contains the path of that directory.
 pub const LINK_FILE_NAME: &str = "archive-mark.lnk";
 /// Offset of the error log in the mark file. The header must end before it.
 pub const ERROR_LOG_OFFSET: usize = 8192;

@@ -144,7 +144,8 @@ messages! {
             file_io_max_length: i32 = -1,
             replay_token: i64 = -1,
         } [replay_channel]
-        /// Stop all replays of a recording, or of all recordings if its id is -1.
+        /// Stop all replays of a recording. If `recording_id` is -1, stop the replays of all
+        /// recordings.
         StopAllReplaysRequest = 19 {
             control_session_id: i64,
             correlation_id: i64,

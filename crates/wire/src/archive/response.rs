@@ -11,9 +11,9 @@ open_enum! {
         /// The archive has executed the request or begun to do so. The relevant id is the result,
         /// such as a position or the id of a replay.
         Ok = 0,
-        /// The archive has refused the request, or an operation that it started has failed. The
-        /// relevant id is an [`ArchiveErrorCode`]. In the answer to a client with another major
-        /// version of the protocol, the relevant id is the control session id.
+        /// The archive has refused the request, or an operation that it started has failed. If the
+        /// archive refuses a client because their major protocol versions differ, the relevant id
+        /// is the control session id. For all other errors, it is an [`ArchiveErrorCode`].
         Error = 1,
         /// The requested recording does not exist, or a listing has no further recordings. The
         /// relevant id is the recording id that the archive did not find.

@@ -71,8 +71,8 @@ messages! {
         BackupResponse = 78 {
             correlation_id: i64,
             log_recording_id: i64,
-            /// The last term of the log. In Aeron 1.51, the two `last` fields repeat the id and
-            /// base of this term.
+            /// The last term of the log. In Aeron 1.51, `last_leadership_term_id` repeats this
+            /// field, and `last_term_base_log_position` repeats `log_term_base_log_position`.
             log_leadership_term_id: i64,
             log_term_base_log_position: i64,
             last_leadership_term_id: i64,

@@ -20,10 +20,10 @@ messages! {
         /// A member without a leader reports the end of its log to all members. If one of them
         /// leads, it answers with [`NewLeadershipTerm`].
         CanvassPosition = 50 {
-            /// Term of the last entry in the sender's log. Members of Coracle sometimes send a
-            /// different term. With an older term, they ask the leader where the next term begins
-            /// (rule F1 in docs/election.md). With a higher term, they make the leader step down
-            /// (rule V2).
+            /// Usually the term of the last entry in the sender's log. A member of Coracle has two
+            /// more uses for this field. It sends an older term to ask the leader where the term
+            /// after that one begins (rule F1 in docs/election.md). It sends a higher term to make
+            /// the leader step down (rule V2).
             log_leadership_term_id: i64,
             /// End of the sender's log.
             log_position: i64,

@@ -65,7 +65,7 @@ pub enum EntryKind<'a> {
         /// Endpoint of the standby's archive.
         archive_endpoint: &'a [u8],
     },
-    /// The type of an entry that only newer versions know. It is encoded again unchanged.
+    /// An entry type that only newer versions know. The number is encoded again unchanged.
     Unknown(i32),
 }
 

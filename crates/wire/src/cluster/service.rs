@@ -117,8 +117,8 @@ messages! {
 }
 
 /// Encodes the log position of a service. The service writes the result into the reserved value of
-/// the frames that it sends to the module. The module needs this position to order timer requests
-/// and events of the log (docs/cluster-protocol.md, "Timers").
+/// the frames that it sends to the module. From this position, the module knows whether a timer was
+/// requested before or after an event in the log (docs/cluster-protocol.md, "Timers").
 ///
 /// The value is the position plus one, so that it differs from the 0 that services of Aeron write.
 /// Modules of Aeron do not read the value.

@@ -39,7 +39,7 @@ messages! {
             /// The snapshot contains the effect of the log up to this position.
             log_position: i64,
             leadership_term_id: i64,
-            /// Number of a section; 0 in the other marks.
+            /// The section number if `mark` is `Section`; otherwise 0.
             index: i32,
             mark: SnapshotMark,
             time_unit: TimeUnit = TimeUnit::Millis,

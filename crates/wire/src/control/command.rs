@@ -165,11 +165,11 @@ const REJECT_IMAGE: i32 = 0x10;
 const REMOVE_DESTINATION_BY_ID: i32 = 0x11;
 const NEXT_AVAILABLE_SESSION_ID: i32 = 0x12;
 
-/// Bit of the flags in the command that removes a publication: the publication is revoked.
+/// If this flag is set in a `RemovePublication` command, the driver revokes the publication.
 const REVOKE: i64 = 1;
 
 impl<'a> Command<'a> {
-    /// Decodes a message of the ring to the driver.
+    /// Decodes a command that a client has written to the driver's ring buffer.
     ///
     /// # Errors
     /// The type is unknown or the body is malformed. The driver then sends

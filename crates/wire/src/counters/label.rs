@@ -40,7 +40,7 @@ impl Label {
 
     /// Label of a counter of a stream: `name: registrationId sessionId streamId channel`.
     ///
-    /// The label may contain more of a long channel than the encoded key.
+    /// A long channel may be truncated in the encoded key, but complete in the label.
     #[must_use]
     pub fn of_stream(name: &str, key: &StreamKey<'_>) -> Self {
         let StreamKey { registration_id, session_id, stream_id, channel } = key;

@@ -7,7 +7,7 @@ use super::{ChannelUri, UriError, key};
 /// Flow control of a publication. Values that are missing come from the driver's options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FlowControl<'a> {
-    /// `min`, `max` or `tagged`. Other names are parsed too.
+    /// Name of the strategy, such as `min`, `max` or `tagged`. The parser does not check the name.
     pub strategy: &'a str,
     /// With `tagged`: only receivers with this tag limit the sender.
     pub group_tag: Option<i64>,

@@ -1,4 +1,5 @@
-//! The subscriptions of recordings: clients' requests to start, extend and stop recordings.
+//! Handles the requests of clients to start, extend and stop recordings, and manages the
+//! subscriptions from which the archive records.
 
 use client::{Image, ImageEvent, Subscription};
 use wire::archive::SourceLocation;

@@ -108,7 +108,7 @@ impl Replication {
         Ok(answer.transpose()?)
     }
 
-    /// Removes the changes of destinations that the driver has confirmed. Returns their number.
+    /// Removes each entry of `destination_changes` that the driver has confirmed. Returns how many.
     fn poll_destination_changes(&mut self) -> Result<usize, Refusal> {
         let before = self.destination_changes.len();
         let mut result = Ok(());

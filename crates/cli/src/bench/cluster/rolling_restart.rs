@@ -10,9 +10,9 @@ pub(super) const CASE: Case = Case {
     topology: "members with default options and a client, each in its own process; 10,000 messages \
                of 100 B per second, none of them sent twice; first each follower and then the \
                leader gets SIGTERM, and starts again once its process has ended; the next member \
-               is stopped once the previous one has completed its election; the columns are the \
-               longest time between two echoes, accepted messages without an echo, duplicate \
-               echoes, and sessions that had to be opened again",
+               is stopped once the previous one has completed its election; the first column is \
+               the longest time between two echoes; the other columns count accepted messages \
+               without an echo, duplicate echoes, and sessions that had to be opened again",
     columns: &[
         Column { name: "gap ms", better: Better::Less },
         Column { name: "lost", better: Better::Less },

@@ -356,8 +356,8 @@ pub(super) fn first_echo(options: &Options) -> Result<(), Failure> {
         sessions.idle(0, now);
     }
     println!("ECHO");
-    // Keeps the process alive until the parent kills it, because the parent still measures its CPU
-    // time.
+    // The parent has yet to read the CPU time of this process. So this process stays alive until
+    // the parent kills it.
     os::thread::sleep(START_TIMEOUT);
     Ok(())
 }

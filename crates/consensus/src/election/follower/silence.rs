@@ -33,8 +33,8 @@ impl Follower {
         self.unreachable_at.is_some_and(|at| at + interval > self.last_message_at)
     }
 
-    /// When this member begins an election, unless the leader sends a message before. `Nanos::MAX`
-    /// if this member terminates, and so elects no other leader.
+    /// The time at which this member begins an election if the leader stays silent. `Nanos::MAX`
+    /// while this member is terminating, because it then elects no other leader.
     pub(super) fn leader_deadline(&self, ctx: &Context) -> Nanos {
         if self.is_terminating(ctx) {
             return Nanos::MAX;

@@ -90,8 +90,8 @@ impl QueryTable {
         ConnectionError::QueryTimeout { waited, cause: self.lock().members.clone() }
     }
 
-    /// Makes all present and later queries fail with `error`, unless the connection has ended
-    /// before.
+    /// Makes all present and later queries fail with `error`. If the connection has already ended,
+    /// they fail with the earlier error instead.
     pub(in crate::connection) fn end(&self, error: ConnectionError) {
         let mut state = self.lock();
         state.ended.get_or_insert(error);

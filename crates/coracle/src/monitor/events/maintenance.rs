@@ -1,5 +1,5 @@
-//! Finds the events that only members of Coracle have: purges, snapshots by one follower, transfers
-//! of leadership, and joins from a snapshot.
+//! Finds the cluster events that exist in Coracle but not in Aeron: purges, snapshots taken by a
+//! single follower, transfers of leadership, and joins from a snapshot.
 
 use wire::cluster::snapshot_join::JoinPhase;
 
@@ -49,7 +49,7 @@ pub(super) fn find_changes(
 /// across runs of the member, because a join restarts the consensus module.
 #[derive(Default)]
 pub(super) struct JoinReporter {
-    /// When the join that is under way was last reported; `None` if there is none.
+    /// Time of the last report about the current join; `None` if no join is under way.
     report_ms: Option<i64>,
     /// The position of the last snapshot that was reported as installed.
     installed_position: i64,

@@ -135,7 +135,7 @@ pub(super) const CORACLE_MEMBER: &[Row<Type>] = &[
     (
         snapshot_join::BYTES_COPIED_TYPE,
         "member_join_copied_bytes",
-        "Bytes copied so far of the snapshot from which this member joins.",
+        "Bytes that this member has copied of the snapshot from which it joins.",
     ),
     (
         snapshot_join::BYTES_TOTAL_TYPE,

@@ -50,8 +50,8 @@ pub(crate) struct Cubic {
 
 impl Cubic {
     pub(crate) fn new(window_max: i32, mtu: i32, config: &LossConfig, now: Nanos) -> Self {
-        // An MTU of at least 1 prevents a division by zero. With a window of at least one packet,
-        // the stream continues.
+        // An MTU of at least 1 prevents a division by zero. The window has at least one packet,
+        // because the stream would otherwise stall.
         let packets_max = (window_max / mtu.max(1)).max(1);
         let initial = config.cubic_initial_rtt;
         Self {

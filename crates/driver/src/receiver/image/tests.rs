@@ -112,7 +112,7 @@ fn counter(counters: &mut CountersManager, value: i64) -> Counter {
     counter
 }
 
-/// An image with CUBIC congestion control that begins at the position `start` at time 0. The image
+/// An image that begins at the position `start` at time 0, and uses CUBIC congestion control. It
 /// ends if nothing arrives for more than 10 s.
 fn image(counters: &mut CountersManager, start: i64) -> ReceiverImage {
     let description = LogDescription {

@@ -32,7 +32,7 @@ struct JoinLimit {
 #[derive(Debug)]
 pub(super) struct MinFlow {
     tag: Option<i64>,
-    /// Number of receivers that the publication needs to be connected.
+    /// The publication is connected only if it has at least this many tracked receivers.
     group_min_size: usize,
     /// A receiver no longer counts after this time without a status message.
     timeout: Nanos,

@@ -66,9 +66,9 @@ struct ClusterTest {
     with: Vec<cluster::FaultKind>,
 }
 
-/// The kind of user events with this name. User events are ordinary events of operation, such as a
-/// replaced disk. `--with` accepts no other faults, because only user events have a separate
-/// schedule for each kind.
+/// Parses a value of `--with`, which names a kind of user event. User events are events that occur
+/// in normal operation, such as the replacement of a disk. `--with` accepts no other faults,
+/// because only user events have a separate schedule for each kind.
 fn parse_kind(name: &str) -> Result<cluster::FaultKind, String> {
     let kinds = cluster::FaultKind::USER_EVENTS;
     kinds.iter().copied().find(|it| it.name() == name).ok_or_else(|| {

@@ -9,7 +9,7 @@ use crate::sweep::{Results, Totals};
 /// all.
 const SEEDS_TO_CHECK_TOTALS: u64 = 50;
 
-/// What a check needs to pass.
+/// The condition under which a check passes.
 pub(crate) enum Expectation<'a> {
     /// A seed fails, because a bug was injected.
     Failure,

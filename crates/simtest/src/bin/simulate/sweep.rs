@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 pub(crate) struct Sweep {
     pub(crate) first: u64,
     pub(crate) count: u64,
-    /// Whether to start no further seed after a failure.
+    /// Whether to skip the remaining seeds after a failure.
     pub(crate) stops_at_failure: bool,
     /// Name and options of the test, as in the command line that repeats it.
     pub(crate) options: String,

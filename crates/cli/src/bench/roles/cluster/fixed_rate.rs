@@ -24,8 +24,8 @@ struct FixedRate {
     /// Maximum number of messages in flight, so that the cluster always has room for all echoes.
     window: u64,
     in_flight: u64,
-    /// When the last echo arrived. While no message is in flight, the time of the last pass, so
-    /// that [`ECHO_TIMEOUT`] counts only the time in which echoes are missing.
+    /// When the last echo arrived. While no message is in flight, each pass sets this field to the
+    /// current time. So [`ECHO_TIMEOUT`] counts only the time in which echoes are missing.
     last_echo_at: Nanos,
     /// Latencies of the last run, in nanoseconds.
     latencies: Histogram<u64>,
@@ -34,7 +34,7 @@ struct FixedRate {
 impl FixedRate {
     /// Sends the messages that are due within `span`, and waits for their echoes. If some messages
     /// are still unsent after twice the span, the cluster cannot hold the rate: the client then
-    /// stops sending. Returns the time until the last echo, or `span` if that is longer.
+    /// stops sending. Returns the time from the start to the last echo, but at least `span`.
     fn run(&mut self, span: Nanos) -> Result<Nanos, Failure> {
         self.latencies.reset();
         let start = os::clock::now_mono();

@@ -1,5 +1,5 @@
-//! The members and the client of the rolling restart. Aeron's side has the same roles in
-//! `bench/java/BenchRollingRestart.java`.
+//! The members and the client of the rolling restart. `bench/java/BenchRollingRestart.java`
+//! implements the same roles with Aeron.
 
 use std::path::Path;
 

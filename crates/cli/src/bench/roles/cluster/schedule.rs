@@ -36,7 +36,8 @@ impl Schedule {
     pub(super) fn advance(&mut self) {
         self.sent += 1;
         let rate = i64::from(self.rate);
-        // Whole seconds are computed separately, because the product would overflow in a long run.
+        // Whole seconds are computed separately, because `sent * SECOND_NS` would overflow in a
+        // long run.
         let in_second = self.sent % rate * SECOND_NS / rate;
         self.due = self.start + Nanos::from_secs(self.sent / rate) + Nanos(in_second);
     }
