@@ -1,7 +1,7 @@
 //! Layer 8 of ARCHITECTURE.md: tests a cluster of three real nodes while faults are injected into
 //! processes, network links, disks, shared memory and clocks. Clients check every answer.
 //!
-//! The faults and the options are described in docs/simulation.md, "Real processes under faults".
+//! The faults and the options are described in docs/chaos.md.
 //!
 //! ```text
 //!   this process: clients and faults              10.x.y.254
