@@ -2,10 +2,14 @@
 //!
 //! Jobs of one queue end in the order in which they were submitted. When a process ends, its
 //! unfinished jobs are dropped.
+//!
+//! A fault delays only the jobs that depend on the faulty part, and the later jobs of their queues:
+//! a slow disk delays neither lookups nor jobs in shared memory.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -18,7 +22,35 @@ use crate::current::{CurrentAgent, OwningAgent};
 use crate::lock;
 use crate::network::NetworkCore;
 use crate::trace::Trace;
-use crate::world::{HostId, ProcessId};
+use crate::world::{HostId, ProcessId, World};
+
+impl World {
+    /// From now on, each lookup of this name takes longer by `span`, on all hosts.
+    pub fn slow_name(&mut self, name: &str, span: Nanos) {
+        lock(&self.background).slow_names.insert(name.to_string(), span);
+    }
+
+    /// How many syncs the agents of a host have made on their own threads, rather than as
+    /// background jobs.
+    #[must_use]
+    pub fn blocking_syncs(&self, host: HostId) -> u64 {
+        lock(&self.background).blocking_syncs.get(&host).copied().unwrap_or(0)
+    }
+}
+
+/// Whether a job waits for the disk, and not only for memory or a name server.
+fn uses_disk(job: &Job) -> bool {
+    let is_on_disk = |path: &PathBuf| !path.starts_with(crate::disk::SHARED_MEMORY_DIRECTORY);
+    match job {
+        Job::Sync { .. } | Job::Uncache { .. } => true,
+        Job::CreateMapped { path, .. }
+        | Job::CreateSparse { path, .. }
+        | Job::CreateZeroed { path, .. }
+        | Job::Reserve { path, .. } => is_on_disk(path),
+        Job::Remove(paths) => paths.iter().any(is_on_disk),
+        Job::Touch { .. } | Job::Release(_) | Job::Resolve(_) => false,
+    }
+}
 
 /// The queue behind one [`Background`] handle.
 struct JobQueue {
@@ -71,6 +103,10 @@ pub(crate) struct BackgroundCore {
     /// When each job ends, the earliest first. Dropped jobs stay in this list.
     due: BinaryHeap<Reverse<(Nanos, Ticket)>>,
     jobs: BTreeMap<Ticket, DueJob>,
+    /// See [`World::slow_name`].
+    slow_names: BTreeMap<String, Nanos>,
+    /// See [`World::blocking_syncs`].
+    pub(crate) blocking_syncs: BTreeMap<HostId, u64>,
     /// For each host with a slow or stalled disk: how much longer its jobs take, and a time before
     /// which none of them ends.
     slow_hosts: BTreeMap<HostId, (Nanos, Nanos)>,
@@ -87,6 +123,8 @@ impl BackgroundCore {
             queues: BTreeMap::new(),
             next_queue: 0,
             next_ticket: 1,
+            slow_names: BTreeMap::new(),
+            blocking_syncs: BTreeMap::new(),
             due: BinaryHeap::new(),
             jobs: BTreeMap::new(),
             slow_hosts: BTreeMap::new(),
@@ -102,12 +140,12 @@ impl BackgroundCore {
         (self.shortest, self.longest) = (shortest, longest);
     }
 
-    /// From now on, each job that a host submits takes longer by `span`.
+    /// From now on, each job on the disk of a host takes longer by `span`.
     pub(crate) fn set_slow(&mut self, host: HostId, span: Nanos) {
         self.slow_hosts.insert(host, (span, Nanos(0)));
     }
 
-    /// Delays all jobs that a host submits from now on, so that they end at `until` or later.
+    /// Delays the further jobs on the disk of a host, so that they end at `until` or later.
     pub(crate) fn stall(&mut self, host: HostId, until: Nanos) {
         self.slow_hosts.insert(host, (Nanos(0), until));
     }
@@ -164,14 +202,23 @@ impl BackgroundCore {
         self.jobs.retain(|_, job| job.context.process != process);
     }
 
+    /// How much longer a job takes because of a slow disk or name, and the earliest time of its end.
+    fn slowness(&self, host: HostId, job: &Job) -> (Nanos, Nanos) {
+        let slowness = match job {
+            Job::Resolve(name) => self.slow_names.get(name).map(|&span| (span, Nanos(0))),
+            job => self.slow_hosts.get(&host).copied().filter(|_| uses_disk(job)),
+        };
+        slowness.unwrap_or_default()
+    }
+
     fn submit(&mut self, queue_id: usize, job: Job, context: JobContext) -> Ticket {
         let ticket = Ticket(self.next_ticket);
         self.next_ticket += 1;
+        let (extra, earliest) = self.slowness(context.host, &job);
         // If the queue is missing, its process has ended, and the job is dropped.
         let Some(queue) = self.queues.get_mut(&queue_id) else { return ticket };
         let spread = (self.longest - self.shortest).0.max(0).cast_unsigned();
         let delay = self.shortest + Nanos(self.rng.below(spread + 1).cast_signed());
-        let (extra, earliest) = self.slow_hosts.get(&context.host).copied().unwrap_or_default();
         queue.last_due = queue.last_due.max(self.now + delay + extra).max(earliest);
         self.due.push(Reverse((queue.last_due, ticket)));
         self.jobs.insert(ticket, DueJob { queue: queue_id, ticket, job, context });

@@ -51,7 +51,7 @@ impl Node {
 type PathTable = BTreeMap<PathBuf, Node>;
 
 /// The directory whose files represent shared memory.
-const SHARED_MEMORY_DIRECTORY: &str = "/dev/shm";
+pub(crate) const SHARED_MEMORY_DIRECTORY: &str = "/dev/shm";
 
 /// The files of one host.
 #[derive(Default)]

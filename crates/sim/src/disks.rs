@@ -87,7 +87,7 @@ impl World {
         self.hosts[host.0].store.overgrown()
     }
 
-    /// From now on, each background job that a host submits takes longer by `span`. Each read,
+    /// From now on, each background job on the disk of a host takes longer by `span`. Each read,
     /// write and sync by an agent takes `span`, and blocks the agent meanwhile.
     pub fn slow_disk(&mut self, host: HostId, span: Nanos) {
         self.disk_faults(host).slow(span);

@@ -119,6 +119,7 @@ impl World {
         let Some(process) = &mut self.processes[process_index] else { return };
         let host = &mut self.hosts[process.host.0];
         let stepped = &mut process.agents[agent];
+        let synced = host.store.faults().synced();
         self.current.set(Some(agent));
         let work = stepped.invoker.step(now);
         self.current.set(None);
@@ -127,6 +128,9 @@ impl World {
             // The agent used a slow or stalled disk, and is blocked until its operations are
             // complete.
             stepped.disk_blocked_until = (self.now + blocked_time).max(host.stalled_until);
+        }
+        if let syncs @ 1.. = host.store.faults().synced() - synced {
+            *lock(&self.background).blocking_syncs.entry(process.host).or_default() += syncs;
         }
         self.passes += 1;
         stepped.passes += 1;
