@@ -17,6 +17,7 @@ mod images;
 pub(crate) mod logs;
 mod make_image;
 mod name_resolver;
+mod name_wait;
 pub(crate) mod proxy;
 mod publication_index;
 mod publications;
@@ -25,6 +26,7 @@ mod reserved_ports;
 mod responses;
 mod send_endpoints;
 pub(crate) mod sessions;
+mod shortage;
 mod sockets;
 mod space;
 mod subscribers;
@@ -38,7 +40,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use memory::ring::{RingConsumer, RingProducer};
-use runtime::background::{Outcome, Ticket};
+use runtime::background::{Outcome, Ticket, Workers};
 use runtime::duty_cycle::{FullPassTimer, StallTracker};
 use runtime::files::{FileLock, Files};
 use runtime::network::Network;
@@ -60,6 +62,7 @@ use host_names::HostNames;
 use images::{ImagePlan, ImageRecord};
 use logs::Logs;
 use name_resolver::NameResolver;
+use name_wait::DeferredCommands;
 use proxy::ClientProxy;
 use publication_index::PublicationIndex;
 use publications::PublicationRecord;
@@ -89,6 +92,7 @@ pub(crate) struct ConductorContext {
     pub(crate) config: Config,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) files: Arc<dyn Files>,
+    pub(crate) workers: Arc<dyn Workers>,
     pub(crate) commands: RingConsumer,
     pub(crate) proxy: ClientProxy,
     pub(crate) logs: Logs,
@@ -119,10 +123,11 @@ pub(crate) struct Conductor {
     /// Lock of the driver's directory, held until the driver ends.
     _lock: Box<dyn FileLock>,
     current_command: CurrentCommand,
+    deferred_commands: DeferredCommands,
     /// Addresses of the host names that were looked up for the current command; `None` for those
-    /// whose lookup has failed.
+    /// that have no address.
     resolved_hosts: BTreeMap<String, Option<IpAddr>>,
-    reresolutions: BTreeMap<Ticket, Reresolution>,
+    reresolutions: Vec<Reresolution>,
     host_names: HostNames,
     /// `None` if `aeron.driver.resolver.interface` is not set.
     name_resolver: Option<Box<NameResolver>>,
@@ -194,7 +199,7 @@ impl Conductor {
                 .collect(),
             stall_tracker: StallTracker::new(config.agents.conductor_cycle_threshold),
             name_resolver: NameResolver::new(&config.resolver),
-            host_names: HostNames::new(config.name_resolver_threshold()),
+            host_names: HostNames::new(context.workers, config.name_resolver_threshold()),
             config,
             network: context.network,
             files: context.files,
@@ -209,7 +214,8 @@ impl Conductor {
             _lock: context.lock,
             current_command: CurrentCommand::default(),
             resolved_hosts: BTreeMap::new(),
-            reresolutions: BTreeMap::new(),
+            deferred_commands: DeferredCommands::default(),
+            reresolutions: Vec::new(),
             clients: BTreeMap::new(),
             counter_links: BTreeMap::new(),
             publications: BTreeMap::new(),
@@ -293,17 +299,14 @@ impl Conductor {
     }
 
     fn on_outcome(&mut self, ticket: Ticket, outcome: Outcome, now: Now) {
-        self.host_names.on_outcome(ticket, &self.proxy.system, now);
         if let Some(id) = self.logs.on_reserved(ticket) {
             return self.on_space_reservation(id, &outcome, now);
         }
-        if self.logs.on_removed(ticket, &outcome) || self.on_name_resolver_lookup(ticket, &outcome)
-        {
+        if self.logs.on_removed(ticket, &outcome) {
             return;
         }
         let Some(outcome) = self.on_command_outcome(ticket, outcome, now) else { return };
-        let Some(outcome) = self.on_image_outcome(ticket, outcome, now) else { return };
-        self.on_reresolved(ticket, outcome);
+        self.on_image_outcome(ticket, outcome, now);
     }
 
     /// Handles the outcome of reserving space for the log of the publication or image `id`. After a
@@ -318,6 +321,7 @@ impl Conductor {
         let must_report = space.on_outcome(!matches!(outcome, Outcome::Failed(_)));
         if let Outcome::Failed(error) = outcome {
             self.logs.is_space_scarce = true;
+            self.logs.shortage.on_failed_reservation();
             self.space_retry_at.get_or_insert(now.mono + SPACE_RETRY_INTERVAL);
             if !must_report {
                 return;
@@ -375,7 +379,8 @@ impl Agent for Conductor {
         self.host_names.now = now;
         self.to_sender.flush();
         self.to_receiver.flush();
-        let mut done = self.poll_timer(now)? + self.poll_background(now) + self.poll_inbox(now);
+        let mut done = self.poll_timer(now)? + self.poll_background(now) + self.poll_lookups(now);
+        done += self.poll_inbox(now);
         for _ in 0..BATCH {
             match self.poll_commands(now) {
                 0 => break,
@@ -388,6 +393,7 @@ impl Agent for Conductor {
             self.check_space();
         }
         done += self.update_streams();
+        self.logs.shortage.publish(&mut self.proxy, now.mono);
         // Commands that did not fit into the queue of sender or receiver need another pass soon.
         if self.to_sender.has_overflow() || self.to_receiver.has_overflow() {
             done += 1;
@@ -400,8 +406,8 @@ impl Agent for Conductor {
         let next_timer = self.last_timer_pass.map_or(now.mono, |last| last + interval);
         let next_name_exchange =
             self.name_resolver.as_ref().map(|resolver| resolver.next_deadline());
-        let other_deadlines = [self.space_retry_at, next_name_exchange].into_iter().flatten();
-        let next_deadline = other_deadlines.fold(next_timer, Nanos::min);
+        let other_deadlines = [self.space_retry_at, next_name_exchange, self.lookup_deadline()];
+        let next_deadline = other_deadlines.into_iter().flatten().fold(next_timer, Nanos::min);
         Ok(self.pass_timer.after_full_pass(Work { done, next_deadline }))
     }
 

@@ -234,6 +234,7 @@ fn create_agents(
     let conductor = Conductor::new(ConductorContext {
         network: Arc::clone(&ports.network),
         files,
+        workers: Arc::clone(&ports.workers),
         commands,
         proxy,
         logs,

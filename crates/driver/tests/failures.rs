@@ -128,9 +128,10 @@ fn the_names_of_a_failed_command_are_resolved_again_for_the_next_one() {
     let channel = "aeron:udp?endpoint=there:20000|control=nowhere:20001";
     let (_, events) = client.call(&mut world, publish(channel));
     assert!(has_error(&events, ErrorCode::UNKNOWN_HOST), "{events:?}");
-    world.set_name("there", &[]);
-    let (_, events) = client.call(&mut world, publish("aeron:udp?endpoint=there:20000"));
-    assert!(has_error(&events, ErrorCode::UNKNOWN_HOST), "{events:?}");
+    world.set_name("there", &["::1".parse().unwrap()]);
+    let publication = client.add_publication(&mut world, "aeron:udp?endpoint=there:20000");
+    let label = client.counters.record(publication.ready.status).unwrap().label;
+    assert!(label.contains("[::"), "{label}");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use runtime::{Halt, Nanos};
 use sim::{HostId, World};
 use testkit::simulated::start_driver;
 use wire::control::{ErrorCode, Request};
-use wire::counters::SystemCounter;
+use wire::counters::{CounterTypeId, SystemCounter};
 
 const DIRECTORY: &str = "/dev/shm/driver";
 
@@ -138,6 +138,7 @@ fn a_stream_stops_at_the_end_of_its_reserved_space_and_continues_when_there_is_m
         let stopped = publication.log.producer_position().0.unsigned_abs();
         assert!(stopped < space.reserved.load(Ordering::Relaxed), "{channel}: {stopped}");
         assert!(client.system(SystemCounter::Errors) > 0);
+        assert_eq!(client.values(CounterTypeId::SPACE_SHORTAGE), [2]);
 
         space.is_full.store(false, Ordering::Relaxed);
         // The driver tries again within a second.
@@ -150,6 +151,7 @@ fn a_stream_stops_at_the_end_of_its_reserved_space_and_continues_when_there_is_m
         }
         assert!(produced > 3 * (4 << 20), "{channel}: {produced}");
         assert_eq!(image.position.get(), produced, "{channel}");
+        assert_eq!(client.values(CounterTypeId::SPACE_SHORTAGE), [0]);
     }
 }
 
@@ -226,4 +228,38 @@ fn pages_are_touched_ahead_of_every_image_even_if_one_pass_updates_only_some_ima
     client.run(&mut world, Nanos::from_millis(300));
     let jobs = space.touch_jobs.load(Ordering::Relaxed) - before;
     assert_eq!(jobs, 80, "one job for each publication, and one for each image");
+}
+
+#[test]
+fn a_refused_log_shows_a_shortage_unless_its_terms_are_unusually_long() {
+    let (mut world, _, mut client, _) = driver_and_client(32 << 20);
+    for (channel, expected) in
+        [("aeron:ipc?term-length=64m", &[][..]), ("aeron:ipc?term-length=16m", &[1])]
+    {
+        client.call(&mut world, Request::AddExclusivePublication { stream_id: STREAM, channel });
+        assert_eq!(client.values(CounterTypeId::SPACE_SHORTAGE), expected);
+    }
+    client.run(&mut world, Nanos::from_secs(4));
+    assert_eq!(client.values(CounterTypeId::SPACE_SHORTAGE), [0]);
+}
+
+#[test]
+fn a_stream_with_short_terms_continues_when_the_file_system_fills_up() {
+    let (mut world, host, mut client, space) = driver_and_client(1 << 40);
+    let channel = "aeron:udp?endpoint=10.0.0.1:4000|term-length=64k";
+    let subscription = client.add_subscription(&mut world, channel);
+    let publication = client.add_publication(&mut world, channel);
+    client.run(&mut world, Nanos::from_millis(300));
+    let mut image = client.only_image(subscription);
+    publication.offer(&[7; 100]).unwrap();
+    client.run(&mut world, Nanos::from_millis(300));
+    world.memory_faults(host).set_space(0);
+    space.is_full.store(true, Ordering::Relaxed);
+    client.run(&mut world, Nanos::from_secs(2));
+    for _ in 0..500 {
+        let _ = publication.offer(&[7; 1_000]);
+        skip_all(&mut image);
+        client.run(&mut world, Nanos::from_millis(1));
+    }
+    assert!(image.position.get() > 4 << 16, "{}", image.position.get());
 }

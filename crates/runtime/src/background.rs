@@ -125,7 +125,10 @@ pub enum Outcome {
     Failed(io::Error),
 }
 
-/// One agent's queue of background jobs. Jobs of one queue run in order.
+/// A queue of background jobs. Jobs of one queue run in order, and independently of other queues.
+///
+/// A job that hangs therefore holds up the rest of its queue. Jobs that depend on different things,
+/// such as a disk, shared memory or the lookup of one name, belong in different queues.
 pub trait Background: Send {
     /// Adds a job to the queue. [`Background::poll`] passes on the outcome with the same ticket.
     fn submit(&mut self, job: Job) -> Ticket;

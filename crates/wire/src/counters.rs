@@ -140,6 +140,10 @@ impl CounterTypeId {
     pub const NAKS_SENT: Self = Self(20);
     /// Whether a driver given by `aeron.driver.resolver.bootstrap.neighbor` has announced its name.
     pub const BOOTSTRAP_NEIGHBOR: Self = Self(21);
+    /// Whether the driver has lacked space in its directory in the last 2 s: 1 if it has refused a
+    /// publication or image with terms of at most 16 MiB, 2 if an existing one could not get space
+    /// for its next part, else 0. Only Coracle's driver has it, from its first shortage on.
+    pub const SPACE_SHORTAGE: Self = Self(990);
     /// A redirected host name is one that the driver can resolve to either of two hosts. This
     /// counter selects the host: 0 or 1, or -1 for neither. Clients write it.
     pub const REDIRECTED_NAME: Self = Self(2001);

@@ -443,7 +443,7 @@ impl Conductor {
         now: Now,
     ) -> Result<(), Refusal> {
         let held_endpoint = plan.endpoint;
-        let created = self.logs.on_created(plan.path.clone(), outcome);
+        let created = self.logs.on_created(plan.path.clone(), plan.shape.term_length, outcome);
         let finished = created.and_then(|file| self.finish_publication(plan, file, now));
         if let (Err(_), Some(endpoint)) = (&finished, held_endpoint) {
             self.release_send_endpoint(endpoint);

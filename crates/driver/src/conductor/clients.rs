@@ -94,6 +94,7 @@ impl Conductor {
     }
 
     fn remove_client(&mut self, client_id: i64, now: Now) {
+        self.deferred_commands.remove_client(client_id);
         let Some(client) = self.clients.remove(&client_id) else { return };
         if !client.is_closed {
             self.proxy.system.increment(SystemCounter::ClientTimeouts);

@@ -2,7 +2,7 @@
 //!
 //! A command waits while a background job resolves a host name or creates a log file for it. It
 //! also waits while the driver closes a socket on the port that the command needs. Later commands
-//! wait in the ring.
+//! wait in the ring, but not for a slow lookup: see `name_wait`.
 //!
 //! Once the log file exists, the command continues. Once the lookup has ended or the socket is
 //! closed, the command runs again from the beginning, because it has changed nothing so far.
@@ -16,21 +16,27 @@ use wire::counters::SystemCounter;
 
 use super::add_publication::{AddPublication, PublicationPlan};
 use super::counters::CounterRequest;
+use super::name_wait::AwaitedName;
 use super::subscriptions::AddSubscription;
 use super::{Conductor, event_log};
-use crate::channel::udp::{ResolveError, preferred_address};
+use crate::channel::udp::ResolveError;
 use crate::refusal::Refusal;
 
 /// Whether a command is complete or has to wait.
 pub(crate) enum Progress {
     Done,
+    /// Later commands wait too.
     Waiting(WaitReason),
+    /// The command waits for a slow lookup, and later commands do not.
+    Deferred(AwaitedName),
+    /// The command runs again at once, because one more of its names is in `resolved_hosts`.
+    Repeat,
 }
 
 /// What a command waits for.
 pub(crate) enum WaitReason {
     /// The resolution of this host name.
-    Name(Ticket, String),
+    Name(AwaitedName),
     /// A port on which this driver is still closing a socket.
     Socket,
     /// The creation of the log of a publication.
@@ -40,9 +46,9 @@ pub(crate) enum WaitReason {
 /// The command that is being executed. `body` is kept between commands to reuse its memory.
 #[derive(Default)]
 pub(crate) struct CurrentCommand {
-    type_id: i32,
-    body: Vec<u8>,
-    wait_reason: Option<WaitReason>,
+    pub(super) type_id: i32,
+    pub(super) body: Vec<u8>,
+    pub(super) wait_reason: Option<WaitReason>,
 }
 
 /// Adds the channel of a request to the text of its refusal, unless the text ends with it.
@@ -82,6 +88,10 @@ impl Conductor {
         if should_inject(Point::CommandsLeft) {
             return 0;
         }
+        if self.resume_deferred_command() {
+            self.run_command(now);
+            return 1;
+        }
         let command = &mut self.current_command;
         let read = self.commands.read(1, |type_id, body| {
             command.type_id = type_id;
@@ -113,12 +123,20 @@ impl Conductor {
         });
     }
 
-    fn run_command(&mut self, now: Now) {
+    pub(super) fn run_command(&mut self, now: Now) {
         let body = std::mem::take(&mut self.current_command.body);
         let wait_reason = match Command::decode(self.current_command.type_id, &body) {
             Ok(command) => match self.execute(&command, now) {
                 Ok(Progress::Done) => None,
                 Ok(Progress::Waiting(reason)) => Some(reason),
+                Ok(Progress::Deferred(awaited)) => {
+                    self.defer(&command, &body, awaited);
+                    None
+                }
+                Ok(Progress::Repeat) => {
+                    self.current_command.body = body;
+                    return self.run_command(now);
+                }
                 // Only `Conductor::bind` returns this error code. It means that the driver is still
                 // closing a socket on the port that the command needs.
                 Err(refusal) if refusal.code == ErrorCode::RESOURCE_TEMPORARILY_UNAVAILABLE => {
@@ -155,6 +173,9 @@ impl Conductor {
 
     fn execute(&mut self, command: &Command<'_>, now: Now) -> Result<Progress, Refusal> {
         let (client_id, correlation_id) = (command.client_id.0, command.correlation_id.0);
+        if let Some(awaited) = self.deferred_commands.prerequisite(&command.request) {
+            return Ok(Progress::Deferred(awaited));
+        }
         match command.request {
             Request::AddPublication { stream_id: stream, channel } => {
                 let is_exclusive = false;
@@ -276,7 +297,8 @@ impl Conductor {
         match error {
             ResolveError::Refused(refusal) => Err(refusal),
             ResolveError::UnknownName(name) => {
-                self.look_up_for_command(&name).ok_or_else(|| unknown_host(&name))
+                let may_defer = true;
+                self.look_up_for_command(&name, may_defer).ok_or_else(|| unknown_host(&name))
             }
         }
     }
@@ -290,10 +312,6 @@ impl Conductor {
         now: Now,
     ) -> Option<Outcome> {
         match self.current_command.wait_reason.take() {
-            Some(WaitReason::Name(awaited, name)) if awaited == ticket => {
-                self.on_name_resolved(name, outcome, now);
-                None
-            }
             Some(WaitReason::Publication(awaited, plan)) if awaited == ticket => {
                 let correlation_id = plan.registration_id();
                 if let Err(refusal) = self.on_publication_log(*plan, outcome, now) {
@@ -317,17 +335,6 @@ impl Conductor {
         }
         // If the closed socket used a reserved port, binds a placeholder socket to keep that port.
         self.hold_reserved_ports();
-    }
-
-    fn on_name_resolved(&mut self, name: String, outcome: Outcome, now: Now) {
-        let address = match outcome {
-            Outcome::Resolved(addresses) => preferred_address(&addresses),
-            _ => None,
-        };
-        // The command also runs again after a failed lookup. Most commands are then refused, but a
-        // destination can be added without an address.
-        self.resolved_hosts.insert(name, address);
-        self.run_command(now);
     }
 
     /// Skips a command that a client began to write to the ring, but did not complete within the

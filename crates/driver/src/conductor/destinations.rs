@@ -59,8 +59,8 @@ impl Conductor {
     /// the destination have no effect.
     ///
     /// Returns `Break` if the command has to wait for the lookup of the host name. As in Aeron's C
-    /// driver, a failed lookup is no error: the destination then has no address yet, and the sender
-    /// requests further lookups until one succeeds.
+    /// driver, a failed lookup is no error. After a failed or slow lookup the destination has no
+    /// address yet, and the sender requests further lookups until one succeeds.
     fn resolve_send_destination(
         &mut self,
         channel: &Channel<'_>,
@@ -70,18 +70,21 @@ impl Conductor {
         if endpoint.rsplit_once(':').is_some_and(|(_, port)| port.parse() == Ok(0_u16)) {
             return Err(without_port());
         }
+        let may_defer = false;
         let target = match self.with_resolver(|resolver| resolver.address(&endpoint)) {
             Ok(address) => Target {
                 address: Some(address),
                 name: name_to_reresolve(Some(&endpoint), Some(address)),
             },
             Err(ResolveError::Refused(refusal)) => return Err(refusal),
-            Err(ResolveError::UnknownName(host)) => match self.look_up_for_command(&host) {
-                Some(progress) => return Ok(ControlFlow::Break(progress)),
-                // Brackets enclose an IPv6 address, never a host name, so no lookup can succeed.
-                None if endpoint.starts_with('[') => return Err(unknown_host(&host)),
-                None => Target { address: None, name: Some(endpoint) },
-            },
+            Err(ResolveError::UnknownName(host)) => {
+                match self.look_up_for_command(&host, may_defer) {
+                    Some(progress) => return Ok(ControlFlow::Break(progress)),
+                    // Brackets enclose an IPv6 address, never a host name, so no lookup can succeed.
+                    None if endpoint.starts_with('[') => return Err(unknown_host(&host)),
+                    None => Target { address: None, name: Some(endpoint) },
+                }
+            }
         };
         Ok(ControlFlow::Continue(target))
     }
@@ -99,8 +102,13 @@ impl Conductor {
             ControlFlow::Continue(target) => target,
             ControlFlow::Break(progress) => return Ok(progress),
         };
+        let unresolved = target.name.clone().filter(|_| target.address.is_none());
         let destination = Destination::manual(correlation_id, target);
         self.to_sender.push(SenderCommand::AddDestination(endpoint, destination));
+        if let Some(name) = unresolved {
+            // Takes the result of a slow lookup as soon as it arrives.
+            self.await_address(endpoint, name);
+        }
         self.proxy.succeed(correlation_id);
         Ok(Progress::Done)
     }

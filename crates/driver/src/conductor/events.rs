@@ -2,12 +2,11 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use runtime::background::{Outcome, Ticket};
 use runtime::{Nanos, Now};
 use wire::control::{CorrelationId, ErrorCode, Event, PublicationError};
 
+use super::host_names::LookupResult;
 use super::{BATCH, Conductor};
-use crate::channel::udp::preferred_address;
 use crate::messages::{ConductorEvent, EndpointId, ReceivedError, ReceiverCommand, SenderCommand};
 
 /// A pending lookup of an endpoint's host name. The name is resolved again because the host may
@@ -16,6 +15,8 @@ pub(crate) struct Reresolution {
     endpoint: EndpointId,
     /// `host:port`.
     name: String,
+    /// The name that is looked up.
+    host: String,
     port: u16,
 }
 
@@ -60,7 +61,11 @@ impl Conductor {
             ConductorEvent::ResponseConnected { registration_id } => {
                 self.on_response_connected(registration_id);
             }
-            ConductorEvent::Reresolve { endpoint, name } => self.reresolve(endpoint, name),
+            ConductorEvent::Reresolve { endpoint, name } => {
+                if self.config.timeouts.reresolution_check != Nanos(0) {
+                    self.await_address(endpoint, name);
+                }
+            }
             ConductorEvent::Error(text) => self.proxy.error(&text),
         }
     }
@@ -105,49 +110,43 @@ impl Conductor {
         }));
     }
 
-    /// Resolves a name of the form `host:port` again. Does nothing if the same lookup is already
-    /// pending, or if re-resolution is disabled (`reresolution_check` is 0).
-    fn reresolve(&mut self, endpoint: EndpointId, name: String) {
-        let is_resolving = self
-            .reresolutions
-            .values()
-            .any(|lookup| lookup.endpoint == endpoint && lookup.name == name);
-        let Some((host, port)) = name.rsplit_once(':') else { return };
-        let Ok(port) = port.parse() else { return };
-        if is_resolving || self.config.timeouts.reresolution_check == Nanos(0) {
+    /// Looks up a name of the form `host:port` for an endpoint. Does nothing if the endpoint waits
+    /// for that name already.
+    pub(super) fn await_address(&mut self, endpoint: EndpointId, name: String) {
+        if self.reresolutions.iter().any(|it| it.endpoint == endpoint && it.name == name) {
             return;
         }
+        let Some((host, port)) = name.rsplit_once(':') else { return };
+        let Ok(port) = port.parse() else { return };
         // Names that other drivers have announced need no DNS request.
         if let Some(ip) = self.driver_names().and_then(|names| names.lookup(host)) {
             return self.on_new_address(endpoint, name, SocketAddr::new(ip, port));
         }
         // `None` if a client has set the name's counter to -1, to simulate an unknown host: see
         // docs/udp.md, "Host names in tests".
-        let Some(ticket) = self.look_up(host) else {
+        let Some(host) = self.host_names.host_of(host) else {
             return self.report_failed_lookup(
                 endpoint,
                 &name,
                 "unknown host (simulated by a client)",
             );
         };
-        self.reresolutions.insert(ticket, Reresolution { endpoint, name, port });
+        // If too many lookups are running, the endpoint asks again later.
+        if self.host_names.look_up(&host).is_some() {
+            self.reresolutions.push(Reresolution { endpoint, name, host, port });
+        }
     }
 
-    /// Handles the outcome of a repeated name resolution. If it failed, reports the error, and the
-    /// endpoint keeps the old address.
-    pub(super) fn on_reresolved(&mut self, ticket: Ticket, outcome: Outcome) {
-        let Some(Reresolution { endpoint, name, port }) = self.reresolutions.remove(&ticket) else {
-            return;
-        };
-        let addresses = match outcome {
-            Outcome::Resolved(addresses) => addresses,
-            Outcome::Failed(error) => {
-                return self.report_failed_lookup(endpoint, &name, &error.to_string());
+    /// Passes the result of a lookup to the endpoints that wait for it. If the lookup has failed,
+    /// reports the error, and the endpoints keep their old address.
+    pub(super) fn on_reresolved(&mut self, host: &str, result: &LookupResult) {
+        let waiting: Vec<_> = self.reresolutions.extract_if(.., |it| it.host == host).collect();
+        for Reresolution { endpoint, name, port, .. } in waiting {
+            match result {
+                Ok(ip) => self.on_new_address(endpoint, name, SocketAddr::new(*ip, port)),
+                Err(error) => self.report_failed_lookup(endpoint, &name, error),
             }
-            _ => return,
-        };
-        let Some(ip) = preferred_address(&addresses) else { return };
-        self.on_new_address(endpoint, name, SocketAddr::new(ip, port));
+        }
     }
 
     /// Passes the address of a host name on to the sender or the receiver.

@@ -1,24 +1,43 @@
-//! Looks up the host names in channels, and measures how long that takes.
+//! Looks up the host names in channels, remembers their last addresses, and measures how long the
+//! lookups take.
+//!
+//! A name server may stay silent for many seconds. So each lookup has a queue of background jobs
+//! for itself, and holds up neither other lookups nor the creation of logs.
 //!
 //! For tests, an option can redirect a host name to one of two other hosts. Clients select the host
 //! by writing a counter: see docs/udp.md, "Host names in tests".
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use memory::counters::CounterReader;
-use runtime::background::{Job, Ticket};
+use runtime::background::{Background, Job, Outcome, Workers};
 use runtime::duty_cycle::StallTracker;
 use runtime::{Nanos, Now};
 use wire::control::ErrorCode;
 use wire::counters::{ChannelKey, CounterTypeId, SystemCounter};
 
 use super::Conductor;
-use super::commands::{Progress, WaitReason};
 use super::proxy::{ClientProxy, CounterOwnership};
+use crate::channel::udp::preferred_address;
 use crate::config::ResolverConfig;
 use crate::messages::EndpointId;
 use crate::refusal::log_text;
 use crate::system::{SystemCounters, record_cycle_time};
+
+/// Largest number of lookups that run at a time. Each of them occupies a thread.
+const LOOKUPS_MAX: usize = 256;
+/// Largest number of hosts whose last address is remembered.
+const KNOWN_HOSTS_MAX: usize = 4_096;
+
+/// The address that a lookup has found, or the reason why it has failed.
+pub(super) type LookupResult = Result<IpAddr, String>;
+
+struct Lookup {
+    jobs: Box<dyn Background>,
+    start: Now,
+}
 
 /// A host name that stands for one of two other hosts.
 struct RedirectedName {
@@ -41,11 +60,14 @@ impl RedirectedName {
     }
 }
 
-/// The redirected names, and the running lookups.
+/// The redirected names, the running lookups, and the results of earlier ones.
 pub(crate) struct HostNames {
     redirected: Vec<RedirectedName>,
-    /// When each running lookup began.
-    running_lookups: BTreeMap<Ticket, Now>,
+    workers: Arc<dyn Workers>,
+    /// By host. Everything that needs the address of a host waits for the same lookup.
+    lookups: BTreeMap<String, Lookup>,
+    /// The last address of each host, and when it was found.
+    known: BTreeMap<String, (IpAddr, Nanos)>,
     lookup_times: StallTracker,
     /// Time of the conductor's current pass.
     pub(super) now: Now,
@@ -53,10 +75,12 @@ pub(crate) struct HostNames {
 
 impl HostNames {
     /// A system counter counts the lookups that take longer than `threshold`.
-    pub(super) fn new(threshold: Nanos) -> Self {
+    pub(super) fn new(workers: Arc<dyn Workers>, threshold: Nanos) -> Self {
         Self {
             redirected: Vec::new(),
-            running_lookups: BTreeMap::new(),
+            workers,
+            lookups: BTreeMap::new(),
+            known: BTreeMap::new(),
             lookup_times: StallTracker::new(threshold),
             now: Now::default(),
         }
@@ -84,39 +108,76 @@ impl HostNames {
         }
     }
 
-    /// Updates the system counters if `ticket` is that of a lookup, which has now ended.
-    pub(super) fn on_outcome(&mut self, ticket: Ticket, system: &SystemCounters, now: Now) {
-        let Some(start) = self.running_lookups.remove(&ticket) else { return };
+    /// The host to look up for a name in a channel. `None` if a client has made the name unknown.
+    pub(super) fn host_of(&self, name: &str) -> Option<String> {
+        let redirected = self.redirected.iter().find(|entry| entry.name == name);
+        redirected.map_or(Some(name), RedirectedName::host).map(str::to_string)
+    }
+
+    /// Starts a lookup of `host`, unless one is running. Returns when the lookup began; `None` if
+    /// too many lookups are running.
+    pub(super) fn look_up(&mut self, host: &str) -> Option<Nanos> {
+        if !self.lookups.contains_key(host) && self.lookups.len() < LOOKUPS_MAX {
+            let mut jobs = self.workers.open();
+            jobs.submit(Job::Resolve(host.to_string()));
+            self.lookups.insert(host.to_string(), Lookup { jobs, start: self.now });
+        }
+        self.lookups.get(host).map(|lookup| lookup.start.mono)
+    }
+
+    /// The address that the last successful lookup of `host` has found.
+    pub(super) fn last_address(&self, host: &str) -> Option<IpAddr> {
+        self.known.get(host).map(|&(address, _)| address)
+    }
+
+    /// Takes the result of a lookup that has ended, with its host.
+    fn poll(&mut self, system: &SystemCounters) -> Option<(String, LookupResult)> {
+        let (host, outcome) = self.lookups.iter_mut().find_map(|(host, lookup)| {
+            let mut ended = None;
+            lookup.jobs.poll(&mut |_, outcome| ended = Some(outcome));
+            ended.map(|outcome| (host.clone(), outcome))
+        })?;
+        let start = self.lookups.remove(&host)?.start;
         let counters =
             (SystemCounter::NameResolverMaxTime, SystemCounter::NameResolverTimeThresholdExceeded);
         // Measures the lookup as if it were a duty cycle. The first call passes `true` for
         // `was_idle`, so it only begins a cycle at `start`. The second call ends that cycle, and
         // records its duration.
         record_cycle_time(&mut self.lookup_times, system, counters, true, start);
-        record_cycle_time(&mut self.lookup_times, system, counters, false, now);
+        record_cycle_time(&mut self.lookup_times, system, counters, false, self.now);
+        let address = match outcome {
+            Outcome::Resolved(addresses) => preferred_address(&addresses),
+            Outcome::Failed(error) => return Some((host, Err(error.to_string()))),
+            Outcome::Done | Outcome::Mapped(_) | Outcome::Opened(_) => None,
+        };
+        if let Some(address) = address {
+            self.remember(&host, address);
+        }
+        Some((host, address.ok_or_else(|| "the name has no address".to_string())))
+    }
+
+    fn remember(&mut self, host: &str, address: IpAddr) {
+        self.known.insert(host.to_string(), (address, self.now.mono));
+        if self.known.len() > KNOWN_HOSTS_MAX
+            && let Some((oldest, _)) = self.known.iter().min_by_key(|(_, (_, found))| *found)
+        {
+            self.known.remove(&oldest.clone());
+        }
     }
 }
 
 impl Conductor {
-    /// Starts to look up a host name of a channel. `None` if a client has made the name unknown.
-    pub(super) fn look_up(&mut self, name: &str) -> Option<Ticket> {
-        let redirected = self.host_names.redirected.iter().find(|entry| entry.name == name);
-        let host = redirected.map_or(Some(name), RedirectedName::host)?;
-        let ticket = self.logs.background.submit(Job::Resolve(host.to_string()));
-        self.host_names.running_lookups.insert(ticket, self.host_names.now);
-        Some(ticket)
-    }
-
-    /// Starts to look up a host name for the current command, which then has to wait. `None` if
-    /// such a lookup has failed already, or if a client has made the name unknown.
-    pub(super) fn look_up_for_command(&mut self, name: &str) -> Option<Progress> {
-        // This function is called only for a name without an address. So if the name is in
-        // `resolved_hosts`, its lookup has already failed.
-        if self.resolved_hosts.contains_key(name) {
-            return None;
+    /// Passes the results of lookups to everything that waits for them. Returns how many lookups
+    /// have ended.
+    pub(super) fn poll_lookups(&mut self, now: Now) -> usize {
+        let mut count = 0;
+        while let Some((host, result)) = self.host_names.poll(&self.proxy.system) {
+            self.on_name_resolver_lookup(&host, &result);
+            self.on_reresolved(&host, &result);
+            self.on_command_lookup(&host, now);
+            count += 1;
         }
-        let ticket = self.look_up(name)?;
-        Some(Progress::Waiting(WaitReason::Name(ticket, name.to_string())))
+        count + self.check_lookup_deadlines(now)
     }
 
     /// Reports that a repeated lookup for an endpoint has failed. `name` is `host:port`.

@@ -231,19 +231,13 @@ impl Conductor {
         Ok(subscription.is_sparse)
     }
 
-    /// Handles the outcome of a background job if an image waited for this job. Returns the outcome
-    /// otherwise.
-    pub(super) fn on_image_outcome(
-        &mut self,
-        ticket: Ticket,
-        outcome: Outcome,
-        now: Now,
-    ) -> Option<Outcome> {
-        let Some(plan) = self.pending_images.remove(&ticket) else { return Some(outcome) };
+    /// Handles the outcome of a background job if an image waited for this job.
+    pub(super) fn on_image_outcome(&mut self, ticket: Ticket, outcome: Outcome, now: Now) {
+        let Some(plan) = self.pending_images.remove(&ticket) else { return };
         let (endpoint, setup) = (plan.endpoint, plan.setup);
         let finished = self
             .logs
-            .on_created(plan.path.clone(), outcome)
+            .on_created(plan.path.clone(), setup.term_length, outcome)
             .and_then(|file| self.finish_image(&plan, file, now));
         if let Err(refusal) = finished {
             if !refusal.text.is_empty() {
@@ -252,7 +246,6 @@ impl Conductor {
             let (stream, session) = (setup.stream_id, setup.session_id);
             self.to_receiver.push(ReceiverCommand::RefuseSetup { endpoint, stream, session });
         }
-        None
     }
 
     /// Completes an image whose log was created, and adds its subscribers.

@@ -12,10 +12,15 @@ use runtime::files::{Files, Mapping};
 use wire::control::ErrorCode;
 use wire::counters::SystemCounter;
 
+use super::shortage::SpaceShortage;
 use super::space;
 use crate::config::DirectoryConfig;
 use crate::refusal::Refusal;
 use crate::system::SystemCounters;
+
+/// A refused log counts as a shortage of space only if its terms are no longer than this, the
+/// default for UDP. Otherwise any client could make the driver look sick.
+const ORDINARY_TERM_LENGTH_MAX: i32 = 16 << 20;
 
 /// Which directory a log is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,13 +45,13 @@ impl LogFile {
 /// Creates and removes log files.
 pub(crate) struct Logs {
     files: Arc<dyn Files>,
-    /// All background jobs of the conductor, also those that resolve host names.
     pub(crate) background: Box<dyn Background>,
     config: DirectoryConfig,
     system: SystemCounters,
     /// Whether the file system has little free space. If so, publishers and the receiver may write
     /// only to the parts of a log for which disk space is reserved.
     pub(crate) is_space_scarce: bool,
+    pub(crate) shortage: SpaceShortage,
     /// Jobs that reserve space, each with the id of its publication or image.
     reservations: BTreeMap<Ticket, i64>,
     /// Jobs that remove log files. Their failures are counted.
@@ -66,6 +71,7 @@ impl Logs {
             config: config.clone(),
             system,
             is_space_scarce: false,
+            shortage: SpaceShortage::default(),
             reservations: BTreeMap::new(),
             removals: Vec::new(),
         }
@@ -95,7 +101,8 @@ impl Logs {
         (start, reserved): (i64, i64),
     ) -> Result<(Ticket, Option<String>), Refusal> {
         let length = wire::log::file_length(term_length, self.config.file_page_size);
-        let warning = self.check_space(length)?;
+        let warning =
+            self.check_space(length).inspect_err(|_| self.on_lack_of_space(term_length))?;
         let path = path.to_path_buf();
         let job = if is_sparse {
             // The metadata follows the three terms.
@@ -126,6 +133,12 @@ impl Logs {
         Ok(is_low.then(|| format!("space is running low: {usable} bytes usable")))
     }
 
+    fn on_lack_of_space(&mut self, term_length: i32) {
+        if term_length <= ORDINARY_TERM_LENGTH_MAX {
+            self.shortage.on_refused_log();
+        }
+    }
+
     /// Updates whether space is scarce. Returns the number of free bytes; `None` if the file system
     /// does not report it.
     pub(crate) fn measure_free_space(&mut self) -> Option<u64> {
@@ -147,7 +160,12 @@ impl Logs {
     }
 
     /// Handles the outcome of the job that [`Logs::create`] started.
-    pub(crate) fn on_created(&self, path: PathBuf, outcome: Outcome) -> Result<LogFile, Refusal> {
+    pub(crate) fn on_created(
+        &mut self,
+        path: PathBuf,
+        term_length: i32,
+        outcome: Outcome,
+    ) -> Result<LogFile, Refusal> {
         match outcome {
             Outcome::Mapped(mapping) => {
                 let length = i64::try_from(mapping.region().length()).unwrap_or(0);
@@ -158,6 +176,9 @@ impl Logs {
                 let text = format!("cannot create {}: {error}", path.display());
                 let is_full =
                     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+                if is_full {
+                    self.on_lack_of_space(term_length);
+                }
                 let code = if is_full { ErrorCode::STORAGE_SPACE } else { ErrorCode::GENERIC };
                 Err(Refusal::new(code, text))
             }

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use memory::counters::Counter;
-use runtime::background::{Background, Job, Outcome, Ticket};
 use runtime::network::{Network, Outgoing, Socket, SocketOptions};
 use runtime::{Halt, Nanos};
 use wire::control::ErrorCode;
@@ -13,8 +12,8 @@ use wire::counters::{CounterTypeId, SystemCounter};
 use wire::frame::{self, Frame};
 
 use super::Conductor;
+use super::host_names::{HostNames, LookupResult};
 use super::proxy::{ClientProxy, CounterOwnership};
-use crate::channel::udp::preferred_address;
 use crate::config::ResolverConfig;
 use crate::driver_names::DriverNames;
 use crate::refusal::log_text;
@@ -27,31 +26,33 @@ struct HostPort {
     text: String,
     /// `None` until the host name is resolved.
     address: Option<SocketAddr>,
-    /// The running lookup of the host name.
-    lookup: Option<Ticket>,
+    /// Whether the address waits for a lookup of the host name.
+    is_resolving: bool,
 }
 
 impl HostPort {
     fn new(text: &str) -> Self {
-        Self { text: text.to_string(), address: text.parse().ok(), lookup: None }
+        Self { text: text.to_string(), address: text.parse().ok(), is_resolving: false }
     }
 
     /// Starts to look up the host, unless it is an IP address or is being looked up already.
-    fn resolve(&mut self, background: &mut dyn Background) {
+    fn resolve(&mut self, host_names: &mut HostNames) {
         let is_name = self.text.parse::<SocketAddr>().is_err();
-        if let (Some((host, _)), true, None) = (self.text.rsplit_once(':'), is_name, self.lookup) {
-            self.lookup = Some(background.submit(Job::Resolve(host.to_string())));
+        if let Some((host, _)) = self.text.rsplit_once(':').filter(|_| is_name) {
+            self.is_resolving = host_names.look_up(host).is_some();
         }
     }
 
-    /// Takes the address from the outcome of the lookup. After a failure, keeps the old one.
-    fn on_outcome(&mut self, outcome: &Outcome) {
-        self.lookup = None;
-        let port = self.text.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-        if let (Outcome::Resolved(addresses), Some(port)) = (outcome, port) {
-            let resolved = preferred_address(addresses).map(|ip| SocketAddr::new(ip, port));
-            self.address = resolved.or(self.address);
+    /// Takes the address from the result of a lookup of `host`. After a failure, keeps the old one.
+    /// Returns false if this address does not wait for that lookup.
+    fn on_lookup(&mut self, host: &str, result: &LookupResult) -> bool {
+        let awaited = self.text.rsplit_once(':').filter(|it| self.is_resolving && it.0 == host);
+        let Some((_, port)) = awaited else { return false };
+        self.is_resolving = false;
+        if let (Ok(ip), Ok(port)) = (result, port.parse()) {
+            self.address = Some(SocketAddr::new(*ip, port));
         }
+        true
     }
 }
 
@@ -188,16 +189,16 @@ impl NameResolver {
 
     /// Looks up the host names of the bootstrap neighbours that are not among the current
     /// neighbours. Until the socket is open, also looks up the host name of the interface.
-    fn resolve_hosts(&mut self, background: &mut dyn Background) {
+    fn resolve_hosts(&mut self, host_names: &mut HostNames) {
         let Some(exchange) = &self.exchange else {
-            self.interface.resolve(background);
-            self.bootstrap_neighbors.iter_mut().for_each(|host| host.resolve(background));
+            self.interface.resolve(host_names);
+            self.bootstrap_neighbors.iter_mut().for_each(|host| host.resolve(host_names));
             return;
         };
         for host in &mut self.bootstrap_neighbors {
             let is_neighbor = |address| exchange.names.is_neighbor(address);
             if host.address.is_none_or(|address| !is_neighbor(address)) {
-                host.resolve(background);
+                host.resolve(host_names);
             }
         }
     }
@@ -253,7 +254,7 @@ impl Conductor {
         let (config, proxy) = (&self.config.resolver, &mut self.proxy);
         if resolver.lookup_due <= now {
             resolver.lookup_due = now + config.bootstrap_interval;
-            resolver.resolve_hosts(&mut *self.logs.background);
+            resolver.resolve_hosts(&mut self.host_names);
         }
         if resolver.exchange.is_none()
             && let Some(address) = resolver.interface.address
@@ -267,20 +268,20 @@ impl Conductor {
         Ok(received)
     }
 
-    /// Handles the outcome of a lookup. Returns false if the name resolver has not requested this
-    /// lookup.
-    pub(super) fn on_name_resolver_lookup(&mut self, ticket: Ticket, outcome: &Outcome) -> bool {
-        let Some(resolver) = &mut self.name_resolver else { return false };
-        let mut hosts =
-            std::iter::once(&mut resolver.interface).chain(&mut resolver.bootstrap_neighbors);
-        let Some(host) = hosts.find(|host| host.lookup == Some(ticket)) else { return false };
-        host.on_outcome(outcome);
-        if let Outcome::Failed(error) = outcome {
-            let text = format!("cannot resolve {} for aeron.driver.resolver: {error}", host.text);
-            self.proxy.error(&log_text(ErrorCode::UNKNOWN_HOST, &text));
+    /// Passes the result of a lookup of `host` to the addresses that wait for it.
+    pub(super) fn on_name_resolver_lookup(&mut self, host: &str, result: &LookupResult) {
+        let Some(resolver) = &mut self.name_resolver else { return };
+        for it in std::iter::once(&mut resolver.interface).chain(&mut resolver.bootstrap_neighbors)
+        {
+            if !it.on_lookup(host, result) {
+                continue;
+            }
+            if let Err(error) = result {
+                let text = format!("cannot resolve {} for aeron.driver.resolver: {error}", it.text);
+                self.proxy.error(&log_text(ErrorCode::UNKNOWN_HOST, &text));
+            }
+            // A neighbour whose address has just been found gets this driver's name at once.
+            resolver.own_name_due = Nanos(0);
         }
-        // A neighbour whose address has just been found gets this driver's name at once.
-        resolver.own_name_due = Nanos(0);
-        true
     }
 }

@@ -97,9 +97,13 @@ impl ReservedSpace {
         if self.reserved >= self.end || self.pending.is_some() || self.has_failed {
             return None;
         }
-        // If a log has terms of at most `RESERVED_AHEAD` bytes, a job would cost more than it
-        // saves. So such a log gets a job only if its stream waits for space.
-        let is_due = waits_for_space || position > self.start && self.term_length > RESERVED_AHEAD;
+        // A short log is reserved as a whole once it is used, so that its stream continues when
+        // others have filled the file system: the members of a cluster need such streams to choose
+        // another leader. For the other logs with terms of at most `RESERVED_AHEAD` bytes, the jobs
+        // would cost more than they save, unless the stream waits for space.
+        let is_short = 3 * self.term_length <= RESERVED_AHEAD;
+        let is_worthwhile = is_short || self.term_length > RESERVED_AHEAD;
+        let is_due = waits_for_space || position > self.start && is_worthwhile;
         if !is_due {
             return None;
         }
@@ -230,10 +234,17 @@ mod tests {
     }
 
     #[test]
-    fn short_sparse_logs_are_reserved_only_for_waiting_streams() {
+    fn a_short_log_is_reserved_as_a_whole_once_it_is_used() {
         let mut short = ReservedSpace::new((0, 0), 65_536, true, 0);
-        assert_eq!(short.begin_reservation(1 << 16, false), None);
-        assert_eq!(short.begin_reservation(1 << 16, true), Some(0..3 << 16));
+        assert_eq!(short.begin_reservation(0, false), None);
+        assert_eq!(short.begin_reservation(64, false), Some(0..3 << 16));
+    }
+
+    #[test]
+    fn a_log_of_medium_length_is_reserved_only_for_a_waiting_stream() {
+        let mut medium = ReservedSpace::new((0, 0), 1 << 20, true, 0);
+        assert_eq!(medium.begin_reservation(1 << 16, false), None);
+        assert_eq!(medium.begin_reservation(1 << 16, true), Some(0..17 << 16));
     }
 
     #[test]
