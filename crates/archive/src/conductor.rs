@@ -81,6 +81,7 @@ pub(crate) struct Conductor {
     mark_file: MarkFile,
     event_log: EventLog,
     history: History,
+    history_sync: recordings::HistorySync,
     background: Box<dyn Background>,
     authenticator: Box<dyn Authenticator>,
     rng: Rng,
@@ -123,6 +124,7 @@ impl Conductor {
             recorder: Recorder::new(&store, &config.storage, ports),
             replayer: Replayer::new(&store),
             catalog_sync: CatalogSync::new(sync_kind, ports.background()),
+            history_sync: recordings::HistorySync::new(ports.background()),
             background: ports.background(),
             event_log: ports.event_log(),
             authenticator: setup.authenticator,
@@ -173,7 +175,7 @@ impl Conductor {
         let mut done = self.serve_requests(now);
         done += self.step_sessions(now);
         done += self.step_listings(now);
-        done += self.step_recordings(now);
+        done += self.step_history_sync(now) + self.step_recordings(now);
         self.request_work_done = done;
         let mut work = self.recorder.do_work(now.mono);
         done += self.handle_recorder_events(now);

@@ -244,7 +244,7 @@ impl History {
     /// the next image replaces this id in the catalog.
     ///
     /// Does nothing if the id is already stored, or if this run recorded the image with checksums.
-    /// Otherwise blocks until the file is synced, if syncs of the catalog are enabled.
+    /// Returns the file if the caller has to sync it first.
     ///
     /// # Errors
     /// An I/O error.
@@ -252,14 +252,15 @@ impl History {
         &mut self,
         recording_id: i64,
         session_id: i32,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<Arc<dyn File>>> {
         if self.with_checksums.contains(&recording_id) {
-            return Ok(());
+            return Ok(None);
         }
-        self.store_session_id(recording_id, session_id)
+        self.append_session_id(recording_id, session_id)
     }
 
     /// Stores a session id of frames that a migration moves from another recording to this one.
+    /// Blocks until the file is synced, if syncs of the catalog are enabled.
     ///
     /// # Errors
     /// An I/O error.
@@ -268,13 +269,22 @@ impl History {
         recording_id: i64,
         session_id: i32,
     ) -> io::Result<()> {
+        let unsynced = self.append_session_id(recording_id, session_id)?;
+        unsynced.map_or(Ok(()), |file| file.sync(SyncKind::Data))
+    }
+
+    fn append_session_id(
+        &mut self,
+        recording_id: i64,
+        session_id: i32,
+    ) -> io::Result<Option<Arc<dyn File>>> {
         if !self.session_ids.insert((recording_id, session_id)) {
-            return Ok(());
+            return Ok(None);
         }
         let record = encode(KIND_SESSION_ID, recording_id, session_id.into());
         write_all_at(&*self.file, &record, self.end)?;
         self.end += RECORD_LENGTH as u64;
-        if self.is_synced { self.file.sync(SyncKind::Data) } else { Ok(()) }
+        Ok(self.is_synced.then(|| Arc::clone(&self.file)))
     }
 
     /// The stored session ids of a recording.

@@ -83,8 +83,8 @@ pub struct Archive {
 /// the driver. The parameter `client_config` contains the directory of that driver.
 ///
 /// Blocks on file I/O, which takes longer if recordings have to be repaired. Later, the agent
-/// leaves syncs to background jobs, except when a recording is extended, truncated or migrated,
-/// when its channel changes, and when the archive closes.
+/// leaves syncs to background jobs, except when a recording is migrated, when its channel changes,
+/// when an extension finds data beyond the stop position, and when the archive closes.
 ///
 /// # Errors
 /// See [`LaunchError`].

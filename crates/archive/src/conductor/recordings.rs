@@ -14,6 +14,7 @@ use wire::time::Now;
 
 use super::Conductor;
 use crate::pace::RateLimiter;
+pub(crate) use images::HistorySync;
 
 /// A subscription whose images are recorded.
 pub(super) struct RecordingSubscription {

@@ -59,6 +59,9 @@ enum Stage {
     Waiting,
     /// Files are being deleted in the background.
     Removing(Ticket),
+    /// The lowered synced position of the segment to truncate is being made durable. A crash must
+    /// not leave it above the end of the data.
+    Lowering(Ticket),
     /// The truncated segment and the directory are being synced.
     Syncing(Ticket),
 }
@@ -134,7 +137,7 @@ impl Conductor {
         for (ticket, outcome) in outcomes {
             let has_ticket = |it: &Deletion| match it.stage {
                 Stage::Waiting => false,
-                Stage::Removing(awaited) | Stage::Syncing(awaited) => awaited == ticket,
+                Stage::Removing(it) | Stage::Lowering(it) | Stage::Syncing(it) => it == ticket,
             };
             if let Some(index) = self.deletions.iter().position(has_ticket) {
                 self.on_deletion_outcome(index, outcome, now);
@@ -166,16 +169,10 @@ impl Conductor {
             let Requester { session_id, correlation_id, .. } = deletion.requester;
             return self.refuse(session_id, correlation_id, &refusal);
         }
-        let deletion = &mut self.deletions[index];
-        if let Stage::Removing(_) = deletion.stage {
-            match self.zero_segment_tail(index) {
-                Ok(files) => {
-                    let directories = vec![self.store.directory.to_path_buf()];
-                    let job = Job::Sync { files, sync: SyncKind::All, directories };
-                    let ticket = self.background.submit(job);
-                    self.deletions[index].stage = Stage::Syncing(ticket);
-                }
-                Err(error) => return self.on_deletion_outcome(index, Outcome::Failed(error), now),
+        if !matches!(self.deletions[index].stage, Stage::Syncing(_)) {
+            match self.begin_sync(index) {
+                Ok(stage) => self.deletions[index].stage = stage,
+                Err(error) => self.on_deletion_outcome(index, Outcome::Failed(error), now),
             }
             return;
         }
@@ -187,6 +184,24 @@ impl Conductor {
         {
             self.log_error(&error.to_string(), now);
         }
+    }
+
+    /// Starts the next sync of a deletion whose files are removed. Returns the stage that awaits it.
+    fn begin_sync(&mut self, index: usize) -> std::io::Result<Stage> {
+        let Deletion { recording_id: id, tail, .. } = &self.deletions[index];
+        let (files, directory, sync) = (&*self.store.files, &self.store.directory, SyncKind::All);
+        if let Some(&SegmentTail { base, offset, .. }) = tail.as_ref() {
+            let end = base + offset.cast_signed();
+            if header_checksums::synced_position(files, directory, *id, base)? > Some(end) {
+                let file =
+                    header_checksums::store_synced_position(files, directory, *id, base, end)?;
+                let job = Job::Sync { files: vec![file], sync, directories: Vec::new() };
+                return Ok(Stage::Lowering(self.background.submit(job)));
+            }
+        }
+        let directories = vec![directory.to_path_buf()];
+        let files = self.zero_segment_tail(index)?;
+        Ok(Stage::Syncing(self.background.submit(Job::Sync { files, sync, directories })))
     }
 
     fn on_deleted(&mut self, index: usize) {

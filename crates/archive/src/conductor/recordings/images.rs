@@ -1,6 +1,8 @@
 //! The recording of an image, from its arrival to the stop position in the catalog.
 
 use client::{Counter, CounterReader, Image, Pending};
+use runtime::background::{Background, Job, Outcome};
+use runtime::files::SyncKind;
 use wire::archive::response::{ArchiveErrorCode, RecordingSignal};
 use wire::time::Now;
 
@@ -16,7 +18,48 @@ use crate::recorder::RecorderEvent;
 /// fields, the key then has the maximum length of 112 bytes.
 const SOURCE_IDENTITY_MAX: usize = 88;
 
+/// Images that extend recordings, and wait until the history is durable.
+pub(crate) struct HistorySync {
+    jobs: Box<dyn Background>,
+    running_count: usize,
+    /// Each image with the id of its subscription.
+    images: Vec<(i64, Image)>,
+}
+
+impl HistorySync {
+    pub(crate) fn new(jobs: Box<dyn Background>) -> Self {
+        Self { jobs, running_count: 0, images: Vec::new() }
+    }
+}
+
 impl Conductor {
+    /// Continues with the images that waited for the history. Returns the number of ended syncs.
+    pub(crate) fn step_history_sync(&mut self, now: Now) -> usize {
+        let (sync, mut failure) = (&mut self.history_sync, None);
+        let count = sync.jobs.poll(&mut |_, outcome| {
+            if let Outcome::Failed(error) = outcome {
+                failure = Some(format!("the history of the archive cannot be synced: {error}"));
+            }
+        });
+        sync.running_count -= count;
+        if sync.running_count > 0 && failure.is_none() {
+            return count;
+        }
+        for (id, image) in std::mem::take(&mut sync.images) {
+            let Some(subscription) = self.subscriptions.get(&id) else { continue };
+            let (session_id, correlation_id) =
+                (subscription.control_session_id, subscription.correlation_id);
+            let result = match &failure {
+                Some(text) => Err(Refusal::generic(text.clone())),
+                None => self.on_image(id, image, now),
+            };
+            if let Err(refusal) = result {
+                self.refuse(session_id, correlation_id, &refusal);
+            }
+        }
+        count
+    }
+
     pub(crate) fn check_inactive(&self, recording_id: i64) -> Result<(), Refusal> {
         if self.active_recordings.contains_key(&recording_id) {
             let text = format!("recording {recording_id} is active");
@@ -78,7 +121,18 @@ impl Conductor {
                 let recording = self.recording(recording_id)?;
                 if recording.start_position < recording.stop_position {
                     let session_id = recording.session_id;
-                    self.history.store_last_session_id(recording_id, session_id)?;
+                    let sync = &mut self.history_sync;
+                    if let Some(file) =
+                        self.history.store_last_session_id(recording_id, session_id)?
+                    {
+                        let (files, directories) = (vec![file], Vec::new());
+                        sync.jobs.submit(Job::Sync { files, sync: SyncKind::Data, directories });
+                        sync.running_count += 1;
+                    }
+                    if sync.running_count > 0 {
+                        sync.images.push((subscription_id, image));
+                        return Ok(());
+                    }
                 }
                 self.catalog.update(recording_id, |recording| {
                     recording.control_session_id = control_session_id;
