@@ -76,7 +76,12 @@ impl ConsensusModule {
             gauges,
             statistics: Statistics::new(&handle, self.config.member.cluster_id),
             recovery,
-            snapshot_join: SnapshotJoinState::new(&self.config, progress, archive_config),
+            snapshot_join: SnapshotJoinState::new(
+                &self.config,
+                &self.ports,
+                progress,
+                archive_config,
+            ),
             persister,
             retention,
             authenticator,

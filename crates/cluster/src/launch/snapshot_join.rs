@@ -73,7 +73,7 @@ impl ConsensusModule {
         now: Now,
     ) -> Result<Work, StartError> {
         let StartupContext { directory, settings, .. } = &resources.startup;
-        let journal = JournalFile::new(&self.ports.files, &self.config.member.directory);
+        let journal = JournalFile::new(&self.ports, &self.config.member.directory);
         let step = if let Some(content) = journal.read()? {
             Step::List(content, Listing::begin(&mut archive))
         } else if self.may_fetch(&resources) {

@@ -6,7 +6,7 @@
 //! `launch/restarting.rs`.
 
 use consensus::{ArchiveAction, ElectionState, ModuleState, NewLeadershipTerm, PeerMessage};
-use runtime::{Nanos, Now};
+use runtime::{Nanos, Now, Ports};
 use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
 
@@ -30,6 +30,7 @@ pub(crate) struct SnapshotJoinState {
     pub(crate) progress: Progress,
     /// Options of a session with this member's archive.
     archive: archive_client::Config,
+    journal: JournalFile,
     /// The last `NewLeadershipTerm` message of a leader. It is removed when a fetch uses it.
     leader: Option<NewLeadershipTerm>,
     /// During an election: the end of this member's log, and since when it has not changed.
@@ -45,8 +46,9 @@ pub(crate) struct SnapshotJoinState {
 }
 
 impl SnapshotJoinState {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         config: &Config,
+        ports: &Ports,
         progress: Progress,
         archive: archive_client::Config,
     ) -> Self {
@@ -54,6 +56,7 @@ impl SnapshotJoinState {
             is_enabled: config.member.joins_from_snapshot,
             progress,
             archive,
+            journal: JournalFile::new(ports, &config.member.directory),
             leader: None,
             log_end: None,
             fetch: None,
@@ -139,7 +142,7 @@ impl Module {
     }
 
     fn advance_fetch(&mut self, is_electing: bool, now: Now) {
-        let Self { client, config, settings, core, peers, persister, state, files, .. } = self;
+        let Self { client, config, settings, core, peers, persister, state, .. } = self;
         let join = &mut self.snapshot_join;
         let Some(fetch) = &mut join.fetch else { return };
         let was_needed = fetch.is_needed();
@@ -153,7 +156,7 @@ impl Module {
             archive: &join.archive,
             peers,
             introduction: &core.introduction(),
-            journal: &JournalFile::new(files, &config.member.directory),
+            journal: &join.journal,
             progress: &mut join.progress,
         };
         let ids_in_use = || persister.recording_log().recording_ids();

@@ -7,7 +7,7 @@ use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
 
 use super::copy::{SnapshotCopy, entries};
-use super::journal::{FetchedSnapshot, Journal, Signature};
+use super::journal::{FetchedSnapshot, Journal, JournalChange, Signature};
 use super::leftovers::{Deletions, Listing};
 use super::remote::{Descriptions, SnapshotSearch};
 use super::terms::TermCollector;
@@ -25,8 +25,7 @@ pub(crate) enum FetchResult {
     Failed(JoinError),
 }
 
-/// One attempt to fetch a snapshot. `poll` writes the journal when the copy begins and when it
-/// ends. These writes block the thread.
+/// One attempt to fetch a snapshot. It writes the journal when the copy begins and when it ends.
 pub(crate) struct Fetch {
     leader: NewLeadershipTerm,
     /// Where this member's log ends; `None` if the member needs a snapshot in any case.
@@ -74,6 +73,8 @@ enum Step {
     Connect(Box<(ChosenSnapshot, Vec<Recording>, Connecting)>),
     Copy(Box<Copying>),
     Clean(Box<Cleaning>),
+    /// Continues with the given step once the change of the journal is durable.
+    Sync(Box<(JournalChange, Self)>),
     Finished(FetchResult),
 }
 
@@ -99,11 +100,12 @@ impl Fetch {
         }
     }
 
-    /// Cancels the fetch. The caller must keep polling, so that the fetch deletes its copies.
+    /// Cancels the fetch. The caller must keep cancelling and polling, so that the fetch completes
+    /// its change of the journal, and deletes its copies.
     pub(crate) fn cancel(&mut self) {
         self.step = match std::mem::replace(&mut self.step, Step::Begin) {
             Step::Copy(copying) => copying.abort(FetchResult::Unnecessary),
-            step @ Step::Clean(_) => step,
+            step @ (Step::Clean(_) | Step::Sync(_)) => step,
             _ => Step::Finished(FetchResult::Unnecessary),
         };
     }
@@ -119,6 +121,15 @@ impl Fetch {
         let next = match std::mem::replace(&mut self.step, Step::Begin) {
             Step::Copy(copying) => copying.advance(context, now),
             Step::Clean(cleaning) => cleaning.advance(context, ids_in_use, now),
+            Step::Sync(mut syncing) => match (syncing.0.poll(context.journal), &syncing.1) {
+                (Ok(false), _) => Step::Sync(syncing),
+                // Even after a failed sync, the journal on disk may describe the snapshot. So the
+                // copies are kept. The next attempt or the next start deletes or installs them.
+                (Err(error), Step::Copy(_) | Step::Finished(FetchResult::Fetched)) => {
+                    Step::Finished(FetchResult::Failed(error.into()))
+                }
+                _ => syncing.1,
+            },
             step => self
                 .prepare(step, context, now)
                 .unwrap_or_else(|error| Step::Finished(FetchResult::Failed(error))),
@@ -214,9 +225,10 @@ fn prepare_copy(step: Step, context: &mut JoinContext<'_>, now: Now) -> Result<S
             journal.fetched = None;
             journal.add_copies(originals.iter().map(Signature::of));
             let copy = SnapshotCopy::begin(context, (source, &set), originals, log, now)?;
-            context.journal.store(&journal)?;
+            let change = context.journal.begin_store(&journal)?;
             context.progress.phase = JoinPhase::Copying;
-            Ok(Step::Copy(Box::new(Copying { archive, copy, journal, terms })))
+            let copying = Step::Copy(Box::new(Copying { archive, copy, journal, terms }));
+            Ok(Step::Sync(Box::new((change, copying))))
         }
         other => Ok(other),
     }
@@ -225,30 +237,30 @@ fn prepare_copy(step: Step, context: &mut JoinContext<'_>, now: Now) -> Result<S
 impl Copying {
     fn advance(mut self: Box<Self>, context: &mut JoinContext<'_>, now: Now) -> Step {
         match self.poll(context, now) {
-            Ok(false) => Step::Copy(self),
-            Ok(true) => {
+            Ok(None) => Step::Copy(self),
+            Ok(Some(change)) => {
                 self.archive.close();
-                Step::Finished(FetchResult::Fetched)
+                Step::Sync(Box::new((change, Step::Finished(FetchResult::Fetched))))
             }
-            // Even after a failed write, the journal on disk may describe the snapshot. So the
-            // copies are kept. The next attempt or the next start deletes or installs them.
-            Err(error @ JoinError::Journal(_)) => Step::Finished(FetchResult::Failed(error)),
             Err(error) => self.abort(FetchResult::Failed(error)),
         }
     }
 
-    /// Returns true once the journal describes the complete copy.
-    fn poll(&mut self, context: &mut JoinContext<'_>, now: Now) -> Result<bool, JoinError> {
+    /// Once the copy is complete, returns the change with which the journal describes it.
+    fn poll(
+        &mut self,
+        context: &mut JoinContext<'_>,
+        now: Now,
+    ) -> Result<Option<JournalChange>, JoinError> {
         let _ = self.archive.poll(now)?;
         let Some((log, snapshots)) = self.copy.poll(context, &mut self.archive, now)? else {
-            return Ok(false);
+            return Ok(None);
         };
         let progress = &mut *context.progress;
         progress.bytes_copied = progress.bytes_total;
         let (terms, source) = (std::mem::take(&mut self.terms), progress.source);
-        self.journal.fetched = Some(FetchedSnapshot { source, log, terms, snapshots });
-        context.journal.store(&self.journal)?;
-        Ok(true)
+        let fetched = Some(FetchedSnapshot { source, log, terms, snapshots });
+        Ok(Some(context.journal.begin_store(&Journal { fetched, ..self.journal.clone() })?))
     }
 
     fn abort(self: Box<Self>, result: FetchResult) -> Step {
@@ -266,15 +278,21 @@ impl Cleaning {
         ids_in_use: impl FnOnce() -> Vec<i64>,
         now: Now,
     ) -> Step {
-        // After an error the journal stays, so that the next start deletes the copies.
-        if matches!(self.poll(context, ids_in_use, now), Ok(false)) {
-            return Step::Clean(self);
-        }
+        let removal = match self.poll(context, ids_in_use, now) {
+            Ok(false) => return Step::Clean(self),
+            Ok(true) => context.journal.begin_removal().ok(),
+            // The journal stays, so that the next start deletes the copies.
+            Err(_) => None,
+        };
         self.archive.close();
-        Step::Finished(self.result)
+        let finished = Step::Finished(self.result);
+        match removal {
+            Some(removal) => Step::Sync(Box::new((removal, finished))),
+            None => finished,
+        }
     }
 
-    /// Returns true once the copies and the journal are deleted.
+    /// Returns true once the copies are deleted.
     fn poll(
         &mut self,
         context: &JoinContext<'_>,
@@ -289,10 +307,6 @@ impl Cleaning {
             }
             return Ok(false);
         };
-        let is_done = deletions.poll(&mut self.archive, now)?;
-        if is_done {
-            context.journal.remove()?;
-        }
-        Ok(is_done)
+        Ok(deletions.poll(&mut self.archive, now)?)
     }
 }

@@ -22,7 +22,9 @@ use std::sync::Arc;
 
 use archive_client::Recording;
 use consensus::{LeadershipTermId, MemberId, RecordingId, SnapshotEntry, TermRecord};
-use runtime::files::{Files, SyncKind, read_exact_at, write_all_at};
+use runtime::Ports;
+use runtime::background::{Background, Job, Outcome, Workers};
+use runtime::files::{File, Files, SyncKind, read_exact_at, write_all_at};
 use wire::position::Position;
 
 const FILE_NAME: &str = "snapshot-join.dat";
@@ -129,16 +131,42 @@ fn read_list<T, const N: usize>(
     (0..count).map(|_| read_item()).collect()
 }
 
-/// The journal's file in a cluster directory. The file may not exist. All methods block on file
-/// access.
+/// The journal's file in a cluster directory. The file may not exist.
 pub(crate) struct JournalFile {
     files: Arc<dyn Files>,
+    workers: Arc<dyn Workers>,
     directory: PathBuf,
 }
 
+/// A change of the journal whose syncs run in the background. Only one may be under way at a time.
+pub(super) struct JournalChange {
+    jobs: Box<dyn Background>,
+    /// Whether the running job syncs the new file. Otherwise it syncs the directory.
+    syncs_new_file: bool,
+}
+
+impl JournalChange {
+    /// Returns true once the change is durable.
+    pub(super) fn poll(&mut self, file: &JournalFile) -> io::Result<bool> {
+        let mut ended = None;
+        self.jobs.poll(&mut |_, outcome| ended = Some(outcome));
+        match ended {
+            None => Ok(false),
+            Some(Outcome::Failed(error)) => Err(error),
+            Some(_) if std::mem::take(&mut self.syncs_new_file) => {
+                file.replace_by_new_file()?;
+                self.jobs.submit(file.directory_sync());
+                Ok(false)
+            }
+            Some(_) => Ok(true),
+        }
+    }
+}
+
 impl JournalFile {
-    pub(crate) fn new(files: &Arc<dyn Files>, directory: &Path) -> Self {
-        Self { files: Arc::clone(files), directory: directory.to_path_buf() }
+    pub(crate) fn new(ports: &Ports, directory: &Path) -> Self {
+        let (files, workers) = (Arc::clone(&ports.files), Arc::clone(&ports.workers));
+        Self { files, workers, directory: directory.to_path_buf() }
     }
 
     pub(super) fn files(&self) -> &dyn Files {
@@ -159,21 +187,49 @@ impl JournalFile {
         Ok(Some(Journal::decode(&bytes).unwrap_or_default()))
     }
 
-    /// Replaces the journal. The new content is durable when this returns.
+    /// Replaces the journal, and blocks until the new content is durable. Only for a member that is
+    /// starting.
     pub(super) fn store(&self, journal: &Journal) -> io::Result<()> {
-        self.remove_file(NEW_FILE_NAME)?;
-        let new_path = self.directory.join(NEW_FILE_NAME);
-        let file = self.files.create(&new_path)?;
-        write_all_at(&*file, &journal.encode(), 0)?;
-        file.sync(SyncKind::All)?;
-        self.files.rename(&new_path, &self.directory.join(FILE_NAME))?;
+        self.write_new_file(journal)?.sync(SyncKind::All)?;
+        self.replace_by_new_file()?;
         self.files.sync_directory(&self.directory)
     }
 
-    /// Removes the journal durably.
+    /// Removes the journal, and blocks until that is durable. Only for a member that is starting.
     pub(crate) fn remove(&self) -> io::Result<()> {
         self.remove_file(FILE_NAME)?;
         self.files.sync_directory(&self.directory)
+    }
+
+    /// Like [`Self::store`], without blocking.
+    pub(super) fn begin_store(&self, journal: &Journal) -> io::Result<JournalChange> {
+        let (files, mut jobs) = (vec![self.write_new_file(journal)?], self.workers.open());
+        jobs.submit(Job::Sync { files, sync: SyncKind::All, directories: Vec::new() });
+        Ok(JournalChange { jobs, syncs_new_file: true })
+    }
+
+    /// Like [`Self::remove`], without blocking.
+    pub(super) fn begin_removal(&self) -> io::Result<JournalChange> {
+        self.remove_file(FILE_NAME)?;
+        let mut jobs = self.workers.open();
+        jobs.submit(self.directory_sync());
+        Ok(JournalChange { jobs, syncs_new_file: false })
+    }
+
+    fn write_new_file(&self, journal: &Journal) -> io::Result<Arc<dyn File>> {
+        self.remove_file(NEW_FILE_NAME)?;
+        let file = self.files.create(&self.directory.join(NEW_FILE_NAME))?;
+        write_all_at(&*file, &journal.encode(), 0)?;
+        Ok(file)
+    }
+
+    fn replace_by_new_file(&self) -> io::Result<()> {
+        self.files.rename(&self.directory.join(NEW_FILE_NAME), &self.directory.join(FILE_NAME))
+    }
+
+    fn directory_sync(&self) -> Job {
+        let directories = vec![self.directory.clone()];
+        Job::Sync { files: Vec::new(), sync: SyncKind::All, directories }
     }
 
     fn remove_file(&self, name: &str) -> io::Result<()> {
@@ -208,8 +264,7 @@ mod tests {
 
     #[test]
     fn a_journal_is_read_back_until_it_is_removed() {
-        let (files, directory) = testing::directory();
-        let file = JournalFile::new(&files, &directory);
+        let file = JournalFile::new(&testing::ports().1, Path::new("/"));
         assert_eq!(file.read().unwrap(), None);
         for journal in [Journal { fetched: None, ..complete() }, complete()] {
             file.store(&journal).unwrap();
