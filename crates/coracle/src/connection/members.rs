@@ -1,8 +1,12 @@
 //! Reads a list of members, and finds the local address at which they can reach this host.
 
+use std::cell::RefCell;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+use std::time::Duration;
 
 use super::ConnectionError;
 use super::options::invalid;
@@ -11,6 +15,10 @@ use super::options::invalid;
 /// `base_port + 100 * n + 2`.
 const PORTS_PER_MEMBER: u32 = 100;
 const INGRESS_PORT_OFFSET: u32 = 2;
+/// How long the client waits for the next lookup once a member has an address.
+const LOOKUP_PATIENCE: Duration = Duration::from_millis(50);
+/// Replaces `LOOKUP_PATIENCE` while only loopback addresses are known.
+const LOOPBACK_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The ingress endpoint of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,12 +92,67 @@ fn endpoint(host: &str, port: u16) -> String {
 pub(super) enum LocalEndpoint {
     /// `host:port` from the option `local_address`.
     Configured(String),
-    /// The address from which this host reaches the first reachable one of these members.
-    RouteTo(Vec<SocketAddr>),
+    /// The address from which this host reaches the first reachable member.
+    RouteTo(RefCell<MemberAddresses>),
+}
+
+/// The addresses of the members, as far as their lookups have ended. Each name is looked up on a
+/// thread of its own, so that a name server that is silent about one member hides no other.
+pub(super) struct MemberAddresses {
+    /// Best first, and then in the order of the list. Each has the index of its member.
+    found: Vec<(usize, SocketAddr)>,
+    failures: Vec<String>,
+    lookups: Receiver<(usize, Result<Vec<SocketAddr>, String>)>,
+}
+
+impl MemberAddresses {
+    fn look_up(members: &[Member], resolve: fn(&str, u16) -> io::Result<Vec<SocketAddr>>) -> Self {
+        let (results, lookups) = channel();
+        let (mut found, mut failures) = (Vec::new(), Vec::new());
+        for (index, member) in members.iter().enumerate() {
+            let (host, port, results) = (member.host.clone(), member.port, results.clone());
+            if let Ok(ip) = host.parse() {
+                found.push((index, SocketAddr::new(ip, port)));
+                continue;
+            }
+            let spawned =
+                thread::Builder::new().name("coracle-lookup".to_string()).spawn(move || {
+                    let result = resolve(&host, port).map_err(|error| format!("{host}: {error}"));
+                    // The connection may have been closed meanwhile.
+                    let _ = results.send((index, result));
+                });
+            failures.extend(spawned.err().map(|error| format!("{}: {error}", member.host)));
+        }
+        Self { found, failures, lookups }
+    }
+
+    /// Takes the results of lookups for as long as they arrive within `patience`. The lookups
+    /// themselves are limited by the timeouts of the system's resolver.
+    fn receive(&mut self, patience: impl Fn(Option<&SocketAddr>) -> Duration) {
+        loop {
+            // Loopback addresses come last: the name of a member on this host may resolve to one,
+            // but the other members cannot send to it. Drivers prefer IPv4, so the client does too.
+            self.found.sort_by_key(|(index, it)| (it.ip().is_loopback(), it.is_ipv6(), *index));
+            match self.lookups.recv_timeout(patience(self.found.first().map(|(_, best)| best))) {
+                Ok((index, Ok(found))) => self.found.extend(found.iter().map(|it| (index, *it))),
+                Ok((_, Err(failure))) => self.failures.push(failure),
+                Err(_) => return,
+            }
+        }
+    }
+
+    /// Blocks until a member has an address, or all lookups have failed.
+    fn await_first(&mut self) {
+        self.receive(|best| match best {
+            None => Duration::MAX,
+            Some(address) if address.ip().is_loopback() => LOOPBACK_PATIENCE,
+            Some(_) => LOOKUP_PATIENCE,
+        });
+    }
 }
 
 impl LocalEndpoint {
-    /// Blocks while the system resolves the names of the members.
+    /// Blocks until the system has resolved the name of a member.
     pub(super) fn new(members: &[Member], option: Option<&str>) -> Result<Self, ConnectionError> {
         if let Some(address) = option {
             let (host, port) =
@@ -100,32 +163,27 @@ impl LocalEndpoint {
             }
             return Ok(Self::Configured(endpoint(host, port.unwrap_or(0))));
         }
-        let (mut addresses, mut failures) = (Vec::new(), Vec::new());
-        for Member { host, port, .. } in members {
-            match (host.as_str(), *port).to_socket_addrs() {
-                Ok(resolved) => addresses.extend(resolved),
-                Err(error) => failures.push(format!("{host}: {error}")),
-            }
-        }
-        if addresses.is_empty() {
-            let failures = failures.join("; ");
+        let resolve = |host: &str, port| Ok((host, port).to_socket_addrs()?.collect());
+        let mut addresses = MemberAddresses::look_up(members, resolve);
+        addresses.await_first();
+        if addresses.found.is_empty() {
+            addresses.failures.sort();
+            let failures = addresses.failures.join("; ");
             return Err(ConnectionError::Failed(format!("no member has an address: {failures}")));
         }
-        // Loopback addresses come last: the name of a member on this host may resolve to one, but
-        // the other members cannot send to it. Drivers prefer IPv4, so the client does too.
-        addresses.sort_by_key(|address| (address.ip().is_loopback(), address.is_ipv6()));
-        Ok(Self::RouteTo(addresses))
+        Ok(Self::RouteTo(RefCell::new(addresses)))
     }
 
     /// The endpoint for the next session. It follows the host's current routes, so it changes when
     /// the host gets a new address.
     pub(super) fn current(&self) -> Result<String, String> {
-        let members = match self {
+        let mut members = match self {
             Self::Configured(endpoint) => return Ok(endpoint.clone()),
-            Self::RouteTo(members) => members,
+            Self::RouteTo(members) => members.borrow_mut(),
         };
+        members.receive(|_| Duration::ZERO);
         let mut failure = String::new();
-        for member in members {
+        for (_, member) in &members.found {
             match source_address(*member) {
                 Ok(local) => return Ok(SocketAddr::new(local, 0).to_string()),
                 Err(error) => failure = format!("no route to {member}: {error}"),
@@ -176,7 +234,22 @@ mod tests {
         let Ok(LocalEndpoint::RouteTo(addresses)) = LocalEndpoint::new(&members, None) else {
             panic!("expected the addresses of the members");
         };
-        assert_eq!(addresses[0].to_string(), "192.0.2.7:9102");
+        assert_eq!(addresses.borrow().found[0].1.to_string(), "192.0.2.7:9102");
+    }
+
+    #[test]
+    fn a_lookup_that_never_ends_hides_no_other_member() {
+        let resolve = |host: &str, port| {
+            if host == "silent" {
+                loop {
+                    thread::park();
+                }
+            }
+            Ok(vec![SocketAddr::from(([192, 0, 2, 7], port))])
+        };
+        let mut addresses = MemberAddresses::look_up(&parse("silent,b", 9_000).unwrap(), resolve);
+        addresses.await_first();
+        assert_eq!(addresses.found, [(1, SocketAddr::from(([192, 0, 2, 7], 9_102)))]);
     }
 
     #[test]
