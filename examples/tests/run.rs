@@ -79,6 +79,32 @@ fn a_client_receives_its_echo() {
 }
 
 #[test]
+fn the_client_of_the_readme_gets_an_answer_from_the_service_of_the_readme() {
+    let port = free_ports(28_250);
+    let _node = node(env!("CARGO_BIN_EXE_hello"), port);
+    let mut client = Command::new(env!("CARGO_BIN_EXE_hello_client"));
+    client.arg(format!("127.0.0.1:{}", port + 2)).stderr(Stdio::inherit());
+    // The client fails while the node is still starting, so it is started again.
+    let output = (0..10).map(|_| client.output().unwrap()).find(|it| it.status.success());
+    assert_eq!(lines(&output.unwrap()), ["hello, world"]);
+}
+
+#[test]
+fn the_code_in_the_readme_is_that_of_its_examples() {
+    let without_spaces = |text: &str| text.split_whitespace().collect::<String>();
+    let sources = [include_str!("../src/bin/hello.rs"), include_str!("../src/bin/hello_client.rs")];
+    let blocks = include_str!("../../README.md").split("```rust").skip(1);
+    let blocks: Vec<_> = blocks.map(|block| block.split("```").next().unwrap()).collect();
+    assert_eq!(blocks.len(), sources.len());
+    for (block, source) in blocks.into_iter().zip(sources.map(without_spaces)) {
+        let mut rest = source.as_str();
+        for line in block.lines().map(without_spaces) {
+            rest = rest.split_once(&line).unwrap_or_else(|| panic!("not in the example: {line}")).1;
+        }
+    }
+}
+
+#[test]
 fn the_count_includes_messages_of_earlier_sessions() {
     let port = free_ports(28_500);
     let _node = node(env!("CARGO_BIN_EXE_counter"), port);

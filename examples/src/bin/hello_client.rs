@@ -1,0 +1,14 @@
+//! The client of the README, for the service `hello`. Its argument lists the members.
+
+#![allow(clippy::print_stdout)] // This program prints the answer.
+
+use std::error::Error;
+
+use coracle::ClusterConnection;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let members = std::env::args().nth(1).ok_or("give the members: host1,host2,host3")?;
+    let answer = ClusterConnection::connect(&members)?.request(b"world")?;
+    println!("{}", String::from_utf8_lossy(&answer));
+    Ok(())
+}
