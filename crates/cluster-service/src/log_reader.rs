@@ -243,7 +243,9 @@ impl LogReader {
         progress.fragments = image.bounded_controlled_poll(bound, FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment_controlled(fragment, |message| {
                 match handle_event(host, link, message.payload(), message.position(), handle) {
-                    Ok(Flow::Continue) => Action::Continue,
+                    // The module reads the position after each event, to tell a slow service from
+                    // one that hangs.
+                    Ok(Flow::Continue) => Action::Commit,
                     Ok(Flow::Pause) => Action::Break,
                     Ok(Flow::Snapshot) => {
                         progress.is_snapshot_due = true;

@@ -33,6 +33,7 @@ mod module;
 pub mod node_state;
 pub mod peers;
 pub mod persist;
+mod progress;
 mod queries;
 pub mod recording_log;
 mod replacement;

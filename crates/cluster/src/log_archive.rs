@@ -398,6 +398,12 @@ impl LogArchive {
         Some((image, &mut self.follower))
     }
 
+    /// The image of the leader's log, also while the module reads a replay instead.
+    pub(crate) fn leader_image(&mut self) -> Option<&Image> {
+        let Some(Source::Leader(log)) = &mut self.source else { return None };
+        log.reader().map(|reader| reader.image())
+    }
+
     /// Channel and stream id of the log that services join now; `None` if no log is open.
     #[must_use]
     pub fn log_source(&self) -> Option<(String, i32)> {

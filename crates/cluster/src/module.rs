@@ -15,6 +15,7 @@ mod event_log;
 mod events;
 mod heartbeats;
 mod monitoring;
+mod progress;
 mod replacement;
 mod retention;
 mod snapshot_join;
@@ -54,6 +55,7 @@ use crate::storage::StorageWatch;
 use corruption::ReportTimer;
 use event_log::LoggedState;
 use heartbeats::HeartbeatWatch;
+use progress::ProgressState;
 pub(crate) use snapshot_join::SnapshotJoinState;
 use state_hashes::StateHashes;
 use transfer::TransferState;
@@ -125,6 +127,7 @@ pub(crate) struct State {
     /// Requests of backups and standbys that have no reply yet.
     backups: Backups,
     transfer: TransferState,
+    progress: ProgressState,
     state_hashes: Option<StateHashes>,
     storage: StorageWatch,
     next_storage_check: Nanos,
@@ -156,6 +159,7 @@ impl State {
             snapshot_validation: SnapshotValidation::default(),
             backups: Backups::default(),
             transfer: TransferState::default(),
+            progress: ProgressState::default(),
             state_hashes: None,
             storage: StorageWatch::default(),
             next_storage_check: Nanos(0),
@@ -217,6 +221,7 @@ impl Module {
                 self.compare_state_hashes(now);
                 self.advance_replacements(now)?;
                 self.advance_snapshot_join(now);
+                work = work.and(self.watch_progress(now));
                 work = work.and(self.answer_backups(now));
                 work = work.and(self.step_retention(now)?);
             }

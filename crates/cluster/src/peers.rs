@@ -14,6 +14,7 @@
 pub mod codec;
 mod introduction;
 mod machines;
+mod progress;
 mod proofs;
 mod reads;
 mod senders;
@@ -31,6 +32,7 @@ use consensus::{Introduction, MemberId, PeerMessage};
 use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError, SemanticVersion};
 use wire::cluster::peer::Peer;
+use wire::cluster::progress::ProgressReport;
 use wire::cluster::proof::PROOF_LENGTH;
 use wire::cluster::query::MemberRead;
 use wire::cluster::state_hash::StateHash;
@@ -124,6 +126,8 @@ pub struct Peers {
     read_messages: VecDeque<MemberRead>,
     /// State hashes of other members that the caller has not taken yet.
     state_hashes: VecDeque<StateHash>,
+    /// The last report of each member about its progress, until the caller takes it.
+    progress_reports: BTreeMap<MemberId, ProgressReport>,
     buffer: Vec<u8>,
 }
 
@@ -172,6 +176,7 @@ impl Peers {
             from_backups: VecDeque::new(),
             transfer_messages: VecDeque::new(),
             state_hashes: VecDeque::new(),
+            progress_reports: BTreeMap::new(),
             snapshot_statuses: BTreeMap::new(),
             read_messages: VecDeque::new(),
             // Every message without an introduction fits. The buffer grows for a long introduction.
@@ -233,7 +238,7 @@ impl Peers {
     ) -> usize {
         let Self { assembler, subscription, app_version, options, differences, links, .. } = self;
         let Self { from_backups, proofs, machines, transfer_messages, read_messages, .. } = self;
-        let Self { snapshot_statuses: statuses, state_hashes, .. } = self;
+        let Self { snapshot_statuses: statuses, state_hashes, progress_reports, .. } = self;
         subscription.poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment(fragment, |message| {
                 let (bytes, session_id) = (message.payload(), message.session_id());
@@ -257,6 +262,10 @@ impl Peers {
                     let has_room = state_hashes.len() < state_hash::RECEIVED_MAX;
                     let should_queue = accepts_from(MemberId(hash.member_id)) && has_room;
                     return state_hashes.extend(should_queue.then_some(hash));
+                }
+                if let Some((from, report)) = progress::decode(bytes, cluster_id) {
+                    let should_keep = links.contains_key(&from) && accepts_from(from);
+                    return progress_reports.extend(should_keep.then_some((from, report)));
                 }
                 if machines::is_notice(bytes) {
                     let report = |text| on_error(PeerError::Options(text));

@@ -25,6 +25,8 @@ use sessions::QuerySessions;
 
 /// Interval of passes (duty cycles) while something waits for the driver, a client or a service.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(1);
+/// Why a member answers no queries. The client then asks another one.
+const STATE_DIFFERS: &str = "the state of this member differs from that of a majority";
 
 /// Serves the queries of this member's clients, and helps other members to determine the read
 /// positions for theirs.
@@ -33,6 +35,8 @@ pub(crate) struct Queries {
     sessions: QuerySessions,
     services: QueryServices,
     counters: QueryCounters,
+    /// Whether the state of this member differs from that of a majority.
+    pub(crate) state_differs: bool,
 }
 
 /// The parts of the module that a pass of [`Queries`] uses.
@@ -52,6 +56,7 @@ impl Queries {
             sessions: QuerySessions::new(handle, settings, &config.channels),
             services: QueryServices::new(handle, settings, &config.channels),
             counters: QueryCounters::new(handle, config.member.cluster_id),
+            state_differs: false,
         }
     }
 
@@ -83,8 +88,11 @@ impl Queries {
     /// and the client has to open the session again.
     fn on_query(&mut self, request: &QueryRequest<'_>, now: Now) {
         let Some(principal) = self.sessions.principal(request.session_id) else { return };
-        let ticket = self.read_index.take_ticket();
-        if let Err((status, reason)) = self.services.enqueue(request, principal, ticket, now) {
+        let queued = match self.state_differs {
+            true => Err((AnswerStatus::Unavailable, STATE_DIFFERS)),
+            false => self.services.enqueue(request, principal, self.read_index.take_ticket(), now),
+        };
+        if let Err((status, reason)) = queued {
             let answer = failure_answer(request.session_id, request.query_id, status, reason);
             self.counters.count(self.sessions.answer(&answer));
         }
@@ -97,7 +105,7 @@ impl Queries {
         now: Now,
     ) -> Work {
         let QueryContext { core, peers, authenticator, warnings } = context;
-        let Self { read_index, sessions, services, counters } = self;
+        let Self { read_index, sessions, services, counters, state_differs } = self;
         let (role, mut messages) = (core.read_context(), 0);
         while let Some(message) = peers.next_read_message() {
             let send = |to, message: &_| peers.send_read_message(to, message);
@@ -111,7 +119,11 @@ impl Queries {
             messages += 1;
         });
         sessions.set_leading(core.is_leading());
-        let on_answer = |answer: &ServiceAnswer<'_>| counters.count(sessions.answer(answer));
+        let on_answer = |answer: &ServiceAnswer<'_>| {
+            let (status, reason) = (AnswerStatus::Unavailable, STATE_DIFFERS);
+            let refusal = failure_answer(answer.session_id, answer.query_id, status, reason);
+            counters.count(sessions.answer(if *state_differs { &refusal } else { answer }));
+        };
         let mut work = Work::done(messages).due(due);
         work = work.and(services.do_work(read_index, now, warnings, on_answer));
         if is_full_pass && !sessions.is_empty() {

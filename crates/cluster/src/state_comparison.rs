@@ -24,14 +24,18 @@ pub(crate) struct StateComparison {
     histories: BTreeMap<Source, VecDeque<(i64, i64)>>,
     /// The other members' services whose hash differed in the last comparison.
     differing: BTreeSet<Source>,
+    /// This member's services whose hash differed from that of a majority, when a majority last
+    /// agreed.
+    outvoted: BTreeSet<i32>,
+    quorum: usize,
     pub(crate) comparisons: i64,
     pub(crate) mismatches: i64,
 }
 
 impl StateComparison {
-    pub(crate) fn new(own_id: i32) -> Self {
-        let (histories, differing) = (BTreeMap::new(), BTreeSet::new());
-        Self { own_id, histories, differing, comparisons: 0, mismatches: 0 }
+    pub(crate) fn new(own_id: i32, quorum: usize) -> Self {
+        let (histories, differing, outvoted) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+        Self { own_id, histories, differing, outvoted, quorum, comparisons: 0, mismatches: 0 }
     }
 
     /// Adds a hash of this member or another one. Appends a text to `errors` for each member that
@@ -51,6 +55,14 @@ impl StateComparison {
         history.push_back((log_position, hash));
         let own_id = self.own_id;
         let Some(own) = self.find((own_id, service_id), log_position) else { return };
+        match self.majority_hash(service_id, log_position) {
+            Some(majority) if majority != own => _ = self.outvoted.insert(service_id),
+            // Another member may still report hashes from before this one went wrong.
+            Some(_) if self.is_newest_own(service_id, log_position) => {
+                self.outvoted.remove(&service_id);
+            }
+            _ => {}
+        }
         let others = self.histories.keys().filter(|&&(member, service)| {
             service == service_id
                 && member != own_id
@@ -79,6 +91,23 @@ impl StateComparison {
         self.differing.iter().any(|&(member, _)| member == member_id)
     }
 
+    /// Whether the state of a service of this member differs from one on which a majority of all
+    /// members agrees.
+    pub(crate) fn is_outvoted(&self) -> bool {
+        !self.outvoted.is_empty()
+    }
+
+    fn majority_hash(&self, service_id: i32, log_position: i64) -> Option<i64> {
+        let sources = self.histories.keys().filter(|&&(_, service)| service == service_id);
+        let hashes = sources.filter_map(|&source| self.find(source, log_position));
+        hashes.clone().find(|&hash| hashes.clone().filter(|&it| it == hash).count() >= self.quorum)
+    }
+
+    fn is_newest_own(&self, service_id: i32, log_position: i64) -> bool {
+        let newest = self.histories.get(&(self.own_id, service_id)).and_then(VecDeque::back);
+        newest.is_some_and(|&(position, _)| position == log_position)
+    }
+
     fn find(&self, source: Source, log_position: i64) -> Option<i64> {
         let history = self.histories.get(&source)?;
         let index = history.binary_search_by_key(&log_position, |&(position, _)| position).ok()?;
@@ -92,7 +121,7 @@ mod tests {
 
     /// Adds hashes, given as member, service, position and hash, at member 0.
     fn compare(hashes: impl IntoIterator<Item = (i32, i32, i64, i64)>) -> (i64, i64, Vec<String>) {
-        let (mut comparison, mut errors) = (StateComparison::new(0), Vec::new());
+        let (mut comparison, mut errors) = (StateComparison::new(0, 2), Vec::new());
         for (member_id, service_id, log_position, hash) in hashes {
             let hash = StateHash { log_position, hash, service_id, member_id, cluster_id: 0 };
             comparison.add(&hash, &mut errors);
@@ -117,6 +146,23 @@ mod tests {
         assert_eq!((comparisons, mismatches, errors), (4, 2, vec![error.to_string()]));
         let (.., errors) = compare([at(64, 2), at(96, 1), at(128, 2)].concat());
         assert_eq!(errors.len(), 2, "a member that agreed in between is reported again");
+    }
+
+    #[test]
+    fn a_member_is_outvoted_only_while_a_majority_agrees_on_another_state() {
+        let mut comparison = StateComparison::new(0, 2);
+        let mut is_outvoted_after = |member_id, log_position, hash| {
+            let hash = StateHash { log_position, hash, service_id: 0, member_id, cluster_id: 0 };
+            comparison.add(&hash, &mut Vec::new());
+            comparison.is_outvoted()
+        };
+        assert!(!is_outvoted_after(0, 32, 1) && !is_outvoted_after(1, 32, 1));
+        assert!(!is_outvoted_after(0, 64, 1) && !is_outvoted_after(1, 64, 2), "one against one");
+        assert!(!is_outvoted_after(2, 64, 3), "no two agree");
+        assert!(!is_outvoted_after(1, 96, 2) && !is_outvoted_after(2, 96, 2));
+        assert!(is_outvoted_after(0, 96, 1));
+        assert!(is_outvoted_after(2, 32, 1), "a member that replays the log agrees on the past");
+        assert!(is_outvoted_after(0, 128, 4) && !is_outvoted_after(1, 128, 4));
     }
 
     #[test]

@@ -43,11 +43,22 @@ pub(crate) enum OptionalCounter {
 impl OptionalCounter {
     pub(crate) fn request(
         handle: &Handle,
-        (type_id, name): (CounterTypeId, &str),
+        counter: (CounterTypeId, &str),
         cluster_id: i32,
     ) -> Self {
-        let label = format!("{name} - clusterId={cluster_id}");
-        Self::Requested(handle.add_counter(type_id, &cluster_id.to_le_bytes(), &label))
+        Self::request_detailed(handle, counter, cluster_id, (&[], ""))
+    }
+
+    /// Like [`Self::request`], with more of the key after the cluster id, and more of the label.
+    pub(crate) fn request_detailed(
+        handle: &Handle,
+        (type_id, name): (CounterTypeId, &str),
+        cluster_id: i32,
+        (key, label): (&[u8], &str),
+    ) -> Self {
+        let label = format!("{name} - clusterId={cluster_id}{label}");
+        let key = [&cluster_id.to_le_bytes(), key].concat();
+        Self::Requested(handle.add_counter(type_id, &key, &label))
     }
 
     /// Stores the value, if the driver has created the counter.

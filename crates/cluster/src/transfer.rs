@@ -2,7 +2,6 @@
 //! leadership. The core (crate `consensus`) decides the steps: see docs/election.md.
 
 pub(crate) mod counters;
-pub(crate) mod service_positions;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

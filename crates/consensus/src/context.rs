@@ -16,6 +16,7 @@ use crate::member::Members;
 use crate::membership::{KnownMemberships, Membership};
 use crate::message::{CanvassPosition, PeerMessage};
 use crate::own_log::Log;
+use crate::progress::Progress;
 use crate::recovery::Recovery;
 use crate::service::Barrier;
 use crate::state::ReplicatedState;
@@ -136,6 +137,7 @@ pub(crate) struct Context {
     pub(crate) leadership: Leadership,
     pub(crate) waits: Waits,
     pub(crate) history: ElectionHistory,
+    pub(crate) progress: Progress,
     /// The part of the log that was lost and is not recovered yet (H1).
     pub(crate) loss: Option<Loss>,
     pub(crate) state: ReplicatedState,
@@ -179,6 +181,7 @@ impl Context {
                 last_forced_election: None,
                 failed_copies: None,
             },
+            progress: Progress::new(),
             loss: recovery.loss,
             state: ReplicatedState::new(&config),
             control: Control::new(),
@@ -241,6 +244,13 @@ impl Context {
     pub(crate) fn may_be_candidate(&self) -> bool {
         let is_other_appointed = self.config.appointed_leader.is_some_and(|id| id != self.id());
         !is_other_appointed && !self.is_non_voting()
+    }
+
+    /// Whether an election waits for the report and the vote of a member, until a timeout. It does
+    /// not wait for a leader that has shut down or probably crashed, nor for a member that lets
+    /// this one stand first.
+    pub(crate) fn is_awaited(&self, member: MemberId) -> bool {
+        self.leadership.closed_leader != Some(member) && !self.outranks(member)
     }
 
     /// The log term (the term of the last term record) and the append position of this member.

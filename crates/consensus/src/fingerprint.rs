@@ -186,6 +186,8 @@ impl Context {
             // nomination in the step in which it begins.
             waits: _,
             history,
+            // Only liveness checks observe the progress, and they compare no states.
+            progress: _,
             loss,
             state,
             control,

@@ -78,6 +78,11 @@ impl FollowerSnapshot {
         !matches!(self.stage, Stage::Live | Stage::Replaying)
     }
 
+    /// Whether this member is writing a snapshot alone.
+    pub(crate) const fn is_writing(&self) -> bool {
+        matches!(self.stage, Stage::Writing { .. })
+    }
+
     /// Called when the services have acknowledged that they have joined the log. `relevant_ids` has
     /// the field `relevant_id` of each acknowledgement.
     pub(crate) fn on_joined(&mut self, relevant_ids: &[i64]) {
@@ -86,7 +91,7 @@ impl FollowerSnapshot {
 
     /// Called when all parts of a snapshot are recorded, whether or not it was taken alone.
     pub(crate) fn on_recorded(&mut self) {
-        self.count += u64::from(matches!(self.stage, Stage::Writing { .. }));
+        self.count += u64::from(self.is_writing());
     }
 
     /// Cancels the snapshot at `position`, if it is being written.

@@ -73,6 +73,10 @@
 //! of other clusters, and new terms of a leader with an incompatible application version. Some
 //! messages carry an [`Introduction`], which identifies the sender's directory: pass that in first,
 //! with [`Consensus::introduce`].
+//!
+//! **Progress**: pass in the reports of other members with [`Consensus::on_progress_report`]. At
+//! least once in each heartbeat interval call [`Consensus::observe_progress`], then
+//! [`Consensus::drain_progress_reports`]. Without these calls a stalled leader keeps its role.
 
 #![no_std]
 #![forbid(unsafe_code)]
@@ -100,6 +104,7 @@ mod member;
 mod membership;
 mod message;
 mod own_log;
+mod progress;
 mod publish;
 mod random;
 mod read_index;
@@ -144,6 +149,7 @@ pub use message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     PeerMessage, RequestVote, StopCatchup, TerminationAck, TerminationPosition, Vote,
 };
+pub use progress::{Health, Observation, PeerProgress, ProgressRule};
 pub use read_index::{ReadContext, ReadIndex, ReadTicket};
 pub use recovery::{Recovery, SnapshotEntry, SnapshotSet, newest_snapshot};
 pub use snapshot::SnapshotItem;
@@ -366,6 +372,7 @@ impl Consensus {
             }
             Ingress::KeepAlive { leadership_term_id, session } => {
                 if is_current(leadership_term_id) {
+                    self.ctx.progress.has_heard_client = true;
                     self.ctx.state.sessions.touch(session, now);
                 }
             }
@@ -415,7 +422,11 @@ impl Consensus {
     fn on_client(&mut self, client: ClientInput) {
         let now = self.ctx.now.mono;
         match client {
-            ClientInput::Connected(session) => self.ctx.state.sessions.on_connected(session, now),
+            ClientInput::Connected(session) => {
+                self.ctx.progress.has_heard_client = true;
+                self.ctx.progress.redirect_count += i64::from(!self.leads());
+                self.ctx.state.sessions.on_connected(session, now);
+            }
             ClientInput::Unreachable(session) => self.ctx.state.sessions.on_unreachable(session),
             ClientInput::IngressLost(session) => {
                 if self.leads() && self.ctx.control.state == ModuleState::Active {

@@ -56,6 +56,7 @@ impl Consensus {
     /// counts the message as activity of its session, which [`Input::Appended`] alone does not.
     pub fn appended(&mut self, session: ClusterSessionId, position: Position, now: Now) {
         self.handle(now, Input::Appended(position));
+        self.ctx.progress.has_heard_client = true;
         self.ctx.state.sessions.touch(session, now.mono);
     }
 

@@ -211,9 +211,8 @@ impl Members {
         })
     }
 
-    /// Whether every member except `except` has reported a log that is not newer than `own`, and
-    /// these members form a quorum. `except` is the last leader, if it has shut down or probably
-    /// crashed.
+    /// Whether a quorum, and every member that is awaited, has reported a log that is not newer
+    /// than `own`.
     ///
     /// If so, this member need not wait for the end of the canvass. A member with a different
     /// member list counts here too. Such a member will not vote for this member, however long the
@@ -221,10 +220,10 @@ impl Members {
     pub(crate) fn is_unanimous_candidate(
         &self,
         own: (LeadershipTermId, Position),
-        except: Option<MemberId>,
+        is_awaited: impl Fn(MemberId) -> bool,
         quorum: usize,
     ) -> bool {
-        self.holds_for_all_except(except, quorum, |member| self.has_no_newer_log(member, own))
+        self.holds_for_awaited(is_awaited, quorum, |member| self.has_no_newer_log(member, own))
     }
 
     /// Whether a quorum would vote for a candidate with the log `own`.
@@ -237,29 +236,48 @@ impl Members {
     }
 
     /// Whether this member, with the log `own`, comes first among the possible candidates: no
-    /// member has reported a newer log, and none with a lower id has reported an equal one.
-    pub(crate) fn is_first_candidate(&self, own: (LeadershipTermId, Position)) -> bool {
+    /// rival has reported a newer log, and none with a lower id has reported an equal one.
+    pub(crate) fn is_first_candidate(
+        &self,
+        own: (LeadershipTermId, Position),
+        is_rival: impl Fn(MemberId) -> bool,
+    ) -> bool {
         let is_before = |member: &Member| {
             member.reported_log.is_some_and(|log| log > own || log == own && member.id < self.own)
         };
-        !self.members.iter().any(is_before)
+        !self.members.iter().any(|member| is_before(member) && is_rival(member.id))
     }
 
-    /// Whether every member except `except` voted for this one in `term`, and the voters form a
-    /// quorum. `except` is the last leader, if it has shut down or probably crashed.
+    /// Whether a quorum, and every member that is awaited, voted for this one in `term`.
     pub(crate) fn is_unanimous_leader(
         &self,
         term: LeadershipTermId,
-        except: Option<MemberId>,
+        is_awaited: impl Fn(MemberId) -> bool,
         quorum: usize,
     ) -> bool {
-        self.holds_for_all_except(except, quorum, |member| member.vote == Some((term, true)))
+        self.holds_for_awaited(is_awaited, quorum, |member| member.vote == Some((term, true)))
     }
 
-    /// Whether a quorum voted for this member in `term`, and no member against it.
-    pub(crate) fn is_quorum_leader(&self, term: LeadershipTermId, quorum: usize) -> bool {
-        let count = |vote| self.members.iter().filter(|m| m.vote == Some((term, vote))).count();
-        count(false) == 0 && count(true) >= quorum
+    /// Whether a quorum voted for this member in `term`, and no member with a newer log than `own`
+    /// against it.
+    pub(crate) fn is_quorum_leader(
+        &self,
+        term: LeadershipTermId,
+        own: (LeadershipTermId, Position),
+        quorum: usize,
+    ) -> bool {
+        let voters = |vote| self.members.iter().filter(move |m| m.vote == Some((term, vote)));
+        voters(false).all(|member| self.has_no_newer_log(member, own))
+            && voters(true).count() >= quorum
+    }
+
+    /// A number that changes whenever a member reports more of the log.
+    pub(crate) fn sum_of_reports(&self) -> i64 {
+        let reports = self.members.iter().flat_map(|member| {
+            let (term, position) = member.reported_log.map_or((0, 0), |log| (log.0.0, log.1.0));
+            [term, position, member.acknowledged.map_or(0, |position| position.0)]
+        });
+        reports.fold(0, i64::wrapping_add)
     }
 
     /// Whether this member cannot win the ballot any more. `term` is its present candidate term.
@@ -273,21 +291,15 @@ impl Members {
             || self.members.iter().any(|member| member.vote == Some((term, false)))
     }
 
-    /// Whether `holds` is true for every member except `except`, and these members form a quorum.
-    fn holds_for_all_except(
+    /// Whether `holds` is true for a quorum, and for every member that is awaited.
+    fn holds_for_awaited(
         &self,
-        except: Option<MemberId>,
+        is_awaited: impl Fn(MemberId) -> bool,
         quorum: usize,
         holds: impl Fn(&Member) -> bool,
     ) -> bool {
-        let mut count = 0;
-        for member in self.members.iter().filter(|member| Some(member.id) != except) {
-            if !holds(member) {
-                return false;
-            }
-            count += 1;
-        }
-        count >= quorum
+        self.members.iter().all(|member| holds(member) || !is_awaited(member.id))
+            && self.members.iter().filter(|member| holds(member)).count() >= quorum
     }
 }
 
@@ -325,10 +337,10 @@ mod tests {
         assert!(!members.is_quorum_candidate(log(1, 64), 2));
         members.on_log_report(MemberId(1), log(0, 960), Nanos(0));
         assert!(members.is_quorum_candidate(log(1, 64), 2));
-        assert!(!members.is_unanimous_candidate(log(1, 64), None, 2));
-        assert!(members.is_unanimous_candidate(log(1, 64), Some(MemberId(2)), 2));
+        assert!(!members.is_unanimous_candidate(log(1, 64), |_| true, 2));
+        assert!(members.is_unanimous_candidate(log(1, 64), |id| id != MemberId(2), 2));
         members.on_log_report(MemberId(2), log(1, 96), Nanos(0));
-        assert!(!members.is_unanimous_candidate(log(1, 64), None, 2));
+        assert!(!members.is_unanimous_candidate(log(1, 64), |_| true, 2));
     }
 
     #[test]
@@ -340,7 +352,7 @@ mod tests {
         let listed = Vec::from([MemberId(1), MemberId(2)]);
         let introduction = Introduction { members: listed, ..Introduction::SILENT };
         members.get_mut(MemberId(2)).unwrap().introduction = Some(introduction);
-        assert!(members.is_unanimous_candidate(own, None, 2));
+        assert!(members.is_unanimous_candidate(own, |_| true, 2));
         assert!(members.is_quorum_candidate(own, 2) && !members.is_quorum_candidate(own, 3));
     }
 
@@ -348,29 +360,34 @@ mod tests {
     fn the_first_candidate_has_the_newest_log_and_the_lowest_id() {
         let mut members = Members::new(MemberId(1), &[MemberId(0), MemberId(1), MemberId(2)]);
         members.on_log_report(MemberId(1), log(1, 64), Nanos(0));
-        assert!(members.is_first_candidate(log(1, 64)), "no other member has reported");
+        assert!(members.is_first_candidate(log(1, 64), |_| true), "no other member has reported");
         members.on_log_report(MemberId(2), log(1, 64), Nanos(0));
-        assert!(members.is_first_candidate(log(1, 64)));
+        assert!(members.is_first_candidate(log(1, 64), |_| true));
         members.on_log_report(MemberId(0), log(0, 96), Nanos(0));
-        assert!(members.is_first_candidate(log(1, 64)));
+        assert!(members.is_first_candidate(log(1, 64), |_| true));
         members.on_log_report(MemberId(0), log(1, 64), Nanos(0));
-        assert!(!members.is_first_candidate(log(1, 64)));
+        assert!(!members.is_first_candidate(log(1, 64), |_| true));
         members.on_log_report(MemberId(0), log(1, 32), Nanos(0));
         members.on_log_report(MemberId(2), log(1, 96), Nanos(0));
-        assert!(!members.is_first_candidate(log(1, 64)));
+        assert!(!members.is_first_candidate(log(1, 64), |_| true));
+        assert!(members.is_first_candidate(log(1, 64), |id| id != MemberId(2)));
     }
 
     #[test]
-    fn a_vote_against_the_candidate_prevents_a_win_by_quorum() {
+    fn only_the_vote_of_a_newer_log_against_the_candidate_prevents_a_win_by_quorum() {
         let mut members = three_members();
-        let term = LeadershipTermId(4);
+        let (term, own) = (LeadershipTermId(4), log(3, 64));
         members.get_mut(MemberId(0)).unwrap().vote = Some((term, true));
         members.get_mut(MemberId(1)).unwrap().vote = Some((term, true));
-        assert!(members.is_quorum_leader(term, 2) && !members.is_unanimous_leader(term, None, 2));
+        assert!(members.is_quorum_leader(term, own, 2));
+        assert!(!members.is_unanimous_leader(term, |_| true, 2));
         assert!(
             !members.is_ballot_lost(term) && members.is_ballot_lost(LeadershipTermId(term.0 + 1))
         );
         members.get_mut(MemberId(2)).unwrap().vote = Some((term, false));
-        assert!(!members.is_quorum_leader(term, 2) && members.is_ballot_lost(term));
+        members.on_log_report(MemberId(2), own, Nanos(0));
+        assert!(members.is_quorum_leader(term, own, 2));
+        members.on_log_report(MemberId(2), log(3, 96), Nanos(0));
+        assert!(!members.is_quorum_leader(term, own, 2) && members.is_ballot_lost(term));
     }
 }

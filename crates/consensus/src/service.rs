@@ -57,6 +57,8 @@ pub(crate) struct Services {
     expected: VecDeque<ExpectedAck>,
     /// Whether all services have acknowledged the last join.
     is_joined: bool,
+    /// The position of the last action that all services have acknowledged.
+    acknowledged_position: Position,
     /// For each service, the acknowledgements that wait for those of the other services.
     acks: Vec<VecDeque<Ack>>,
     pub(crate) pending: Vec<PendingMessages>,
@@ -69,6 +71,7 @@ impl Services {
             next_ack_id: 0,
             expected: VecDeque::new(),
             is_joined: false,
+            acknowledged_position: Position(0),
             acks: (0..count).map(|_| VecDeque::new()).collect(),
             pending: (0..count).map(pending).collect(),
         }
@@ -91,6 +94,15 @@ impl Services {
     /// Whether no acknowledgement is outstanding. Only then may a join be sent.
     pub(crate) fn is_idle(&self) -> bool {
         self.expected.is_empty()
+    }
+
+    pub(crate) const fn acknowledged_position(&self) -> Position {
+        self.acknowledged_position
+    }
+
+    /// How many actions all services have acknowledged, and how many were requested.
+    pub(crate) fn action_counts(&self) -> (i64, i64) {
+        (self.expected.front().map_or(self.next_ack_id, |first| first.ack_id), self.next_ack_id)
     }
 
     /// Marks the last join as obsolete. If `was_sent`, the services will still acknowledge it.
@@ -154,6 +166,7 @@ impl Services {
             }
             if !expected.is_abandoned {
                 self.is_joined |= expected.barrier == Barrier::Join;
+                self.acknowledged_position = expected.position;
                 let relevant_ids = heads.iter().map(|ack| ack.relevant_id).collect();
                 return Ok(Some((expected.barrier, expected.position, relevant_ids)));
             }

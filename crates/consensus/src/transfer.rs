@@ -16,6 +16,7 @@ mod survey;
 
 use alloc::vec::Vec;
 
+use wire::cluster::progress::Rank;
 use wire::cluster::transfer::{HandOver, MemberTransfer, Readiness};
 use wire::position::Position;
 use wire::time::{Nanos, Now};
@@ -160,7 +161,10 @@ impl Transfers {
         // successor and then becomes a follower.
         let needed = ctx.config.quorum() - usize::from(!is_closing);
         let has_quorum = self.survey.caught_up_count(ctx) >= needed;
-        match candidates().find(|&id| has_quorum && self.survey.is_ready(ctx, id)) {
+        let is_ready = |&id: &MemberId| {
+            has_quorum && self.survey.is_ready(ctx, id) && ctx.rank_of(id) < Rank::Stalled
+        };
+        match candidates().filter(is_ready).min_by_key(|&id| ctx.rank_of(id)) {
             None if is_late => Err(TransferError::Behind),
             successor => Ok(successor),
         }

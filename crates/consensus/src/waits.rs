@@ -20,6 +20,12 @@ const FAILURES_BEFORE_BACKOFF: u32 = 3;
 /// The pause between copies does not grow beyond this. A longer configured interval stays as it is.
 const COPY_PAUSE_MAX: Nanos = Nanos::from_secs(1);
 
+/// A stall timeout is at most this much longer than the heartbeat timeout.
+const STALL_MARGIN_MAX: Nanos = Nanos::from_secs(2);
+/// Services may lag this much longer than the disk or the network, because programs pause more
+/// often than these, and because a change of the leader costs the answers that are still due.
+const SERVICE_MARGIN: Nanos = Nanos::from_secs(4);
+
 /// A follower's position is compared with where the log ended at least this long ago.
 const PACE_LAG: Nanos = Nanos::from_millis(50);
 /// A follower that is further behind than this does not keep up. The limit is this high because a
@@ -76,6 +82,19 @@ pub(crate) enum Wait {
     /// not wait for these messages. If there are fewer of them, the services of followers read more
     /// of the log at once.
     CommitInterval,
+    /// Time between reports of progress, when nothing has changed.
+    ReportInterval,
+    /// A report of progress counts for this long.
+    ReportSilence,
+    /// A member is stalled if its work has waited for this long.
+    Stall,
+    /// Replaces [`Wait::Stall`] for the work of services.
+    ServiceStall,
+    /// A leader gives way if its log has reached no quorum for this long. The wait grows with each
+    /// failed election, so that an election succeeds even if every step is slow.
+    Replication,
+    /// A member keeps up as long as its work waits less than this.
+    UsualLag,
 }
 
 /// What the lengths of the waits depend on.
@@ -126,6 +145,17 @@ impl Waits {
             }
             Wait::StuckRecording => times(self.length(Wait::Heartbeat), 5),
             Wait::CommitInterval => Nanos::from_micros(200),
+            Wait::ReportInterval => times(timeouts.leader_heartbeat_interval, 2),
+            Wait::ReportSilence => {
+                self.pauses.heartbeat_timeout() + self.length(Wait::ReportInterval)
+            }
+            Wait::Stall => {
+                let heartbeat = self.pauses.heartbeat_timeout();
+                heartbeat + times(heartbeat, 2).min(STALL_MARGIN_MAX)
+            }
+            Wait::ServiceStall => self.length(Wait::Stall) + SERVICE_MARGIN,
+            Wait::Replication => self.with_backoff(self.length(Wait::Stall)),
+            Wait::UsualLag => Nanos(self.length(Wait::Stall).0 / 2),
         }
     }
 

@@ -155,17 +155,17 @@ fn p2_a_torn_write_never_leaves_an_empty_term_as_the_newest() {
 }
 
 #[test]
-fn a_vote_against_raises_the_candidate_term_and_binds_only_after_a_restart() {
+fn a_refused_vote_raises_the_candidate_term_and_binds_only_after_a_restart() {
     let mut bench = Bench::of_three(&[(0, 0)], 64, -1);
-    assert_eq!(votes(&bench.receive(request(TWO, 5, -1, 0))), [false], "its log is older");
+    assert_eq!(votes(&bench.receive(request(TWO, 5, -1, 0))), [], "its log is older");
     let term_4_table = [(0, 0), (4, 64)];
     bench.receive(new_leadership_term(&term_4_table, 4, 0));
     bench.receive(new_leadership_term(&term_4_table, 4, -1));
-    assert_eq!(bench.core.leader(), Some(ONE), "a vote against does not bind before a restart");
+    assert_eq!(bench.core.leader(), Some(ONE), "a refused vote does not bind before a restart");
     // A request in a higher term ends the term of the leader. The member first closes the log of
     // that leader, so it has not voted yet.
     assert_eq!(votes(&bench.receive(request(TWO, 5, -1, 0))), []);
-    // After a restart the member does not know that it voted against the candidate: the term binds
+    // After a restart the member does not know that it refused the candidate: the term binds
     // (V1), and the member forces a new election (V2).
     let mut bench = Bench::of_three(&[(0, 0)], 64, 5);
     let actions = bench.receive(new_leadership_term(&term_4_table, 4, 0));

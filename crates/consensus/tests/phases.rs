@@ -45,10 +45,10 @@ fn no_second_vote_in_a_term_not_even_for_the_same_candidate() {
 }
 
 #[test]
-fn a_member_with_a_newer_log_votes_against_and_stores_the_term() {
+fn a_member_with_a_newer_log_votes_against_once_and_stores_the_term() {
     let mut bench = Bench::of_three(&[(0, 0), (1, 64)], 96, 1);
-    assert_eq!(votes(&bench.receive(request(ONE, 5, 0, 960))), [false]);
-    assert_eq!(votes(&bench.receive(request(ONE, 6, 1, 64))), [false]);
+    assert_eq!(votes(&bench.receive(request(ONE, 2, 0, 960))), [false]);
+    assert_eq!(votes(&bench.receive(request(ONE, 6, 1, 64))), [], "one veto is enough");
     // This log is as new, but the member has already stored term 6 as its candidate term.
     assert_eq!(votes(&bench.receive(request(TWO, 6, 1, 96))), [false]);
     assert_eq!(votes(&bench.receive(request(TWO, 7, 1, 96))), [true]);

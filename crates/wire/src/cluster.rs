@@ -14,6 +14,7 @@
 //! | [`backup`] | backup or standby to member | 108; the request names the stream of the answer |
 //! | [`retention`] | member to member, and consensus module to its services; only Coracle | 108 and 104 |
 //! | [`state_hash`] | service to consensus module, and member to member; only Coracle | 105 and 108 |
+//! | [`progress`] | member to member; only Coracle | 108 |
 //! | [`snapshot`] | service to archive, and consensus module to archive | 106 and 107 |
 //!
 //! A message that belongs to several conversations is declared in one of them, and the others refer
@@ -32,6 +33,7 @@ pub mod log;
 pub mod mark;
 pub mod node_state;
 pub mod peer;
+pub mod progress;
 pub mod proof;
 pub mod query;
 pub mod recording_log;

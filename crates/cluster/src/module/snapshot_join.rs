@@ -66,6 +66,12 @@ impl SnapshotJoinState {
         }
     }
 
+    /// Whether this member needs a snapshot, and copies or installs it.
+    pub(super) fn is_copying(&self) -> bool {
+        self.fetch.as_ref().is_some_and(Fetch::is_needed)
+            || self.progress.phase == JoinPhase::Restarting
+    }
+
     /// Whether an action of the core has to wait. Only an action that copies the leader's log can
     /// be delayed. It waits while a snapshot is being fetched.
     ///

@@ -45,7 +45,7 @@ impl Module {
         let (cluster_id, member_id) = (settings.cluster_id, settings.own.id.0);
         while let Some(hash) = services.next_state_hash() {
             let hashes = state.state_hashes.get_or_insert_with(|| StateHashes {
-                comparison: StateComparison::new(member_id),
+                comparison: StateComparison::new(member_id, settings.consensus.quorum()),
                 counters: COUNTERS
                     .map(|it| OptionalCounter::request(&client.handle(), it, cluster_id)),
                 unsent: BTreeMap::new(),

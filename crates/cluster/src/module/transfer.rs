@@ -7,14 +7,12 @@ use runtime::{Halt, Now};
 
 use super::{Module, failed};
 use crate::transfer::counters::TransferCounters;
-use crate::transfer::service_positions::ServicePositions;
 
 /// State for transfers of leadership. The module keeps it from one pass (duty cycle) to the next.
 #[derive(Default)]
 pub(super) struct TransferState {
     /// `None` before the first pass.
     counters: Option<TransferCounters>,
-    service_positions: ServicePositions,
 }
 
 impl Module {
@@ -29,14 +27,13 @@ impl Module {
         if is_full_pass {
             self.update_transfer_counters(now)?;
         }
-        let Self { core, client, config, peers, state, .. } = self;
-        if core.needs_service_position() && core.election_state() == ElectionState::Closed {
-            let (stream_id, term) = (config.channels.log_stream_id, core.leadership_term_id());
-            let slowest =
-                state.transfer.service_positions.slowest(&client.handle(), stream_id, term);
+        if self.core.needs_service_position() && self.core.election_state() == ElectionState::Closed
+        {
             // If the services have no position counters, only the module's own position counts.
-            core.set_service_position(slowest.unwrap_or_else(|| core.log_position()));
+            let position = self.service_position(now).unwrap_or_else(|| self.core.log_position());
+            self.core.set_service_position(position);
         }
+        let Self { core, peers, .. } = self;
         while let Some(message) = peers.next_transfer_message() {
             core.on_transfer_message(&message, now);
         }

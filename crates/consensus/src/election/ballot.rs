@@ -179,12 +179,13 @@ pub(crate) fn on_request(ctx: &mut Context, request: &RequestVote) -> Option<Ele
     if !is_newer && !accept_proposal(ctx, request.candidate_member_id) {
         return None;
     }
+    let answers = !is_newer || ctx.vetoes(request.candidate_member_id, term);
     // Only tests switch off rule P1. The vote is then sent before the term is durable.
-    if !ctx.config.rules.p1_persist_before_vote {
+    if answers && !ctx.config.rules.p1_persist_before_vote {
         send_vote(ctx, request, !is_newer);
     }
     ctx.raise_candidate(term);
-    if ctx.config.rules.p1_persist_before_vote {
+    if answers && ctx.config.rules.p1_persist_before_vote {
         send_vote(ctx, request, !is_newer);
     }
     if is_newer {
@@ -224,7 +225,12 @@ impl CandidateBallot {
                     let (log, now) =
                         ((answer.log_leadership_term_id, answer.log_position), ctx.mono());
                     ctx.members.on_log_report(answer.follower_member_id, log, now);
-                    if let Some(member) = ctx.members.get_mut(answer.follower_member_id) {
+                    // Members of Aeron repeat their veto in every ballot.
+                    let counts = answer.vote
+                        || log <= ctx.own_log()
+                        || ctx.may_veto(log, answer.candidate_term_id);
+                    let member = ctx.members.get_mut(answer.follower_member_id);
+                    if let Some(member) = member.filter(|_| counts) {
                         member.vote = Some((answer.candidate_term_id, answer.vote));
                     }
                 }
@@ -245,10 +251,7 @@ impl CandidateBallot {
     pub(crate) fn advance(mut self, ctx: &mut Context) -> Election {
         let (term, quorum) = (ctx.votes.candidate(), ctx.config.quorum());
         let is_elected = is_elected(ctx);
-        // The candidate wins at once if it has the votes of all members except `closed_leader`.
-        // `closed_leader` is set only if the last leader has shut down or has probably crashed.
-        if is_elected && ctx.members.is_unanimous_leader(term, ctx.leadership.closed_leader, quorum)
-        {
+        if is_elected && ctx.members.is_unanimous_leader(term, |id| ctx.is_awaited(id), quorum) {
             return leader::win(ctx);
         }
         // After the configured election timeout the votes of a quorum are enough. The ballot itself
@@ -256,7 +259,10 @@ impl CandidateBallot {
         let (configured, longest) = (ctx.wait(Wait::UnanimousVotes), ctx.wait(Wait::Ballot));
         let is_due = self.timer.has_elapsed(ctx, configured);
         let is_quorum_enough = is_due || ctx.is_successor();
-        if is_quorum_enough && is_elected && ctx.members.is_quorum_leader(term, quorum) {
+        if is_quorum_enough
+            && is_elected
+            && ctx.members.is_quorum_leader(term, ctx.own_log(), quorum)
+        {
             return leader::win(ctx);
         }
         // A ballot also ends after the configured timeout if it cannot be won, or if another

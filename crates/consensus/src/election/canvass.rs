@@ -213,7 +213,7 @@ impl Canvass {
             let (leader, probed) = (comparison.answer.leader_member_id, comparison.probed_term());
             ctx.send_probe(leader, probed.previous());
         }
-        if !ctx.may_be_candidate() || ctx.awaits_successor() {
+        if !ctx.may_be_candidate() || ctx.awaits_successor() || ctx.stands_aside() {
             return Election::Canvass(self);
         }
         // A nomination would discard the comparison with a leader, so this member waits while that
@@ -225,9 +225,8 @@ impl Canvass {
         update_own_log(ctx);
         let (own, quorum) = (ctx.own_log(), ctx.config.quorum());
         let is_quorum_enough = now >= self.deadline(ctx) || ctx.is_successor();
-        let is_candidate =
-            ctx.members.is_unanimous_candidate(own, ctx.leadership.closed_leader, quorum)
-                || is_quorum_enough && ctx.members.is_quorum_candidate(own, quorum);
+        let is_candidate = ctx.members.is_unanimous_candidate(own, |id| ctx.is_awaited(id), quorum)
+            || is_quorum_enough && ctx.members.is_quorum_candidate(own, quorum);
         let is_candidate = is_candidate
             && ctx.is_electable(&ctx.membership_in(ctx.votes.candidate()), |member| {
                 ctx.members.would_vote(member, own)
@@ -237,7 +236,7 @@ impl Canvass {
         }
         let is_first = ctx.config.appointed_leader == Some(ctx.id())
             || ctx.is_successor()
-            || ctx.members.is_first_candidate(ctx.own_log());
+            || ctx.members.is_first_candidate(own, |id| !ctx.outranks(id));
         let at = now + ctx.waits.nomination_delay(is_first, ctx.history.is_extended_canvass);
         ctx.history.is_extended_canvass = false;
         Election::Nominate(Nominate::new(at, self.last_sent, now))
@@ -349,7 +348,8 @@ impl Canvass {
         // candidate it would propose its own list, and later candidates would need a majority of
         // that list too. But members with different lists do not vote for each other, so perhaps
         // no later candidate could win.
-        if ctx.members.has_other_member_list(leader) || !ctx.may_be_candidate() {
+        let may_stand = ctx.may_be_candidate() && !ctx.stands_aside();
+        if ctx.members.has_other_member_list(leader) || !may_stand {
             ballot::force_election(ctx);
             return Election::Canvass(self);
         }

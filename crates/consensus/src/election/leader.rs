@@ -169,6 +169,21 @@ impl Leader {
         matches!(self.step, Step::Leading)
     }
 
+    /// Whether a quorum has recorded this leader's term, and the log before it.
+    pub(crate) fn has_replicated_base(&self) -> bool {
+        !matches!(self.step, Step::Replication) || self.quorum_position >= self.base
+    }
+
+    /// Whether the next step of the election needs the followers.
+    pub(crate) fn awaits_followers(&self) -> bool {
+        matches!(self.step, Step::Replication | Step::Ready)
+    }
+
+    /// Whether the next step of the election needs this member's archive.
+    pub(crate) fn awaits_recording(&self) -> bool {
+        matches!(self.step, Step::Recording)
+    }
+
     /// How far this member may read the log: up to the base of its term while it replays its
     /// recording. Otherwise `None`, because a leader does not read what it appends.
     pub(crate) fn read_limit(&self) -> Option<Position> {
@@ -369,6 +384,8 @@ impl Leader {
             return restart(ctx);
         }
         match &mut self.step {
+            // A member whose state differs only hands its log to the others, and then gives way.
+            Step::Replication if ctx.progress.state_differs() => {}
             Step::Replication => {
                 if self.quorum_position >= self.base && ctx.log.session_id.is_some() {
                     self.step = self.after_replication(ctx);

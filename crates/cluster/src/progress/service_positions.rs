@@ -5,52 +5,71 @@
 //! service containers.
 
 use client::{CounterReader, CounterTypeId, Handle};
-use consensus::LeadershipTermId;
+use consensus::{ElectionState, LeadershipTermId};
+use runtime::Nanos;
 use wire::position::Position;
 
 /// Containers subscribe to the log with this alias, followed by their service id.
 const SERVICE_ALIAS: &str = "alias=log-sc-";
 /// Offset of the stream id, an `i32`, in the key of a subscriber's position.
 const STREAM_ID_OFFSET: usize = 12;
+/// Interval of searches for counters while a service has none.
+const SEARCH_INTERVAL: Nanos = Nanos::from_millis(100);
 
-/// The position counters of the services' subscriptions to the live log.
+/// The position counters of the services' subscriptions to the log, or to a replay of it.
 #[derive(Default)]
 pub(crate) struct ServicePositions {
-    /// The leadership term in which the counters were found. Each term has new counters.
-    term: Option<LeadershipTermId>,
+    /// The step of the election in which the counters were found. Services join a log between two
+    /// steps, and have new counters then.
+    step: Option<(LeadershipTermId, ElectionState)>,
+    next_search: Nanos,
     /// Each counter with its registration id.
     counters: Vec<(CounterReader, i64)>,
 }
 
 impl ServicePositions {
-    /// The position of the slowest service; `None` if no service reads the log. Call this only
-    /// after the member has completed the election of `term`, because all services have joined the
-    /// log then.
+    /// The position of the slowest of `count` services that read one of `streams`; `None` if none
+    /// does.
     pub(crate) fn slowest(
         &mut self,
         handle: &Handle,
-        log_stream_id: i32,
-        term: LeadershipTermId,
+        (streams, count): ([i32; 2], usize),
+        step: (LeadershipTermId, ElectionState),
+        now: Nanos,
     ) -> Option<Position> {
+        // A freed counter keeps its value until it is used again. So the last position of a service
+        // that has just closed its log is still seen.
+        let last = self.read();
         let all = handle.counters();
         let is_live = |(reader, id): &(CounterReader, i64)| all.is_registered(reader.id(), *id);
-        if self.term != Some(term) || self.counters.is_empty() || !self.counters.iter().all(is_live)
-        {
-            (self.term, self.counters) = (Some(term), find(handle, log_stream_id));
+        let is_incomplete = self.counters.len() < count && self.next_search <= now;
+        if self.step == Some(step) && self.counters.iter().all(is_live) && !is_incomplete {
+            return last;
         }
-        self.counters.iter().map(|(reader, _)| Position(reader.get())).min()
+        (self.step, self.next_search) = (Some(step), now + SEARCH_INTERVAL);
+        self.counters = find(handle, streams);
+        self.read().or(last)
+    }
+
+    fn read(&self) -> Option<Position> {
+        let value = |(reader, id): &(CounterReader, i64)| {
+            Some(Position(reader.get())).filter(|_| reader.registration_id() == *id)
+        };
+        self.counters.iter().filter_map(value).min()
     }
 }
 
 /// Finds the newest counter of each service. A service may still have a counter from an earlier
 /// leadership term.
-fn find(handle: &Handle, log_stream_id: i32) -> Vec<(CounterReader, i64)> {
+fn find(handle: &Handle, streams: [i32; 2]) -> Vec<(CounterReader, i64)> {
     let all = handle.counters();
     let ids = all.ids().filter(|&id| all.type_id(id) == Some(CounterTypeId::SUBSCRIBER_POSITION));
     let mut records: Vec<_> = ids
         .filter_map(|id| all.record(id))
         .filter(|record| all.is_registered(record.id, record.registration_id))
-        .filter(|record| record.key[STREAM_ID_OFFSET..].starts_with(&log_stream_id.to_le_bytes()))
+        .filter(|record| {
+            streams.iter().any(|id| record.key[STREAM_ID_OFFSET..].starts_with(&id.to_le_bytes()))
+        })
         .filter_map(|record| Some((service_id(&record.label)?, record)))
         .collect();
     records.sort_by_key(|(service, record)| (*service, std::cmp::Reverse(record.registration_id)));

@@ -1,0 +1,127 @@
+//! Measures how long work has waited.
+//!
+//! Each measure adds up the spans between observations. The caller limits these spans, so that a
+//! pause of the observer itself does not count against what it observes.
+
+use wire::time::Nanos;
+
+/// A member that was as slow as all others is excused for at most this long.
+const EXCUSE_MAX: Nanos = Nanos::from_secs(60);
+
+/// How long something has not changed although it has work.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Standstill {
+    /// The value at the last observation; `None` if there was no work.
+    value: Option<i64>,
+    pub(super) duration: Nanos,
+}
+
+impl Standstill {
+    /// `value` changes with each progress. It is `None` while there is no work.
+    pub(super) fn observe(&mut self, value: Option<i64>, span: Nanos) {
+        let is_unchanged = value.is_some() && value == self.value;
+        self.duration = if is_unchanged { self.duration + span } else { Nanos(0) };
+        self.value = value;
+    }
+}
+
+/// How long work waits until it is done. Unlike a [`Standstill`], it also shows what advances, but
+/// too slowly. One position is measured at a time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Lag {
+    /// The position that is being measured, and for how long it has been due.
+    mark: Option<(i64, Nanos)>,
+    /// How long the position before it waited.
+    last: Nanos,
+}
+
+impl Lag {
+    /// The work up to `done` is done, and that up to `due` could be.
+    pub(super) fn observe(&mut self, done: i64, due: i64, span: Nanos) {
+        (self.mark, self.last) = match self.mark {
+            _ if done >= due => (None, Nanos(0)),
+            Some((mark, age)) if done < mark => (Some((mark, age + span)), self.last),
+            reached => (Some((due, Nanos(0))), reached.map_or(Nanos(0), |(_, age)| age)),
+        };
+    }
+
+    pub(super) fn duration(&self) -> Nanos {
+        self.mark.map_or(Nanos(0), |(_, age)| age.max(self.last))
+    }
+
+    /// Forgets the last wait, because it says nothing about the next one.
+    pub(super) const fn forget_last(&mut self) {
+        self.last = Nanos(0);
+    }
+}
+
+/// How the other members fare while this one lags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Others {
+    /// At least one of them keeps up.
+    KeepUp,
+    /// All that are heard lag too.
+    Lag,
+    Unknown,
+}
+
+/// The time for which this member has lagged while another one kept up, less the time for which
+/// all lagged. So after a step that took the others 20 s, this member has as long again.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Deficit(pub(super) Nanos);
+
+impl Deficit {
+    /// A `lag` below `usual` is not compared, because the others do not report such lags.
+    pub(super) fn observe(&mut self, lag: Nanos, usual: Nanos, others: Others, span: Nanos) {
+        self.0 = match others {
+            _ if lag < usual => lag,
+            Others::KeepUp => (self.0 + span).min(lag),
+            Others::Lag => Nanos((self.0.0 - span.0).max(-EXCUSE_MAX.0)),
+            Others::Unknown => self.0,
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+
+    const SPAN: Nanos = Nanos(10);
+
+    #[test]
+    fn a_standstill_begins_with_the_work_and_ends_with_any_progress() {
+        let mut standstill = Standstill::default();
+        let durations = [None, None, Some(1), Some(1), Some(1), Some(2), None].map(|value| {
+            standstill.observe(value, SPAN);
+            standstill.duration.0
+        });
+        assert_eq!(durations, [0, 0, 0, 10, 20, 0, 0]);
+    }
+
+    #[test]
+    fn a_lag_shows_work_that_advances_too_slowly() {
+        let mut lag = Lag::default();
+        let steps = [(0, 3), (1, 6), (2, 9), (3, 12), (4, 15), (12, 15), (14, 15), (15, 15)];
+        let durations = steps.map(|(done, due)| {
+            lag.observe(done, due, SPAN);
+            lag.duration().0
+        });
+        assert_eq!(durations, [0, 10, 20, 20, 20, 10, 10, 0]);
+    }
+
+    #[test]
+    fn a_member_is_excused_for_as_long_as_all_have_lagged() {
+        let mut deficit = Deficit::default();
+        let others = [[Others::Lag; 5], [Others::KeepUp; 5], [Others::KeepUp; 5]].concat();
+        let deficits: Vec<_> = (1..)
+            .zip(others)
+            .map(|(step, others)| {
+                deficit.observe(Nanos(step * SPAN.0), Nanos(0), others, SPAN);
+                deficit.0.0
+            })
+            .collect();
+        assert_eq!([deficits[4], deficits[9], deficits[14]], [-50, 0, 50]);
+    }
+}

@@ -1,0 +1,136 @@
+//! Which members stand first in an election, and whose vote against a candidate counts.
+
+use wire::cluster::progress::{HAS_SERVED, Rank, StallCause};
+use wire::position::Position;
+use wire::time::Nanos;
+
+use super::reports::has_flag;
+use super::{ProgressRule, is_in_service};
+use crate::context::Context;
+use crate::election::Election;
+use crate::id::{LeadershipTermId, MemberId};
+use crate::member::Member;
+use crate::waits::Wait;
+
+/// A fault of a link or a disk often shows only while a member leads. So after a member has given
+/// way, the others stand first for this long.
+const RECOVERY_TIME: Nanos = Nanos::from_secs(60);
+/// Ballots of other members prolong the time for which a member stands aside to at most this many
+/// stall timeouts.
+const ASIDE_TIMEOUTS_MAX: i64 = 4;
+
+/// A time in which this member has no leader.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Leaderless {
+    since: Nanos,
+    /// When the last ballot began, or `since`. It is recognised by the rise of `candidate_term`.
+    last_ballot_at: Nanos,
+    candidate_term: LeadershipTermId,
+}
+
+impl Context {
+    pub(super) fn update_rank(&mut self, election: &Election) {
+        let (now, candidate_term) = (self.mono(), self.votes.candidate());
+        let progress = &mut self.progress;
+        if let Some(gave_way) = &mut progress.gave_way {
+            gave_way.is_back |= is_in_service(election);
+        }
+        progress.leaderless = match (election, progress.leaderless) {
+            (Election::Starting | Election::Init, _) => None,
+            (Election::Leader(_) | Election::Follower(_), _) => None,
+            (_, Some(last)) if last.candidate_term == candidate_term => Some(last),
+            (_, last) => {
+                let since = last.map_or(now, |last| last.since);
+                Some(Leaderless { since, last_ballot_at: now, candidate_term })
+            }
+        };
+        self.progress.rank = self.own_rank();
+    }
+
+    fn own_rank(&self) -> Rank {
+        let progress = &self.progress;
+        // After a start, the services have to replay the log. If all members have just started,
+        // none is preferred for that, so that the longest log wins.
+        let position = progress.measures.service_position.0;
+        let has_to_replay = self.history.is_node_start
+            && self.reports().any(|it| has_flag(it, HAS_SERVED) && it.service_position > position);
+        match (progress.stall.0, progress.gave_way) {
+            (StallCause::StateDiffers, _) => Rank::StateDiffers,
+            (_, Some(last)) if !last.is_back => Rank::Stalled,
+            // All followers lack the log if the fault is in the link of the leader.
+            (StallCause::None | StallCause::Reception, last) => match last {
+                _ if has_to_replay || !self.keeps_up() => Rank::Behind,
+                Some(last) if self.mono() < last.at + RECOVERY_TIME => Rank::Recovered,
+                _ => Rank::Fit,
+            },
+            _ => Rank::Stalled,
+        }
+    }
+
+    /// The rank that a member has recently reported. A member without reports counts as fit.
+    pub(crate) fn rank_of(&self, member: MemberId) -> Rank {
+        self.report_of(member).map_or(Rank::Fit, |report| report.rank)
+    }
+
+    /// Whether a member lets this one stand first, so that this one need not wait for its vote.
+    pub(crate) fn outranks(&self, member: MemberId) -> bool {
+        self.rank_of(member) > self.progress.rank && self.progress.follows(ProgressRule::StandAside)
+    }
+
+    fn is_outranked_by(&self, member: MemberId) -> bool {
+        self.rank_of(member) < self.progress.rank && self.progress.follows(ProgressRule::StandAside)
+    }
+
+    /// Whether this member does not become candidate now, because one with a better rank could win.
+    /// That ends after a while: the other member may fail for a reason that this one does not see.
+    pub(crate) fn stands_aside(&self) -> bool {
+        if self.progress.rank == Rank::Fit || self.is_successor() {
+            return false;
+        }
+        let timeout = self.wait(Wait::Stall);
+        let is_over =
+            self.progress.leaderless.is_some_and(|Leaderless { since, last_ballot_at, .. }| {
+                (last_ballot_at + timeout).min(since + Nanos(timeout.0 * ASIDE_TIMEOUTS_MAX))
+                    <= self.mono()
+            });
+        !is_over
+            && self.config.appointed_leader.is_none()
+            && self.peers().any(|member| self.is_outranked_by(member.id) && self.could_win(member))
+    }
+
+    /// Whether a quorum may vote for another member, by the logs that have been reported so far.
+    fn could_win(&self, candidate: &Member) -> bool {
+        let is_heard = |member: &Member| {
+            member.reported_log.is_some()
+                || self.report_of(member.id).is_some()
+                || self.is_silent(member)
+        };
+        let Some(log) = candidate.reported_log else { return is_heard(candidate) };
+        let may_vote =
+            |member: &&Member| member.reported_log.map_or_else(|| is_heard(member), |it| it <= log);
+        let votes = self.peers().filter(may_vote).count() + usize::from(self.own_log() <= log);
+        let heard = self.peers().filter(|member| is_heard(member)).count();
+        let heard_by_candidate = self.report_of(candidate.id).map_or(0, |it| it.able_count);
+        let unheard = usize::try_from(heard_by_candidate).unwrap_or(0).saturating_sub(heard);
+        votes + unheard >= self.config.quorum()
+    }
+
+    /// Whether a member with the newer log `log` may defeat a quorum of votes in `term`.
+    ///
+    /// It may do so once, in the first term after its log. That gives it the chance to win itself,
+    /// so that its entries are not truncated. If it does not reach a quorum, further vetoes would
+    /// leave the cluster without a leader.
+    pub(crate) fn may_veto(
+        &self,
+        log: (LeadershipTermId, Position),
+        term: LeadershipTermId,
+    ) -> bool {
+        term.0 <= log.0.0.saturating_add(1) || !self.progress.follows(ProgressRule::LimitVeto)
+    }
+
+    /// Whether this member, whose log is newer than that of `candidate`, votes against it. If not,
+    /// it does not answer: a candidate of Aeron would heed every vote against it.
+    pub(crate) fn vetoes(&self, candidate: MemberId, term: LeadershipTermId) -> bool {
+        self.may_veto(self.own_log(), term) && !self.is_outranked_by(candidate)
+    }
+}

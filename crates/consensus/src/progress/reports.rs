@@ -1,0 +1,228 @@
+//! The reports that members send each other about their progress.
+//!
+//! Members of Aeron and of earlier versions of Coracle send none. They are called *silent* here: of
+//! them, this member knows only the messages of the election and of the replication.
+
+use wire::cluster::progress::{
+    ABLE, GAVE_WAY, HAS_SERVED, IN_SERVICE, MemberCondition, ProgressReport, StallCause,
+};
+use wire::position::Position;
+use wire::time::{Nanos, Now};
+
+use super::is_in_service;
+use crate::Consensus;
+use crate::context::Context;
+use crate::election::{self, Election};
+use crate::id::MemberId;
+use crate::leadership::Role;
+use crate::member::Member;
+use crate::waits::{Wait, is_heartbeat_due};
+
+/// The last report of a member.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Received {
+    report: ProgressReport,
+    at: Nanos,
+}
+
+/// What this member knows of the progress of another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PeerProgress {
+    /// The other member.
+    pub member: MemberId,
+    /// Whether it is sound, and why not.
+    pub condition: MemberCondition,
+    /// The leader that it has recently reported to follow; its own id if it leads.
+    pub leader: Option<MemberId>,
+    /// Whether it has recently reported that its election is complete.
+    pub is_in_service: bool,
+    /// When its last report arrived.
+    pub reported_at: Option<Nanos>,
+}
+
+pub(super) const fn has_flag(report: &ProgressReport, flag: i32) -> bool {
+    report.flags & flag != 0
+}
+
+impl Consensus {
+    /// Handles the report of another member. Counts it as refused if its sender id is not that of
+    /// another member.
+    pub fn on_progress_report(&mut self, report: &ProgressReport, now: Now) {
+        let (ctx, from) = (&mut self.ctx, MemberId(report.member_id));
+        ctx.now = now;
+        if from == ctx.id() || !ctx.members.contains(from) {
+            ctx.counters.refused += 1;
+            return;
+        }
+        let last = ctx.progress.received.insert(from, Received { report: *report, at: now.mono });
+        if last.is_some_and(|last| last.report.redirect_count < report.redirect_count) {
+            let timeout = ctx.wait(Wait::Stall);
+            ctx.progress.measures.ingress.on_redirect(timeout);
+        }
+        // This spares the followers the heartbeat timeout.
+        let has_leader_left = has_flag(report, GAVE_WAY)
+            && report.leadership_term_id == ctx.leadership.term.0
+            && ctx.leadership.leader == Some(from)
+            && matches!(self.election, Election::Follower(_));
+        if has_leader_left && ctx.control.termination.is_none() && ctx.halt.is_none() {
+            self.election = election::restart(ctx);
+        }
+    }
+
+    /// Calls `send` for each other member, if a report is due. Returns the number of calls. The
+    /// agent sets the cluster id, and may drop a report.
+    ///
+    /// Unlike other messages, reports do not wait for durable records: they promise nothing, and
+    /// the others must learn it if this member's disk hangs.
+    pub fn drain_progress_reports(
+        &mut self,
+        mut send: impl FnMut(MemberId, ProgressReport),
+    ) -> usize {
+        let is_due = core::mem::take(&mut self.ctx.progress.is_report_due);
+        let ctx = &self.ctx;
+        let Some((report, _)) = ctx.progress.sent.filter(|_| is_due) else { return 0 };
+        for to in ctx.members.others() {
+            let is_able = ctx.report_of(to).is_some_and(|it| has_flag(it, ABLE));
+            send(
+                to,
+                ProgressReport { able_count: report.able_count - i32::from(is_able), ..report },
+            );
+        }
+        ctx.members.len() - 1
+    }
+
+    /// What this member knows of the progress of each other member.
+    pub fn peers_progress(&self) -> impl Iterator<Item = PeerProgress> {
+        let ctx = &self.ctx;
+        ctx.peers().map(|member| {
+            let report = ctx.report_of(member.id);
+            let leader = report.map(|report| MemberId(report.leader_member_id));
+            PeerProgress {
+                member: member.id,
+                condition: ctx.condition_of(member),
+                leader: leader.filter(|leader| leader.0 >= 0),
+                is_in_service: report.is_some_and(|report| has_flag(report, IN_SERVICE)),
+                reported_at: ctx.progress.received.get(&member.id).map(|last| last.at),
+            }
+        })
+    }
+}
+
+impl Context {
+    /// All members but this one.
+    pub(super) fn peers(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| member.id != self.id())
+    }
+
+    fn is_recent(&self, at: Nanos) -> bool {
+        at + self.wait(Wait::ReportSilence) > self.mono()
+    }
+
+    /// The last report of a member, if it is recent.
+    pub(super) fn report_of(&self, member: MemberId) -> Option<&ProgressReport> {
+        let last = self.progress.received.get(&member)?;
+        self.is_recent(last.at).then_some(&last.report)
+    }
+
+    /// The recent reports of all other members.
+    pub(super) fn reports(&self) -> impl Iterator<Item = &ProgressReport> {
+        self.members.others().filter_map(|member| self.report_of(member))
+    }
+
+    /// Whether a member has recently sent a message of the election or the replication, but no
+    /// report. Its last report must be older than the other message by far: when a member dies,
+    /// both kinds stop at slightly different times.
+    pub(super) fn is_silent(&self, member: &Member) -> bool {
+        let reported = self.progress.received.get(&member.id);
+        member.last_report_at.is_some_and(|at| {
+            self.is_recent(at)
+                && reported.is_none_or(|last| last.at + self.wait(Wait::ReportSilence) < at)
+        })
+    }
+
+    /// The end of the log of the leader that this member follows, or tries to follow.
+    pub(super) fn leader_log_position(&self) -> Option<Position> {
+        let leads = |report: &&ProgressReport| {
+            report.leader_member_id == report.member_id
+                && report.leadership_term_id == self.leadership.term.0
+        };
+        self.reports().find(leads).map(|report| Position(report.log_position))
+    }
+
+    fn condition_of(&self, member: &Member) -> MemberCondition {
+        let Some(report) = self.report_of(member.id) else {
+            let has_acknowledged = member.acknowledged_at.is_some_and(|at| self.is_recent(at));
+            let leads = self.leadership.role == Role::Leader;
+            let is_leader = self.leadership.leader == Some(member.id);
+            return match self.is_silent(member) {
+                true if leads && has_acknowledged && member.catchup.is_none() => {
+                    MemberCondition::Sound
+                }
+                _ if is_leader && self.is_recent(self.leadership.last_update) => {
+                    MemberCondition::Sound
+                }
+                true => MemberCondition::Electing,
+                false if self.leadership.leader.is_none() || leads => MemberCondition::Unheard,
+                false if self.progress.received.contains_key(&member.id) => {
+                    MemberCondition::Unheard
+                }
+                false => MemberCondition::Unknown,
+            };
+        };
+        condition(report.stall, has_flag(report, IN_SERVICE))
+    }
+
+    pub(super) fn own_condition(&self, election: &Election) -> MemberCondition {
+        condition(self.progress.stall.0, is_in_service(election))
+    }
+
+    pub(super) fn sound_count(&self, election: &Election) -> usize {
+        let others = self.peers().map(|member| self.condition_of(member));
+        let all = others.chain([self.own_condition(election)]);
+        all.filter(|&condition| condition == MemberCondition::Sound).count()
+    }
+
+    /// Makes a report due, if the interval is over or if the others need to know of a change.
+    pub(super) fn prepare_report(&mut self, election: &Election) {
+        let (progress, term) = (&self.progress, self.leadership.term);
+        let is_able = self.is_able(election);
+        let flags = [
+            (IN_SERVICE, is_in_service(election)),
+            (ABLE, is_able),
+            (GAVE_WAY, progress.gave_way.is_some_and(|last| last.term == term)),
+            (HAS_SERVED, !self.history.is_node_start),
+        ];
+        let able_count = self.reports().filter(|it| has_flag(it, ABLE)).count();
+        let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+        let report = ProgressReport {
+            leadership_term_id: term.0,
+            log_position: self.log.recorded.0,
+            service_position: progress.measures.service_position.0,
+            commit_wait_ns: progress.measures.commit.duration.0,
+            redirect_count: progress.redirect_count,
+            member_id: self.id().0,
+            cluster_id: -1,
+            leader_member_id: self.leadership.leader.map_or(-1, |leader| leader.0),
+            stall: progress.stall.0,
+            rank: progress.rank,
+            flags: flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum(),
+            able_count: count(able_count + usize::from(is_able)),
+            sound_count: count(self.sound_count(election)),
+        };
+        let state = |it: &ProgressReport| (it.leader_member_id, it.stall, it.rank, it.flags);
+        let unchanged_since = progress.sent.filter(|(sent, _)| state(sent) == state(&report));
+        let interval = self.wait(Wait::ReportInterval);
+        if is_heartbeat_due(unchanged_since.map(|(_, at)| at), interval, self.mono()) {
+            (self.progress.sent, self.progress.is_report_due) = (Some((report, self.mono())), true);
+        }
+    }
+}
+
+const fn condition(stall: StallCause, is_in_service: bool) -> MemberCondition {
+    match stall {
+        StallCause::None if is_in_service => MemberCondition::Sound,
+        StallCause::None => MemberCondition::Electing,
+        cause => MemberCondition::Stalled(cause),
+    }
+}

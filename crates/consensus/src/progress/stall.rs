@@ -1,0 +1,304 @@
+//! Measures this member's progress, and names the cause if there is none.
+
+use wire::cluster::progress::StallCause;
+use wire::position::Position;
+use wire::time::Nanos;
+
+use super::is_in_service;
+use super::lag::{Deficit, Lag, Standstill};
+use crate::context::Context;
+use crate::control::ModuleState;
+use crate::election::Election;
+use crate::id::LeadershipTermId;
+use crate::waits::Wait;
+
+/// Redirects that are further apart than this are not attempts of one client. Aeron's clients try
+/// again after 5 s.
+const REDIRECT_GAP_MAX: Nanos = Nanos::from_secs(15);
+
+/// How long each kind of work of this member has waited.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Measures {
+    /// Up to where the log has reached this member, and so should be recorded.
+    recordable: Position,
+    recording: Lag,
+    /// The wait for a durable record, or for the archive in a step of the election.
+    storage: Standstill,
+    pub(super) disk_deficit: Deficit,
+    /// Up to where all services have executed the log.
+    pub(super) service_position: Position,
+    pub(super) service: Lag,
+    pub(super) service_standstill: Standstill,
+    pub(super) service_deficit: Deficit,
+    /// As the leader: the wait of entries for their commit.
+    pub(super) commit: Standstill,
+    /// As the leader: the wait for followers to record what this member has recorded.
+    pub(super) replication: Standstill,
+    /// The wait for a part of the leader's log.
+    reception: Standstill,
+    /// The term in which the log last failed to arrive, and when.
+    last_reception_stall: Option<(LeadershipTermId, Nanos)>,
+    pub(super) memory: Standstill,
+    pub(super) ingress: Ingress,
+}
+
+/// As the leader: finds out whether clients reach the followers, but not this member.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ingress {
+    /// How long no client has been heard.
+    silence: Nanos,
+    /// What `silence` was at the first, the second and the last redirect by a follower.
+    redirects: [Option<Nanos>; 3],
+}
+
+impl Ingress {
+    /// Called when a follower reports another redirect. Soon after a client was heard, that may be
+    /// a late report of the same client, which has found the leader.
+    pub(super) fn on_redirect(&mut self, timeout: Nanos) {
+        let [first, second, last] = &mut self.redirects;
+        if self.silence < timeout {
+            return;
+        }
+        // A client that asks all members at once causes several reports at the same time.
+        if self.silence >= *first.get_or_insert(self.silence) + Nanos(timeout.0 / 4) {
+            second.get_or_insert(self.silence);
+        }
+        *last = Some(self.silence);
+    }
+
+    fn observe(&mut self, is_silent: bool, span: Nanos) {
+        self.silence = if is_silent { self.silence + span } else { Nanos(0) };
+        if !is_silent
+            || self.redirects[2].is_some_and(|last| last + REDIRECT_GAP_MAX < self.silence)
+        {
+            self.redirects = [None; 3];
+        }
+    }
+
+    /// How long clients have failed to arrive. One attempt does not count, because that client may
+    /// have ended, and the second one gets time to arrive.
+    pub(super) fn failure_duration(&self, timeout: Nanos) -> Nanos {
+        match self.redirects {
+            [Some(first), Some(second), _] if second + Nanos(timeout.0 / 2) <= self.silence => {
+                self.silence - first
+            }
+            _ => Nanos(0),
+        }
+    }
+}
+
+impl Measures {
+    /// How long the disk has kept this member waiting.
+    pub(super) fn disk_wait(&self) -> Nanos {
+        self.recording.duration().max(self.storage.duration)
+    }
+}
+
+impl Context {
+    /// Updates all measures.
+    pub(super) fn measure(&mut self, election: &Election) {
+        let span = self.progress.span;
+        self.measure_disk(election, span);
+        self.measure_services(election, span);
+        self.measure_reception(election, span);
+        self.measure_leadership(election, span);
+        let is_out_of_memory = self.progress.observation.is_out_of_memory;
+        self.progress.measures.memory.observe(is_out_of_memory.then_some(0), span);
+    }
+
+    fn measure_disk(&mut self, election: &Election, span: Nanos) {
+        let (usual, others) = (self.wait(Wait::UsualLag), self.others(StallCause::Recording));
+        let (log, measures) = (&self.log, &mut self.progress.measures);
+        measures.recordable = match election {
+            Election::Leader(_) => log.published,
+            Election::Follower(_) => {
+                self.progress.observation.received_position.unwrap_or_default()
+            }
+            // The archive still writes what it had received when the election began.
+            Election::Init => measures.recordable,
+            _ => Position(0),
+        };
+        measures.recording.observe(log.recorded.0, measures.recordable.0, span);
+        let awaits_archive = match election {
+            Election::Init | Election::Truncation(_) => true,
+            Election::Leader(leader) => leader.awaits_recording(),
+            _ => false,
+        };
+        let step = self.votes.candidate().0.wrapping_add(log.terms.last().0);
+        let is_waiting = awaits_archive || !self.out.is_persisted();
+        measures.storage.observe(is_waiting.then_some(step), span);
+        measures.disk_deficit.observe(measures.disk_wait(), usual, others, span);
+    }
+
+    fn measure_services(&mut self, election: &Election, span: Nanos) {
+        let (usual, others) = (self.wait(Wait::UsualLag), self.others(StallCause::Service));
+        let (log, services) = (&self.log, &self.state.services);
+        let measures = &mut self.progress.measures;
+        let observed = self.progress.observation.service_position;
+        measures.service_position = match observed {
+            _ if self.config.service_count == 0 => log.position,
+            // A service closes a log when it has read it to the end. But the driver also closes a
+            // log that a service has stopped reading.
+            None if services.is_idle() && measures.service_standstill.duration < usual => {
+                log.committed()
+            }
+            _ => observed.unwrap_or_default().max(services.acknowledged_position()),
+        }
+        .max(measures.service_position);
+        let executable = match election {
+            Election::Leader(leader) => leader.replay_end(),
+            Election::Follower(follower) => follower.read_limit(self),
+            _ => None,
+        };
+        let executable = executable.unwrap_or_default().max(self.log.committed());
+        let measures = &mut self.progress.measures;
+        // Each acknowledgement counts like a byte of the log. Services may take any time to start.
+        let (acknowledged, requested) = services.action_counts();
+        let done = measures.service_position.0 + acknowledged;
+        let due = match election {
+            Election::Starting => done,
+            _ => executable.max(measures.service_position).0 + requested,
+        };
+        measures.service.observe(done, due, span);
+        measures.service_standstill.observe((done < due).then_some(done), span);
+        if self.control.state == ModuleState::Snapshot {
+            measures.service.forget_last();
+        }
+        let is_alone = self.control.follower_snapshot.is_writing();
+        let lag = if is_alone { Nanos(0) } else { measures.service.duration() };
+        measures.service_deficit.observe(lag, usual, others, span);
+    }
+
+    /// The measure outlasts the elections with which a follower tries to catch up.
+    fn measure_reception(&mut self, election: &Election, span: Nanos) {
+        let is_missing = self.leader_log_position().is_some_and(|end| end > self.log.recorded);
+        let is_waiting = is_missing && self.is_able(election) && self.control.is_running();
+        let (timeout, now) = (self.wait(Wait::Stall), self.mono());
+        let measures = &mut self.progress.measures;
+        let value = self.log.recorded.0 + measures.service_position.0;
+        measures.reception.observe(is_waiting.then_some(value), span);
+        if measures.reception.duration >= timeout {
+            measures.last_reception_stall = Some((self.leadership.term, now));
+        }
+    }
+
+    fn measure_leadership(&mut self, election: &Election, span: Nanos) {
+        let (log, committed) = (&self.log, self.log.committed());
+        let (commit, replication) = match election {
+            Election::Leader(leader) if leader.is_election_complete() => {
+                let value = Some(committed.0);
+                (
+                    value.filter(|_| log.published > committed),
+                    value.filter(|_| log.recorded > committed),
+                )
+            }
+            Election::Leader(leader) if leader.awaits_followers() => {
+                (None, Some(self.members.sum_of_reports()))
+            }
+            _ => (None, None),
+        };
+        let is_serving = matches!(election, Election::Leader(_))
+            && is_in_service(election)
+            && self.control.state == ModuleState::Active
+            && self.is_able(election);
+        let has_heard_client = core::mem::take(&mut self.progress.has_heard_client);
+        let usual = self.wait(Wait::UsualLag);
+        let measures = &mut self.progress.measures;
+        measures.commit.observe(commit, span);
+        measures.replication.observe(replication, span);
+        // A leader whose log is held up does not read what clients send.
+        let is_reading = is_serving && measures.commit.duration < usual;
+        measures.ingress.observe(is_reading && !has_heard_client, span);
+    }
+
+    /// Whether this member votes, and its disk and services keep up with what it has received.
+    pub(super) fn is_able(&self, election: &Election) -> bool {
+        let observation = &self.progress.observation;
+        self.keeps_up()
+            && !matches!(election, Election::Starting)
+            && !self.is_non_voting()
+            && !observation.is_out_of_memory
+            && !observation.is_joining
+    }
+
+    pub(super) fn keeps_up(&self) -> bool {
+        let measures = &self.progress.measures;
+        measures.disk_wait().max(measures.service.duration()) < self.wait(Wait::UsualLag)
+    }
+
+    pub(super) fn service_behind_others(&self) -> Nanos {
+        let deficit = self.progress.measures.service_deficit.0;
+        if deficit > self.wait(Wait::UsualLag) { deficit } else { Nanos(0) }
+    }
+
+    /// Why this member is stalled, and for how long. Of several causes it names the one from which
+    /// the others follow.
+    pub(super) fn find_stall(&self, election: &Election) -> (StallCause, Nanos) {
+        let (timeout, service_timeout) = (self.wait(Wait::Stall), self.wait(Wait::ServiceStall));
+        let measures = &self.progress.measures;
+        let (standstill, lag) = (measures.service_standstill.duration, measures.service.duration());
+        // A snapshot takes as long as the state is large, so only other members show what is long.
+        let is_service_late = self.control.state != ModuleState::Snapshot
+            || measures.service_deficit.0 >= service_timeout;
+        // A follower that receives nothing but catch-ups stays stalled between them.
+        let is_unreceived = measures.last_reception_stall.is_some_and(|(term, at)| {
+            term == self.leadership.term && self.mono() < at + timeout + timeout
+        });
+        let (disk, replication) = (measures.disk_wait(), measures.replication.duration);
+        let ingress = measures.ingress.failure_duration(timeout);
+        let (cause, duration) = if self.progress.observation.state_differs {
+            (StallCause::StateDiffers, Nanos(0))
+        } else if disk >= timeout {
+            (StallCause::Recording, disk)
+        } else if standstill >= service_timeout && is_service_late {
+            (StallCause::Service, standstill)
+        } else if lag >= service_timeout && is_service_late && is_in_service(election) {
+            (StallCause::SlowService, lag)
+        } else if measures.memory.duration >= timeout {
+            (StallCause::SharedMemory, measures.memory.duration)
+        } else if replication >= timeout && self.could_followers_record() {
+            (StallCause::Replication, replication)
+        } else if is_unreceived {
+            (StallCause::Reception, measures.reception.duration)
+        } else if ingress >= timeout {
+            (StallCause::Ingress, ingress)
+        } else {
+            return (StallCause::None, Nanos(0));
+        };
+        let (last_cause, last_duration) = self.progress.stall;
+        let continued = last_duration + self.progress.span;
+        (cause, if cause == last_cause { continued } else { duration })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUT: Nanos = Nanos(100);
+
+    /// The duration of the failure after this many steps of 10, with redirects in the given ones.
+    fn failure_after(steps: i64, redirects: &[i64], heard: &[i64]) -> i64 {
+        let mut ingress = Ingress::default();
+        for step in 1..=steps {
+            ingress.observe(!heard.contains(&step), Nanos(10));
+            if redirects.contains(&step) {
+                ingress.on_redirect(TIMEOUT);
+            }
+        }
+        ingress.failure_duration(TIMEOUT).0
+    }
+
+    #[test]
+    fn ingress_fails_if_redirected_clients_never_arrive() {
+        assert_eq!(failure_after(40, &[20, 30], &[]), 200);
+        assert_eq!(failure_after(34, &[20, 30], &[]), 0, "the client may still arrive");
+    }
+
+    #[test]
+    fn one_redirect_and_late_reports_of_served_clients_are_no_failure() {
+        assert_eq!(failure_after(90, &[20, 21], &[]), 0);
+        assert_eq!(failure_after(90, &[20, 40, 60], &[19, 39, 59]), 0);
+        assert_eq!(failure_after(90, &[20, 30], &[31]), 0);
+    }
+}
