@@ -26,7 +26,7 @@ pub(crate) enum Check {
     /// Check the consensus core against every order of events, within bounds.
     #[command(disable_help_flag = true)]
     Model(Options),
-    /// Run three real nodes in network namespaces under faults. Needs root.
+    /// Run clusters of real nodes in network namespaces under faults. Needs root.
     #[command(disable_help_flag = true)]
     Chaos(Options),
     /// Run the interoperability tests with Aeron. They need Java.

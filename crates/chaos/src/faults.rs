@@ -1,5 +1,5 @@
 //! Draws faults from a seed, and injects them into processes, links, disks, shared memory and
-//! clocks.
+//! clocks. Each fault ends after a few seconds; for faults that last, see [`crate::lasting`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,8 +8,10 @@ use coracle::os::clock;
 use coracle::runtime::Nanos;
 use coracle::runtime::random::Rng;
 
-use crate::network::MEMBERS;
 use crate::world::World;
+
+/// Number of members of the cluster.
+pub(crate) const MEMBERS: usize = 3;
 
 /// The kinds of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -181,22 +183,11 @@ pub(crate) fn inject(
 
 /// The kinds of faults that this host supports; prints those that it does not.
 fn supported_fault_kinds(world: &World) -> Vec<(FaultKind, u64)> {
-    let machines = || (0..MEMBERS).map(|id| world.nodes.machine(id));
-    let (can_be_filled, can_set_clock) =
-        (machines().all(|it| it.can_be_filled()), machines().all(|it| it.can_set_clock()));
-    if !can_be_filled {
-        println!(
-            "  not tested: full disks and full shared memory, as no tmpfs can be mounted here"
-        );
-    }
+    let can_set_clock = (0..MEMBERS).all(|id| world.nodes.machine(id).can_set_clock());
     if !can_set_clock {
         println!("  not tested: wrong clocks, because libfaketime is not installed");
     }
-    let is_possible = |(kind, _): &(FaultKind, u64)| match kind {
-        FaultKind::FillDisk | FaultKind::FillMemory => can_be_filled,
-        FaultKind::SetClock => can_set_clock,
-        _ => true,
-    };
+    let is_possible = |(kind, _): &(FaultKind, u64)| *kind != FaultKind::SetClock || can_set_clock;
     KINDS.into_iter().filter(is_possible).collect()
 }
 
@@ -273,7 +264,7 @@ fn heal(fault: &Fault, world: &mut World) -> Result<(), String> {
         }
         FaultKind::Terminate => world.wait_for_termination(fault.id),
         FaultKind::FillDisk | FaultKind::FillMemory => {
-            world.nodes.machine(fault.id).remove_fill_files();
+            world.nodes.machine(fault.id).free_space()?;
             // The member may end a little later, because of a write that failed before.
             world.nodes.allow_exit(fault.id);
             Ok(())

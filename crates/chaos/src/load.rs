@@ -13,6 +13,7 @@ use coracle::runtime::{Nanos, Now, Ports};
 use order_book::command::COMMAND_LENGTH_MAX;
 
 use crate::echoes::EchoWorkload;
+use crate::network::CLIENT_ADDRESS;
 use crate::nodes::Service;
 use crate::orders::OrderWorkload;
 
@@ -25,6 +26,9 @@ const COMMAND_RATE: i64 = 700;
 /// Maximum number of echo messages that a client sends in a second. With their average length of 11
 /// KB this is about 2 MB per second.
 const ECHO_RATE: i64 = 200;
+/// Maximum number of messages that a client sends in a second to [`Service::DelayedEcho`]. The load
+/// is light, so that waits are caused by faults and not by a lack of CPU time.
+const LIGHT_RATE: i64 = 10;
 /// Length of the term buffers of nodes and clients, in bytes.
 const TERM_LENGTH: i32 = 1 << 20;
 /// Longest message in bytes: an eighth of a term buffer, less 32 bytes for the session header and
@@ -43,6 +47,8 @@ enum Workload {
 struct LoadClient {
     client: ExactlyOnce,
     workload: Workload,
+    /// Maximum number of messages in a second.
+    rate: i64,
     /// When to send the next message.
     next_send: Nanos,
 }
@@ -69,16 +75,14 @@ impl Load {
     pub(crate) fn start(
         directory: &Path,
         ports: &Ports,
-        (endpoints, client_address): (&str, &str),
+        endpoints: &str,
         service: Service,
     ) -> Result<Self, String> {
         let mut options = coracle::driver::Config::at(directory);
         options.terms.term_length = TERM_LENGTH;
         options.terms.ipc_term_length = TERM_LENGTH;
         let driver = Driver::launch_on(options, ports).map_err(|error| error.to_string())?;
-        let start_client = |client| {
-            LoadClient::start(client, directory, ports, (endpoints, client_address), service)
-        };
+        let start_client = |client| LoadClient::start(client, directory, ports, endpoints, service);
         Ok(Self {
             clients: (0..CLIENTS).map(start_client).collect::<Result<_, _>>()?,
             _driver: driver,
@@ -130,7 +134,7 @@ impl LoadClient {
         number: u64,
         directory: &Path,
         ports: &Ports,
-        (endpoints, client_address): (&str, &str),
+        endpoints: &str,
         service: Service,
     ) -> Result<Self, String> {
         let options = coracle::client::Config {
@@ -146,7 +150,7 @@ impl LoadClient {
         };
         let config = Config {
             ingress_endpoints: endpoints.to_string(),
-            egress_channel: format!("aeron:udp?endpoint={client_address}:0"),
+            egress_channel: format!("aeron:udp?endpoint={CLIENT_ADDRESS}:0"),
             ..Config::default()
         };
         let now = clock::now();
@@ -163,7 +167,14 @@ impl LoadClient {
             client: ExactlyOnce::new(cluster, options),
             workload: match service {
                 Service::OrderBook => Workload::Orders(OrderWorkload::new(number, ports.seed)),
-                Service::Echo => Workload::Echoes(EchoWorkload::new(number, ports.seed)),
+                Service::Echo | Service::DelayedEcho => {
+                    Workload::Echoes(EchoWorkload::new(number, ports.seed))
+                }
+            },
+            rate: match service {
+                Service::OrderBook => COMMAND_RATE,
+                Service::Echo => ECHO_RATE,
+                Service::DelayedEcho => LIGHT_RATE,
             },
             next_send: now.mono,
         })
@@ -193,20 +204,18 @@ impl LoadClient {
     fn send(&mut self, is_sending: bool, now: Now) -> Result<bool, String> {
         let mut sent = false;
         while is_sending && self.next_send <= now.mono && self.client.waiting() < WINDOW {
-            let (submitted, rate) = match &mut self.workload {
+            let submitted = match &mut self.workload {
                 Workload::Orders(orders) => {
                     let mut buffer = [0; COMMAND_LENGTH_MAX];
                     let command = orders.next_command();
-                    (self.client.submit(command.encode(&mut buffer)), COMMAND_RATE)
+                    self.client.submit(command.encode(&mut buffer))
                 }
-                Workload::Echoes(echoes) => {
-                    (self.client.submit(echoes.next_message(LENGTH_MAX)), ECHO_RATE)
-                }
+                Workload::Echoes(echoes) => self.client.submit(echoes.next_message(LENGTH_MAX)),
             };
             submitted.map_err(|error| error.to_string())?;
             // A client that could not send for a while does not catch up: it skips all but about 10
             // of the overdue messages.
-            let interval = Nanos::from_secs(1).0 / rate;
+            let interval = Nanos::from_secs(1).0 / self.rate;
             self.next_send = Nanos((self.next_send.0 + interval).max(now.mono.0 - 10 * interval));
             sent = true;
         }

@@ -1,9 +1,9 @@
 //! The resources of one member that can fail: disk, shared memory and clock.
 
 use std::fs;
+use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::process::Command;
 
 use coracle::os::files::OsFiles;
 use coracle::runtime::files::Files as _;
@@ -19,9 +19,15 @@ const LIBFAKETIME_PATHS: [&str; 3] = [
 
 /// Name of the file that fills the disk or the shared memory.
 const FILL_FILE: &str = "ballast";
+/// Sizes of the file systems, in bytes.
+const DISK_SIZE: u64 = 6 << 30;
+const MEMORY_SIZE: u64 = 1 << 30;
+/// Free space that is left when a file system is shrunk, in bytes. The kernel refuses a size below
+/// the used space, which may grow meanwhile.
+const SHRINK_MARGIN: u64 = 4 << 20;
 
-/// The resources of one member. Dropping a `Machine` frees the space that was filled, and removes
-/// the directory in shared memory. It also removes the directory on disk, unless `keep` is set.
+/// The resources of one member. Dropping a `Machine` removes its file systems. If `keep` is set,
+/// the files of its disk are copied first.
 pub(crate) struct Machine {
     /// Directory of the member's durable files.
     pub(crate) disk: PathBuf,
@@ -30,58 +36,32 @@ pub(crate) struct Machine {
     /// The file from which libfaketime reads the offset of the clock.
     clock_file: PathBuf,
     can_set_clock: bool,
-    /// The directories on which a file system of limited size is mounted: `disk`, `memory`, both or
-    /// none. Only these directories can be filled without harm to the host.
+    /// The directories on which a file system is mounted.
     mounted: Vec<PathBuf>,
-    /// Whether the disk stays mounted at the end, so that its files can be examined.
     keep: bool,
-    /// Running `fallocate` processes. They run in the background, because filling gigabytes takes
-    /// seconds on a busy host, and the clients have to be stepped in the meantime.
-    fill_processes: Mutex<Vec<Child>>,
 }
 
 impl Machine {
-    /// Creates the directories, and mounts a file system of limited size on each, if this host
-    /// allows it.
+    /// Creates the directories, and mounts a file system of limited size on each.
     ///
     /// # Errors
-    /// The directories or the file with the clock offset cannot be created.
+    /// The file systems or the file with the clock offset cannot be created.
     pub(crate) fn create(disk: PathBuf, memory: PathBuf, keep: bool) -> Result<Self, String> {
         let clock_file = disk.with_extension("clock");
         fs::write(&clock_file, "+0").map_err(|error| error.to_string())?;
         let can_set_clock = find_libfaketime().is_some();
-        let fill_processes = Mutex::default();
-        let mut machine = Self {
-            disk,
-            memory,
-            clock_file,
-            can_set_clock,
-            mounted: Vec::new(),
-            keep,
-            fill_processes,
-        };
-        machine.mount(|directory, size| {
-            let path = directory.to_string_lossy();
-            run(&["mount", "-t", "tmpfs", "-o", size, "chaos", &path]).is_ok()
-        })?;
+        let mut machine = Self { disk, memory, clock_file, can_set_clock, mounted: vec![], keep };
+        for (directory, size) in machine.file_systems() {
+            fs::create_dir_all(&directory).map_err(|error| error.to_string())?;
+            let (size, path) = (format!("size={size}"), directory.to_string_lossy());
+            run(&["mount", "-t", "tmpfs", "-o", &size, "chaos", &path])?;
+            machine.mounted.push(directory);
+        }
         Ok(machine)
     }
 
-    /// Creates the directories, and calls `mount` with each of them and its size. `mount` returns
-    /// whether it has mounted a file system there.
-    fn mount(&mut self, mount: impl Fn(&Path, &str) -> bool) -> Result<(), String> {
-        for (directory, size) in [(&self.disk, "size=6g"), (&self.memory, "size=1g")] {
-            fs::create_dir_all(directory).map_err(|error| error.to_string())?;
-            if mount(directory, size) {
-                self.mounted.push(directory.clone());
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether disk and shared memory have file systems of their own, which can be filled.
-    pub(crate) const fn can_be_filled(&self) -> bool {
-        self.mounted.len() == 2
+    fn file_systems(&self) -> [(PathBuf, u64); 2] {
+        [(self.disk.clone(), DISK_SIZE), (self.memory.clone(), MEMORY_SIZE)]
     }
 
     /// Whether the wall clock can be set, because libfaketime is installed.
@@ -106,34 +86,20 @@ impl Machine {
         fs::write(&self.clock_file, format!("{seconds:+}")).map_err(|error| error.to_string())
     }
 
-    /// Starts to fill the disk, in the background.
+    /// Fills the disk.
     ///
     /// # Errors
-    /// The free space cannot be determined, or `fallocate` cannot be started.
+    /// The file system cannot be shrunk or written.
     pub(crate) fn fill_disk(&self) -> Result<(), String> {
-        self.fill(&self.disk)
+        fill(&self.disk, DISK_SIZE)
     }
 
-    /// Starts to fill the shared memory, in the background.
+    /// Fills the shared memory. Further calls take the space that the member has freed since.
     ///
     /// # Errors
-    /// The free space cannot be determined, or `fallocate` cannot be started.
+    /// The file system cannot be shrunk or written.
     pub(crate) fn fill_memory(&self) -> Result<(), String> {
-        self.fill(&self.memory)
-    }
-
-    fn fill(&self, directory: &Path) -> Result<(), String> {
-        let free_bytes = OsFiles.usable_space(directory).map_err(|error| error.to_string())?;
-        let mut command = Command::new("fallocate");
-        // `fallocate` fails if the member has used some of the space meanwhile. This is tolerated,
-        // so the error message is discarded.
-        command
-            .args(["--length", &free_bytes.to_string()])
-            .arg(directory.join(FILL_FILE))
-            .stderr(Stdio::null());
-        let process = command.spawn().map_err(|error| format!("fallocate: {error}"))?;
-        self.fill_processes.lock().unwrap_or_else(PoisonError::into_inner).push(process);
-        Ok(())
+        fill(&self.memory, MEMORY_SIZE)
     }
 
     /// Removes the member's files from shared memory, as systemd does when a user logs out.
@@ -143,40 +109,71 @@ impl Machine {
     pub(crate) fn remove_memory_files(&self) -> Result<(), String> {
         let entries = fs::read_dir(&self.memory).map_err(|error| error.to_string())?;
         for entry in entries.flatten() {
-            fs::remove_dir_all(entry.path()).map_err(|error| error.to_string())?;
+            if entry.file_name() != FILL_FILE {
+                fs::remove_dir_all(entry.path()).map_err(|error| error.to_string())?;
+            }
         }
         Ok(())
     }
 
     /// Frees the space on disk and in shared memory that was filled.
-    pub(crate) fn remove_fill_files(&self) {
-        for mut process in
-            self.fill_processes.lock().unwrap_or_else(PoisonError::into_inner).drain(..)
-        {
-            // The process has usually ended already.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-        for directory in [&self.disk, &self.memory] {
+    ///
+    /// # Errors
+    /// A file system cannot get its size back.
+    pub(crate) fn free_space(&self) -> Result<(), String> {
+        for (directory, size) in self.file_systems() {
             // The file exists only in a directory that was filled.
-            let _ = fs::remove_file(directory.join(FILL_FILE));
+            let was_filled = fs::remove_file(directory.join(FILL_FILE)).is_ok();
+            if was_filled && self.mounted.contains(&directory) {
+                resize(&directory, size)?;
+            }
         }
+        Ok(())
     }
 }
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        self.remove_fill_files();
-        for directory in [&self.disk, &self.memory] {
-            if self.keep && directory == &self.disk {
-                continue;
-            }
-            if self.mounted.contains(directory) {
-                let _ = run(&["umount", "--lazy", &directory.to_string_lossy()]);
-            }
+        let _ = self.free_space();
+        if self.keep {
+            // The mounts end with this process.
+            let copy = self.disk.with_extension("files");
+            let (disk, copy) = (self.disk.to_string_lossy(), copy.to_string_lossy());
+            let _ = run(&["cp", "--archive", "--sparse=always", &disk, &copy]);
+        }
+        for directory in &self.mounted {
+            let _ = run(&["umount", "--lazy", &directory.to_string_lossy()]);
+        }
+        for (directory, _) in self.file_systems() {
             let _ = fs::remove_dir_all(directory);
         }
     }
+}
+
+/// Leaves no free space on the file system at `directory`, which has `size` bytes unless it was
+/// filled before. Shrinks it first, because writing gigabytes would take seconds on a busy host.
+fn fill(directory: &Path, size: u64) -> Result<(), String> {
+    let path = directory.join(FILL_FILE);
+    if !path.exists() {
+        let shrink = || {
+            let free = OsFiles.usable_space(directory).map_err(|error| error.to_string())?;
+            resize(directory, size.saturating_sub(free) + SHRINK_MARGIN)
+        };
+        (0..10).fold(shrink(), |result, _| result.or_else(|_| shrink()))?;
+    }
+    let file = fs::File::options().create(true).append(true).open(path);
+    let mut file = file.map_err(|error| error.to_string())?;
+    loop {
+        match file.write_all(&[0; 1 << 14]) {
+            Ok(()) => {}
+            Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(()),
+            Err(error) => return Err(error.to_string()),
+        }
+    }
+}
+
+fn resize(directory: &Path, size: u64) -> Result<(), String> {
+    run(&["mount", "-o", &format!("remount,size={size}"), &directory.to_string_lossy()])
 }
 
 /// Removes the two files that libfaketime leaves in shared memory if its process is killed.
@@ -201,7 +198,6 @@ impl Machine {
             can_set_clock: false,
             mounted: Vec::new(),
             keep,
-            fill_processes: Mutex::default(),
         }
     }
 }
@@ -211,30 +207,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fill_file_is_removed_even_if_the_disk_is_kept() {
+    fn a_disk_that_is_kept_is_copied_without_the_fill_file() {
         let base = std::env::temp_dir().join(format!("coracle-kept-{}", std::process::id()));
-        let disk = base.join("disk");
-        fs::create_dir_all(&disk).unwrap();
+        fs::create_dir_all(base.join("disk")).unwrap();
         for name in [FILL_FILE, "file"] {
-            fs::write(disk.join(name), "").unwrap();
+            fs::write(base.join("disk").join(name), "").unwrap();
         }
         drop(Machine::without_mounts(&base, true));
-        assert!(disk.join("file").exists());
-        assert!(!disk.join(FILL_FILE).exists());
+        assert!(base.join("disk.files/file").exists());
+        assert!(!base.join("disk.files").join(FILL_FILE).exists());
         fs::remove_dir_all(base).unwrap();
-    }
-
-    #[test]
-    fn a_file_system_is_unmounted_even_if_the_other_could_not_be_mounted() {
-        let base = std::env::temp_dir().join(format!("coracle-machine-{}", std::process::id()));
-        let disk = base.join("disk");
-        let mut machine = Machine::without_mounts(&base, false);
-        machine.mount(|directory, _| directory == disk).unwrap();
-        assert!(!machine.can_be_filled());
-        // `take` empties the list, so that the drop does not call `umount`: nothing was really
-        // mounted.
-        assert_eq!(std::mem::take(&mut machine.mounted), [disk]);
-        drop(machine);
-        let _ = fs::remove_dir_all(base);
     }
 }

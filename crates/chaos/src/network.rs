@@ -1,66 +1,81 @@
 //! Network namespaces, one for each node, and faults on their links.
 
+use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 
-/// Number of members of the cluster. Each runs on a node of its own.
-pub(crate) const MEMBERS: usize = 3;
+use crate::name_server::NameServer;
 
-/// Why the test cannot run on this machine.
-pub(crate) struct Unavailable(pub(crate) String);
+/// Number of members of the largest cluster. Each member has a namespace of its own.
+pub(crate) const MEMBERS_MAX: usize = 5;
+/// The address of this process: of the clients and the name server.
+pub(crate) const CLIENT_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 200, 0, 254);
 
-/// A bridge on this host, with a link to the namespace of each node. Dropping this removes bridge,
-/// links and namespaces.
+const BRIDGE: &str = "bridge0";
+
+/// The address of a member.
+pub(crate) fn address(id: usize) -> Ipv4Addr {
+    Ipv4Addr::new(10, 200, 0, u8::try_from(id + 1).unwrap_or(0))
+}
+
+/// The name that the name server resolves to the address of a member.
+pub(crate) fn host_name(id: usize) -> String {
+    format!("member-{id}.chaos.test")
+}
+
+/// The network namespace of a member.
+pub(crate) fn namespace(id: usize) -> String {
+    format!("member-{id}")
+}
+
+/// Name of the bridge's end of a member's link. The end in the namespace has a `p` appended.
+fn link(id: usize) -> String {
+    format!("link{id}")
+}
+
+/// A bridge in the namespace of this process, with a link to the namespace of each node. All of
+/// them end with the process: see [`crate::isolation`].
 pub(crate) struct Network {
-    /// The process id, used in names so that two runs do not collide.
-    process_id: u32,
-    /// The first three numbers of the IPv4 addresses. They depend on the process id, so that two
-    /// runs hardly ever have the same network.
-    prefix: String,
+    pub(crate) name_server: NameServer,
     has_netem: bool,
 }
 
 impl Network {
-    /// Creates bridge, links and namespaces.
+    /// Creates bridge, links and namespaces, and starts the name server.
     ///
     /// # Errors
-    /// This machine lacks a program, a permission or a kernel feature.
-    pub(crate) fn create() -> Result<Self, Unavailable> {
-        for program in ["ip", "nft"] {
-            run(&[program, "-V"])
-                .map_err(|_| Unavailable(format!("{program} is missing or does not run")))?;
-        }
-        let id = std::process::id();
-        let prefix = format!("10.{}.{}", 200 + id / 256 % 50, id % 256);
-        let mut network = Self { process_id: id, prefix, has_netem: false };
-        network.build().map_err(Unavailable)?;
-        network.has_netem = network.try_netem();
-        Ok(network)
+    /// This machine lacks a permission or a kernel feature.
+    pub(crate) fn create() -> Result<Self, String> {
+        Self::build()?;
+        let name_server = NameServer::start().map_err(|error| format!("name server: {error}"))?;
+        Ok(Self { name_server, has_netem: Self::try_netem() })
     }
 
-    fn build(&self) -> Result<(), String> {
-        let bridge = self.bridge();
-        run(&["ip", "link", "add", &bridge, "type", "bridge"])?;
-        run(&["ip", "address", "add", &format!("{}/24", self.client_address()), "dev", &bridge])?;
-        run(&["ip", "link", "set", &bridge, "up"])?;
-        for id in 0..MEMBERS {
+    fn build() -> Result<(), String> {
+        run(&["ip", "link", "add", BRIDGE, "type", "bridge"])?;
+        run(&["ip", "address", "add", &format!("{CLIENT_ADDRESS}/24"), "dev", BRIDGE])?;
+        run(&["ip", "link", "set", BRIDGE, "up"])?;
+        run(&["nft", "add table bridge chaos"])?;
+        // The first chain sees the packets of members, the second those of this process.
+        for hook in ["prerouting", "output"] {
+            let rule = format!("{{ type filter hook {hook} priority 0; }}");
+            run(&["nft", &format!("add chain bridge chaos {hook} {rule}")])?;
+        }
+        for id in 0..MEMBERS_MAX {
             let (namespace, host_end, node_end) =
-                (self.namespace(id), self.link(id), format!("{}p", self.link(id)));
+                (namespace(id), link(id), format!("{}p", link(id)));
             run(&["ip", "netns", "add", &namespace])?;
             run(&["ip", "link", "add", &host_end, "type", "veth", "peer", "name", &node_end])?;
             run(&["ip", "link", "set", &node_end, "netns", &namespace])?;
-            run(&["ip", "link", "set", &host_end, "master", &bridge])?;
+            run(&["ip", "link", "set", &host_end, "master", BRIDGE])?;
             run(&["ip", "link", "set", &host_end, "up"])?;
-            let address = format!("{}/24", self.address(id));
-            self.run_in_namespace(id, &["ip", "address", "add", &address, "dev", &node_end])?;
-            self.run_in_namespace(id, &["ip", "link", "set", &node_end, "up"])?;
-            self.run_in_namespace(id, &["ip", "link", "set", "lo", "up"])?;
-            self.run_in_namespace(id, &["nft", "add table inet chaos"])?;
+            let address = format!("{}/24", address(id));
+            run_in_namespace(id, &["ip", "address", "add", &address, "dev", &node_end])?;
+            run_in_namespace(id, &["ip", "link", "set", &node_end, "up"])?;
+            run_in_namespace(id, &["ip", "link", "set", "lo", "up"])?;
+            run_in_namespace(id, &["nft", "add table inet chaos"])?;
             for (chain, hook) in [("inward", "input"), ("outward", "output")] {
                 let rule = format!("{{ type filter hook {hook} priority 0; }}");
-                self.run_in_namespace(
-                    id,
-                    &["nft", &format!("add chain inet chaos {chain} {rule}")],
-                )?;
+                run_in_namespace(id, &["nft", &format!("add chain inet chaos {chain} {rule}")])?;
             }
         }
         Ok(())
@@ -68,8 +83,8 @@ impl Network {
 
     /// Returns whether `tc netem` works here. If so, `drop_random` uses netem to drop packets.
     /// Otherwise it uses nft rules.
-    fn try_netem(&self) -> bool {
-        let link = self.link(0);
+    fn try_netem() -> bool {
+        let link = link(0);
         let netem = ["tc", "qdisc", "add", "dev", &link, "root", "netem", "loss", "1%"];
         let has_netem = run(&netem).is_ok();
         if has_netem {
@@ -81,35 +96,7 @@ impl Network {
     /// Describes the network for the report.
     pub(crate) fn describe(&self) -> String {
         let tool = if self.has_netem { "tc netem" } else { "nft, as tc netem does not work" };
-        format!("nodes at {}.1 to {}.{MEMBERS}, loss by {tool}", self.prefix, self.prefix)
-    }
-
-    /// The address of a member.
-    pub(crate) fn address(&self, id: usize) -> String {
-        format!("{}.{}", self.prefix, id + 1)
-    }
-
-    /// The address of the clients.
-    pub(crate) fn client_address(&self) -> String {
-        format!("{}.254", self.prefix)
-    }
-
-    /// The namespace of a member.
-    pub(crate) fn namespace(&self, id: usize) -> String {
-        format!("coracle-chaos-{}-{id}", self.process_id)
-    }
-
-    fn bridge(&self) -> String {
-        format!("cb{}", self.process_id)
-    }
-
-    /// Name of the host's end of a member's link. The end in the namespace has a `p` appended.
-    fn link(&self, id: usize) -> String {
-        format!("cv{}x{id}", self.process_id)
-    }
-
-    fn run_in_namespace(&self, id: usize, command_line: &[&str]) -> Result<(), String> {
-        run(&[&["ip", "netns", "exec", &self.namespace(id)], command_line].concat())
+        format!("loss by {tool}")
     }
 
     /// Takes a member's link down or up.
@@ -117,7 +104,7 @@ impl Network {
     /// # Errors
     /// `ip` fails.
     pub(crate) fn set_link(&self, id: usize, is_up: bool) -> Result<(), String> {
-        run(&["ip", "link", "set", &self.link(id), if is_up { "up" } else { "down" }])
+        run(&["ip", "link", "set", &link(id), if is_up { "up" } else { "down" }])
     }
 
     /// Drops all packets that reach a member, or only those from one other member.
@@ -125,7 +112,7 @@ impl Network {
     /// # Errors
     /// `nft` fails.
     pub(crate) fn drop_incoming(&self, id: usize, sender: Option<usize>) -> Result<(), String> {
-        let filter = sender.map(|other| format!("ip saddr {} ", self.address(other)));
+        let filter = sender.map(|other| format!("ip saddr {} ", address(other)));
         self.add_rule(
             id,
             "inward",
@@ -138,7 +125,7 @@ impl Network {
     /// # Errors
     /// `nft` fails.
     pub(crate) fn drop_outgoing(&self, id: usize, receiver: Option<usize>) -> Result<(), String> {
-        let filter = receiver.map(|other| format!("ip daddr {} ", self.address(other)));
+        let filter = receiver.map(|other| format!("ip daddr {} ", address(other)));
         self.add_rule(
             id,
             "outward",
@@ -153,11 +140,11 @@ impl Network {
     pub(crate) fn drop_random(&self, id: usize, percent: u64) -> Result<(), String> {
         if self.has_netem {
             // Netem drops only outgoing packets, so both ends of the link need it.
-            let (link, loss) = (self.link(id), format!("{percent}%"));
+            let (link, loss) = (link(id), format!("{percent}%"));
             let node_end = format!("{link}p");
             run(&["tc", "qdisc", "add", "dev", &link, "root", "netem", "loss", &loss])?;
             let netem = ["tc", "qdisc", "add", "dev", &node_end, "root", "netem", "loss", &loss];
-            return self.run_in_namespace(id, &netem);
+            return run_in_namespace(id, &netem);
         }
         for (chain, link) in [("inward", "iifname"), ("outward", "oifname")] {
             let rule = format!("{link} != \"lo\" numgen random mod 100 < {percent} drop");
@@ -166,35 +153,44 @@ impl Network {
         Ok(())
     }
 
-    /// Ends all network faults of a member.
+    /// Makes the bridge drop the UDP datagrams that match one of these expressions of nft, in place
+    /// of those of the last call. The senders get no error. TCP passes, so that the monitors of the
+    /// members can be asked.
+    ///
+    /// # Errors
+    /// `nft` fails.
+    pub(crate) fn drop_datagrams(&self, expressions: &[String]) -> Result<(), String> {
+        let mut commands = vec!["flush table bridge chaos".to_string()];
+        for chain in ["prerouting", "output"] {
+            let rule = |it| format!("add rule bridge chaos {chain} ip protocol udp {it} drop");
+            commands.extend(expressions.iter().map(rule));
+        }
+        run(&["nft", &commands.join("; ")])
+    }
+
+    /// Ends all network faults of a member, except those of [`Network::drop_datagrams`].
     ///
     /// # Errors
     /// `ip` or `nft` fails.
     pub(crate) fn heal(&self, id: usize) -> Result<(), String> {
         if self.has_netem {
-            let link = self.link(id);
+            let link = link(id);
             // An error means that there was no packet loss to remove.
             let _ = run(&["tc", "qdisc", "del", "dev", &link, "root"]);
             let node_end = format!("{link}p");
-            let _ = self.run_in_namespace(id, &["tc", "qdisc", "del", "dev", &node_end, "root"]);
+            let _ = run_in_namespace(id, &["tc", "qdisc", "del", "dev", &node_end, "root"]);
         }
-        self.run_in_namespace(id, &["nft", "flush table inet chaos"])?;
+        run_in_namespace(id, &["nft", "flush table inet chaos"])?;
         self.set_link(id, true)
     }
 
     fn add_rule(&self, id: usize, chain: &str, rule: &str) -> Result<(), String> {
-        self.run_in_namespace(id, &["nft", &format!("add rule inet chaos {chain} {rule}")])
+        run_in_namespace(id, &["nft", &format!("add rule inet chaos {chain} {rule}")])
     }
 }
 
-impl Drop for Network {
-    fn drop(&mut self) {
-        for id in 0..MEMBERS {
-            let _ = run(&["ip", "netns", "del", &self.namespace(id)]);
-            let _ = run(&["ip", "link", "del", &self.link(id)]);
-        }
-        let _ = run(&["ip", "link", "del", &self.bridge()]);
-    }
+fn run_in_namespace(id: usize, command_line: &[&str]) -> Result<(), String> {
+    run(&[&["ip", "netns", "exec", &namespace(id)], command_line].concat())
 }
 
 /// Runs a program with its arguments, and waits for its end.

@@ -2,6 +2,7 @@
 //! the nodes when this process ends.
 
 use std::fs::File;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -15,11 +16,57 @@ use coracle::runtime::Nanos;
 use order_book::service::{GAUGE_TYPE, GAUGES};
 
 use crate::machine::{Machine, remove_clock_files};
-use crate::network::{MEMBERS, Network, run};
+use crate::member::Part;
+use crate::network::{address, host_name, namespace, run};
 use crate::operator::Operator;
 
-/// Ports of a member: ingress, consensus, log, archive.
-const PORTS: [u16; 4] = [20_110, 20_220, 20_330, 20_440];
+/// The UDP ports on which each member receives.
+pub(crate) const INGRESS_PORT: u16 = 20_110;
+pub(crate) const CONSENSUS_PORT: u16 = 20_220;
+pub(crate) const LOG_PORT: u16 = 20_330;
+pub(crate) const ARCHIVE_PORT: u16 = 20_440;
+/// The TCP port of a member's monitor.
+pub(crate) const MONITOR_PORT: u16 = 9_880;
+
+/// The kind of a cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Setup {
+    /// The `coracle` program.
+    pub(crate) program: PathBuf,
+    pub(crate) service: Service,
+    pub(crate) member_count: usize,
+    /// Whether the output and the disks of the nodes are kept at the end.
+    pub(crate) keep: bool,
+}
+
+impl Setup {
+    /// The ingress endpoints of all members, as addresses.
+    pub(crate) fn endpoints(&self) -> String {
+        let endpoint = |id| format!("{id}={}:{INGRESS_PORT}", address(id));
+        (0..self.member_count).map(endpoint).collect::<Vec<_>>().join(",")
+    }
+
+    /// The keys of a configuration file that are equal for all members.
+    fn common_keys(&self) -> String {
+        let is_delayed = self.service == Service::DelayedEcho;
+        let member = |id: usize| {
+            let host = if is_delayed { host_name(id) } else { address(id).to_string() };
+            // Port 0: the port for catch-up is chosen at run time.
+            let ports = [INGRESS_PORT, CONSENSUS_PORT, LOG_PORT, 0, ARCHIVE_PORT];
+            format!("{id},{}", ports.map(|port| format!("{host}:{port}")).join(","))
+        };
+        let members = (0..self.member_count).map(member).collect::<Vec<_>>().join("|");
+        let mut keys = format!(
+            "members = {members:?}\nkeep_snapshots = 2\nsnapshot_by = \"follower\"\n\
+             snapshot_log_length = {:?}\n",
+            self.service.snapshot_log_length()
+        );
+        if !is_delayed {
+            keys += &format!("service = {:?}\nterm_length = \"1m\"\n", self.service.name());
+        }
+        keys
+    }
+}
 
 /// The service that the nodes run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,24 +75,28 @@ pub(crate) enum Service {
     OrderBook,
     /// An echo service, which returns messages of every length.
     Echo,
+    /// An echo service in a process of [`crate::member`]. The members are listed by name, and have
+    /// the default lengths of terms.
+    DelayedEcho,
 }
 
 impl Service {
-    /// The value of `--service` for `coracle node`.
+    /// The name in reports, and the key `service` for `coracle node`.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::OrderBook => "order-book",
             Self::Echo => "echo",
+            Self::DelayedEcho => "delayed-echo",
         }
     }
 
-    /// The value of `--snapshot-log-length`: the members take a snapshot each time the log has
-    /// grown by this length. The log grows that much in a few seconds. So a member that was down
-    /// for some seconds may need a part of the log that the other members have already purged.
+    /// The key `snapshot_log_length`: the members take a snapshot each time the log has grown by
+    /// this length. Under full load that takes a few seconds. So a member that was down for some
+    /// seconds may need a part of the log that the other members have already purged.
     const fn snapshot_log_length(self) -> &'static str {
         match self {
             Self::OrderBook => "1m",
-            Self::Echo => "16m",
+            Self::Echo | Self::DelayedEcho => "16m",
         }
     }
 }
@@ -144,10 +195,7 @@ const EXIT_ALLOWED_FOR: Nanos = Nanos::from_secs(10);
 
 /// The nodes of the cluster. Dropping this kills their processes.
 pub(crate) struct Nodes {
-    program: PathBuf,
-    service: Service,
-    members: String,
-    namespaces: Vec<String>,
+    setup: Setup,
     disk: PathBuf,
     nodes: Vec<Node>,
     operator: Operator,
@@ -157,28 +205,14 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     /// Creates the resources of all nodes, without starting the nodes. Each node gets a directory
-    /// below `disk` and one below `memory`. If `keep` is set, the files on the disks are kept at
-    /// the end.
+    /// below `disk` and one below `memory`.
     ///
     /// # Errors
     /// The resources of a node cannot be created.
-    pub(crate) fn new(
-        (program, service): (PathBuf, Service),
-        network: &Network,
-        (disk, memory): (&Path, &Path),
-        keep: bool,
-    ) -> Result<Self, String> {
-        let member = |id: usize| {
-            let address = network.address(id);
-            let [ingress, consensus, log, archive] = PORTS;
-            // Port 0: the port for catch-up is chosen at run time.
-            let endpoints = [ingress, consensus, log, 0, archive];
-            let endpoints = endpoints.map(|port| format!("{address}:{port}"));
-            format!("{id},{}", endpoints.join(","))
-        };
+    pub(crate) fn new(setup: &Setup, disk: &Path, memory: &Path) -> Result<Self, String> {
         let node = |id| {
             let name = format!("member-{id}");
-            let machine = Machine::create(disk.join(&name), memory.join(name), keep)?;
+            let machine = Machine::create(disk.join(&name), memory.join(name), setup.keep)?;
             let (driver_directory, exit_allowed_until) = (PathBuf::new(), Nanos(0));
             Ok(Node {
                 machine,
@@ -191,15 +225,17 @@ impl Nodes {
             })
         };
         Ok(Self {
-            program,
-            service,
-            members: (0..MEMBERS).map(member).collect::<Vec<_>>().join("|"),
-            namespaces: (0..MEMBERS).map(|id| network.namespace(id)).collect(),
+            setup: setup.clone(),
             disk: disk.to_path_buf(),
-            nodes: (0..MEMBERS).map(node).collect::<Result<_, String>>()?,
+            nodes: (0..setup.member_count).map(node).collect::<Result<_, String>>()?,
             operator: Operator::default(),
             fault_exits: 0,
         })
+    }
+
+    /// The ids of all members.
+    pub(crate) const fn ids(&self) -> std::ops::Range<usize> {
+        0..self.setup.member_count
     }
 
     /// Disk, shared memory and clock of a member.
@@ -218,14 +254,8 @@ impl Nodes {
     /// # Errors
     /// A process or its output file cannot be created.
     pub(crate) fn start_stopped_nodes(&mut self) -> Result<(), String> {
-        let stopped = (0..MEMBERS).filter(|id| !self.is_running(*id)).collect::<Vec<_>>();
+        let stopped = self.ids().filter(|id| !self.is_running(*id)).collect::<Vec<_>>();
         stopped.into_iter().try_for_each(|id| self.start(id))
-    }
-
-    /// The ingress endpoints of all members.
-    pub(crate) fn endpoints(network: &Network) -> String {
-        let endpoint = |id| format!("{id}={}:{}", network.address(id), PORTS[0]);
-        (0..MEMBERS).map(endpoint).collect::<Vec<_>>().join(",")
     }
 
     /// Starts a node. Call this from the main thread: see [`bind_to_parent`].
@@ -240,19 +270,36 @@ impl Nodes {
         let output = File::options().create(true).append(true).open(output);
         let output = output.map_err(|error| error.to_string())?;
         let errors = output.try_clone().map_err(|error| error.to_string())?;
+        let file = self.disk.join(format!("member-{id}.toml"));
+        let keys = format!(
+            "{}member_id = {id}\ndirectory = {:?}\naeron_directory = {:?}\n",
+            self.setup.common_keys(),
+            node.machine.disk.join("node"),
+            node.driver_directory
+        );
+        std::fs::write(&file, keys).map_err(|error| error.to_string())?;
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.namespaces[id]]).arg(&self.program);
-        command.args(["node", "--service", self.service.name(), "--members", &self.members]);
-        command.args(["--term-length", "1m", "--member-id", &id.to_string(), "--directory"]);
-        command.arg(node.machine.disk.join("node"));
-        command.args(["--keep-snapshots", "2", "--snapshot-by", "follower"]);
-        command.args(["--snapshot-log-length", self.service.snapshot_log_length()]);
-        command.arg("--aeron-directory").arg(&node.driver_directory);
-        command.stdin(Stdio::null()).stdout(output).stderr(errors);
+        command.args(["netns", "exec", &namespace(id)]);
+        if self.setup.service == Service::DelayedEcho {
+            // This path leads to the running program, even if a build has replaced its file.
+            command.arg(format!("/proc/{}/exe", std::process::id())).arg("member");
+        } else {
+            command.arg(&self.setup.program).args(["node", "--config"]);
+        }
+        command.arg(file).stdin(Stdio::piped()).stdout(output).stderr(errors);
         node.machine.use_clock(&mut command);
         bind_to_parent(&mut command);
         node.child = Some(command.spawn().map_err(|error| error.to_string())?);
         Ok(())
+    }
+
+    /// Sets how long each call of a part takes, in a node with [`Service::DelayedEcho`]. The delay
+    /// ends with the process.
+    pub(crate) fn set_delay(&mut self, id: usize, part: Part, delay: Nanos) {
+        if let Some(input) = self.nodes[id].child.as_mut().and_then(|it| it.stdin.as_mut()) {
+            // The write fails only if the process has ended, which `check` reports.
+            let _ = input.write_all(part.command(delay).as_bytes());
+        }
     }
 
     /// Sends SIGKILL to a node.
@@ -336,13 +383,13 @@ impl Nodes {
     /// # Errors
     /// The process cannot be created.
     pub(crate) fn run_command(&mut self, id: usize, arguments: &[&str]) -> Result<(), String> {
-        self.operator.run(&self.program, arguments, &self.nodes[id].driver_directory)
+        self.operator.run(&self.setup.program, arguments, &self.nodes[id].driver_directory)
     }
 
-    /// Everything that the nodes have printed.
-    pub(crate) fn output(&self) -> String {
-        let read = |id| std::fs::read(self.disk.join(format!("member-{id}.txt")));
-        String::from_utf8_lossy(&(0..MEMBERS).flat_map(read).flatten().collect::<Vec<_>>()).into()
+    /// Everything that a node has printed.
+    pub(crate) fn output(&self, id: usize) -> String {
+        let output = std::fs::read(self.disk.join(format!("member-{id}.txt")));
+        String::from_utf8_lossy(&output.unwrap_or_default()).into()
     }
 
     /// Checks that no node has ended by itself, except because of a fault or after SIGTERM.
@@ -416,10 +463,12 @@ mod tests {
             counters: None,
         };
         let mut nodes = Nodes {
-            program: PathBuf::new(),
-            service: Service::Echo,
-            members: String::new(),
-            namespaces: Vec::new(),
+            setup: Setup {
+                program: PathBuf::new(),
+                service: Service::Echo,
+                member_count: 1,
+                keep: false,
+            },
             disk: base.clone(),
             nodes: vec![node],
             operator: Operator::default(),

@@ -2,38 +2,43 @@
 //! nodes.
 
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use coracle::os::clock;
-use coracle::runtime::{Nanos, Ports};
+use coracle::runtime::Nanos;
 
 use crate::load::Load;
-use crate::network::{MEMBERS, Network};
-use crate::nodes::{Nodes, Service, Status};
+use crate::network::Network;
+use crate::nodes::{Nodes, Service, Setup, Status};
 use crate::operator::count_events;
 
-/// Interval at which the members' state is read.
-const STATUS_INTERVAL: Nanos = Nanos::from_millis(20);
-/// Sleep after a pass in which nothing was sent or received.
-const IDLE_SLEEP: Nanos = Nanos::from_micros(200);
+/// Interval at which the members' state is read, and the sleep after a pass in which nothing was
+/// sent or received: under full load, and under the light load of [`Service::DelayedEcho`].
+const INTERVALS: (Nanos, Nanos) = (Nanos::from_millis(20), Nanos::from_micros(200));
+const LIGHT_INTERVALS: (Nanos, Nanos) = (Nanos::from_millis(100), Nanos::from_millis(10));
+/// Number of lines of each node's output in the report of a failure.
+const OUTPUT_LINES: usize = 8;
 /// Longest time that the cluster may take to recover once there are no faults.
-const RECOVERY_MAX: Nanos = Nanos::from_secs(60);
+pub(crate) const RECOVERY_MAX: Nanos = Nanos::from_secs(60);
 
 /// How long [`World::wait_for_exit`] waits at most.
 const EXIT_TIME_MAX: Nanos = Nanos::from_secs(5);
 
 /// A cluster under test. The order of the fields matters when it is dropped: clients and nodes end
-/// before their network and their directories are removed.
+/// before their directories are removed.
 pub(crate) struct World {
     pub(crate) load: Load,
     pub(crate) nodes: Nodes,
-    pub(crate) network: Network,
+    pub(crate) network: Rc<Network>,
     _directories: RunDirectories,
     /// Set when a signal asks this program to end.
     stop: Arc<AtomicBool>,
     /// The last known state of each member: see [`Nodes::status`].
-    members: [Option<Status>; MEMBERS],
+    members: Vec<Option<Status>>,
+    status_interval: Nanos,
+    idle_sleep: Nanos,
     next_status_read: Nanos,
     leader: Option<usize>,
     /// How many times the leader changed.
@@ -52,12 +57,13 @@ struct RunDirectories {
 
 impl RunDirectories {
     fn create(service: Service, keep: bool) -> Result<Self, String> {
-        let name = format!("coracle-chaos-{}-{}", std::process::id(), service.name());
-        let memory = PathBuf::from("/dev/shm");
-        let memory = if memory.is_dir() { memory } else { std::env::temp_dir() };
+        static COUNT: AtomicUsize = AtomicUsize::new(0);
+        // Relaxed: only this thread uses the count.
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        let name = format!("coracle-chaos-{}-{number}-{}", std::process::id(), service.name());
         let directories = Self {
             disk: std::env::temp_dir().join(format!("{name}-disk")),
-            memory: memory.join(name),
+            memory: PathBuf::from("/dev/shm").join(name),
             keep,
         };
         for directory in [&directories.disk, &directories.memory] {
@@ -84,39 +90,32 @@ impl World {
     ///
     /// # Errors
     /// The nodes or clients cannot be started, or get no correct answer in time.
-    pub(crate) fn start(
-        network: Network,
-        (program, service): (PathBuf, Service),
-        ports: &Ports,
-        keep: bool,
-    ) -> Result<Self, String> {
+    pub(crate) fn start(network: Rc<Network>, setup: &Setup) -> Result<Self, String> {
         let stop = coracle::os::signal::termination().map_err(|error| error.to_string())?;
-        let directories = RunDirectories::create(service, keep)?;
-        let mut nodes = Nodes::new(
-            (program, service),
-            &network,
-            (&directories.disk, &directories.memory),
-            keep,
-        )?;
-        (0..MEMBERS).try_for_each(|id| nodes.start(id))?;
-        let (directory, client_address) =
-            (directories.memory.join("client"), network.client_address());
-        let addresses = (&*Nodes::endpoints(&network), &*client_address);
-        let load = Load::start(&directory, ports, addresses, service)?;
+        let ports = coracle::os::ports(None).map_err(|error| error.to_string())?;
+        let directories = RunDirectories::create(setup.service, setup.keep)?;
+        let mut nodes = Nodes::new(setup, &directories.disk, &directories.memory)?;
+        nodes.start_stopped_nodes()?;
+        let directory = directories.memory.join("client");
+        let load = Load::start(&directory, &ports, &setup.endpoints(), setup.service)?;
+        let (status_interval, idle_sleep) =
+            if setup.service == Service::DelayedEcho { LIGHT_INTERVALS } else { INTERVALS };
         let mut world = Self {
             load,
             nodes,
             network,
             _directories: directories,
             stop,
-            members: [None; MEMBERS],
+            members: vec![None; setup.member_count],
+            status_interval,
+            idle_sleep,
             next_status_read: clock::now().mono,
             leader: None,
             failovers: 0,
             longest_recovery: Nanos(0),
         };
-        world.wait_for("all members to be active", |world| world.are_all_active())?;
-        world.wait_for_answer()?;
+        let started = world.wait_until_active().and_then(|()| world.wait_for_answer());
+        started.map_err(|cause| format!("{cause}{}", world.describe_members()))?;
         // Resets these two figures, so that the report does not include the start of the cluster.
         (world.failovers, world.load.longest_answer_gap) = (0, Nanos(0));
         Ok(world)
@@ -135,30 +134,48 @@ impl World {
         Ok(())
     }
 
-    fn step(&mut self) -> Result<(), String> {
+    /// Whether a signal has asked this program to end.
+    pub(crate) fn is_interrupted(&self) -> bool {
         // Acquire: pairs with the store of the signal handler.
-        if self.stop.load(Ordering::Acquire) {
+        self.stop.load(Ordering::Acquire)
+    }
+
+    /// One pass of [`World::run_for`].
+    ///
+    /// # Errors
+    /// As [`World::run_for`].
+    pub(crate) fn step(&mut self) -> Result<(), String> {
+        if self.is_interrupted() {
             return Err("the run was interrupted by a signal".to_string());
         }
         let now = clock::now();
         if !self.load.step(now)? {
-            coracle::os::thread::sleep(IDLE_SLEEP);
+            coracle::os::thread::sleep(self.idle_sleep);
         }
         if now.mono >= self.next_status_read {
-            self.next_status_read = now.mono + STATUS_INTERVAL;
+            self.next_status_read = now.mono + self.status_interval;
             self.nodes.check()?;
-            self.members = std::array::from_fn(|id| self.nodes.status(id));
-            // An isolated member may still have the role of leader after another one was elected,
-            // so the member that leads in the newest term is taken as the leader.
-            let leading = |id: &usize| self.members[*id].filter(Status::is_leading);
-            let by_term = |id: &usize| leading(id).map(|status| status.term);
-            let leader = (0..MEMBERS).filter(|id| leading(id).is_some()).max_by_key(by_term);
+            self.members = self.nodes.ids().map(|id| self.nodes.status(id)).collect();
+            let leader = self.current_leader();
             if leader.is_some() && leader != self.leader {
                 self.failovers += u64::from(self.leader.is_some());
                 self.leader = leader;
             }
         }
         Ok(())
+    }
+
+    /// The member that leads at the moment. An isolated member may still have the role of leader
+    /// after another one was elected, so this is the member that leads in the newest term.
+    pub(crate) fn current_leader(&self) -> Option<usize> {
+        let leading = |id: &usize| self.members[*id].filter(Status::is_leading);
+        let by_term = |id: &usize| leading(id).map(|status| status.term);
+        self.nodes.ids().filter(|id| leading(id).is_some()).max_by_key(by_term)
+    }
+
+    /// The newest leadership term of any member.
+    pub(crate) fn term(&self) -> i64 {
+        self.members.iter().flatten().map(|it| it.term).max().unwrap_or(0)
     }
 
     /// The last known leader.
@@ -168,7 +185,7 @@ impl World {
 
     /// Whether all members are active: each has completed its election and runs its service, and
     /// one of them is the leader.
-    fn are_all_active(&self) -> bool {
+    pub(crate) fn are_all_active(&self) -> bool {
         self.members.iter().all(|member| member.is_some_and(|it| it.is_active()))
             && self.members.iter().flatten().any(Status::is_leading)
     }
@@ -240,16 +257,17 @@ impl World {
     }
 
     /// Sends no more new messages, waits until all messages are answered and every member has
-    /// executed them, and compares the states of the members. Returns the report.
+    /// executed them, and compares the states of the members. Returns the report. `further_answers`
+    /// counts the answers to clients other than those of [`Load`].
     ///
     /// # Errors
     /// The wait takes too long, the states differ, a command was executed twice, or an error of
     /// [`World::run_for`].
-    pub(crate) fn drain_and_verify(&mut self) -> Result<String, String> {
+    pub(crate) fn drain_and_verify(&mut self, further_answers: u64) -> Result<String, String> {
         self.load.is_sending = false;
         self.wait_for("the answers to all messages", |world| world.load.unanswered() == 0)?;
         self.wait_until_active()?;
-        let acknowledged = self.load.acknowledged;
+        let acknowledged = self.load.acknowledged + further_answers;
         let have_executed_all = |world: &Self| {
             let first_position = world.members[0].map(|it| it.position);
             let is_up_to_date = |member: &Option<Status>| {
@@ -264,7 +282,7 @@ impl World {
         let statuses = self.members.iter().flatten().copied().collect::<Vec<_>>();
         let [first, ..] = statuses[..] else { return Err("no member has counters".to_string()) };
         let is_equal = |it: &Status| it.hash == first.hash && it.position == first.position;
-        if statuses.len() != MEMBERS || !statuses.iter().all(is_equal) {
+        if statuses.len() != self.members.len() || !statuses.iter().all(is_equal) {
             return Err("the states of members differ".to_string());
         }
         if let Some(executed_twice) =
@@ -278,7 +296,7 @@ impl World {
              failovers {}, sessions lost {}, longest time without an answer {} ms, longest \
              recovery {} ms\n  \
              equal states at {}: hash {:016x}, term {}",
-            count_events(&self.nodes.output()),
+            count_events(&self.nodes.ids().map(|id| self.nodes.output(id)).collect::<String>()),
             self.nodes.fault_exits,
             self.failovers,
             self.load.sessions_lost(),
@@ -298,8 +316,11 @@ impl World {
             self.load.unanswered(),
             (clock::now().mono - self.load.last_answer).as_millis()
         );
-        for id in 0..MEMBERS {
+        for id in self.nodes.ids() {
             text += &format!("\n  member {id}: {:?}", self.nodes.status(id));
+            let output = self.nodes.output(id);
+            let skipped = output.lines().count().saturating_sub(OUTPUT_LINES);
+            text.extend(output.lines().skip(skipped).map(|line| format!("\n    {line}")));
         }
         text
     }
@@ -309,6 +330,6 @@ impl World {
     /// # Errors
     /// A node cannot be killed.
     pub(crate) fn close(mut self) -> Result<(), String> {
-        (0..MEMBERS).try_for_each(|id| self.nodes.kill(id))
+        self.nodes.ids().try_for_each(|id| self.nodes.kill(id))
     }
 }
