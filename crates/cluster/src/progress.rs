@@ -3,4 +3,11 @@
 
 pub(crate) mod counters;
 pub(crate) mod driver;
+pub(crate) mod ingress_gaps;
 pub(crate) mod service_positions;
+
+/// Whether the key of a position counter names this stream.
+fn is_of_stream(key: &[u8], stream_id: i32) -> bool {
+    const STREAM_ID_OFFSET: usize = 12;
+    key.get(STREAM_ID_OFFSET..).is_some_and(|rest| rest.starts_with(&stream_id.to_le_bytes()))
+}

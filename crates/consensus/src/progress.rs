@@ -28,7 +28,7 @@ use crate::Consensus;
 use crate::election::{Election, ElectionState};
 use crate::id::MemberId;
 use crate::waits::Wait;
-use give_way::GaveWay;
+use give_way::{ClientCauses, GaveWay};
 use precedence::Leaderless;
 use reports::Received;
 use stall::Measures;
@@ -42,6 +42,9 @@ pub struct Observation {
     /// Up to where this member has received the leader's log without a gap. `None` without an image
     /// of that log.
     pub received_position: Option<Position>,
+    /// On the leader: for how long at least half of the active clients have had a gap in their
+    /// ingress, which retransmissions do not fill.
+    pub ingress_gap: Nanos,
     /// Whether the driver lacks shared memory for its streams.
     pub is_out_of_memory: bool,
     /// Whether the state of a service differs from that on which a majority agrees.
@@ -95,6 +98,7 @@ pub(crate) struct Progress {
     rank: Rank,
     gave_way: Option<GaveWay>,
     give_way_count: u64,
+    client_causes: ClientCauses,
     leaderless: Option<Leaderless>,
     /// Clients that this member has reached while it did not lead, in order to redirect them.
     pub(crate) redirect_count: i64,
@@ -118,6 +122,7 @@ impl Progress {
             rank: Rank::Fit,
             gave_way: None,
             give_way_count: 0,
+            client_causes: ClientCauses::default(),
             leaderless: None,
             redirect_count: 0,
             has_heard_client: false,

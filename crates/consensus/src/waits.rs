@@ -90,9 +90,10 @@ pub(crate) enum Wait {
     Stall,
     /// Replaces [`Wait::Stall`] for the work of services.
     ServiceStall,
-    /// A leader gives way if its log has reached no quorum for this long. The wait grows with each
-    /// failed election, so that an election succeeds even if every step is slow.
-    Replication,
+    /// A leader gives way if its log has reached no quorum for this long. The wait doubles with
+    /// each of the last terms in which nothing was committed. Otherwise every leader would give way
+    /// on machines that need longer than a stall timeout to join the log.
+    Replication { futile_terms: u32 },
     /// A member keeps up as long as its work waits less than this.
     UsualLag,
 }
@@ -154,14 +155,13 @@ impl Waits {
                 heartbeat + times(heartbeat, 2).min(STALL_MARGIN_MAX)
             }
             Wait::ServiceStall => self.length(Wait::Stall) + SERVICE_MARGIN,
-            Wait::Replication => self.with_backoff(self.length(Wait::Stall)),
+            Wait::Replication { futile_terms } => doubled(self.length(Wait::Stall), futile_terms),
             Wait::UsualLag => Nanos(self.length(Wait::Stall).0 / 2),
         }
     }
 
     fn with_backoff(&self, timeout: Nanos) -> Nanos {
-        let longer = timeout.0.saturating_mul(1 << self.failures.min(FAILURES_MAX));
-        Nanos(longer.min(timeout.max(BACKOFF_MAX).0))
+        doubled(timeout, self.failures)
     }
 
     /// Counts the failed elections since this member last completed one. Called after each step of
@@ -199,6 +199,12 @@ impl Waits {
             (false, _) => Nanos(half + self.random.below(half)),
         }
     }
+}
+
+/// `timeout`, doubled for each failure, within the limits of a backoff.
+fn doubled(timeout: Nanos, failures: u32) -> Nanos {
+    let longer = timeout.0.saturating_mul(1 << failures.min(FAILURES_MAX));
+    Nanos(longer.min(timeout.max(BACKOFF_MAX).0))
 }
 
 /// Copies of one leader's log that have failed, without a complete copy since.

@@ -8,6 +8,7 @@ use wire::position::Position;
 use super::Module;
 use crate::progress::counters::ProgressCounters;
 use crate::progress::driver::DriverFacts;
+use crate::progress::ingress_gaps::IngressGaps;
 use crate::progress::service_positions::ServicePositions;
 
 /// Minimum interval of observations. It is much shorter than a stall, and keeps their cost low
@@ -20,6 +21,7 @@ pub(super) struct ProgressState {
     counters: Option<ProgressCounters>,
     services: ServicePositions,
     driver: DriverFacts,
+    ingress_gaps: IngressGaps,
     next_observation: Nanos,
     /// The stall and the number of times that this member gave way, as in the error log.
     logged: Option<(StallCause, u64)>,
@@ -71,6 +73,11 @@ impl Module {
         let image = self.log.leader_image();
         observation.received_position = image.and_then(|it| driver.received_position(&handle, it));
         observation.is_out_of_memory = driver.is_out_of_memory(&handle, now.mono);
+        if self.core.is_leading() {
+            let (gaps, stream_id) =
+                (&mut self.state.progress.ingress_gaps, self.config.channels.ingress_stream_id);
+            observation.ingress_gap = gaps.duration(&handle, stream_id, now.mono);
+        }
         let hashes = self.state.state_hashes.as_ref();
         observation.state_differs = hashes.is_some_and(|it| it.comparison().is_outvoted());
         observation.is_joining = self.snapshot_join.is_copying();

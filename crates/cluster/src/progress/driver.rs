@@ -7,8 +7,6 @@ use wire::position::Position;
 
 /// Interval of searches for the counter of the shortage, which exists only after the first one.
 const SEARCH_INTERVAL: Nanos = Nanos::from_millis(250);
-/// Type of the counter that is not 0 while the driver lacks shared memory.
-const SPACE_SHORTAGE: CounterTypeId = CounterTypeId(990);
 
 #[derive(Default)]
 pub(crate) struct DriverFacts {
@@ -36,7 +34,7 @@ impl DriverFacts {
         if self.shortage.is_none() && self.next_search <= now {
             self.next_search = now + SEARCH_INTERVAL;
             let all = handle.counters();
-            let id = all.ids().find(|&id| all.type_id(id) == Some(SPACE_SHORTAGE));
+            let id = all.ids().find(|&id| all.type_id(id) == Some(CounterTypeId::SPACE_SHORTAGE));
             self.shortage = id.and_then(|id| all.reader(id).ok());
         }
         self.shortage.as_ref().is_some_and(|counter| counter.get() != 0)

@@ -9,10 +9,10 @@ use consensus::{ElectionState, LeadershipTermId};
 use runtime::Nanos;
 use wire::position::Position;
 
+use super::is_of_stream;
+
 /// Containers subscribe to the log with this alias, followed by their service id.
 const SERVICE_ALIAS: &str = "alias=log-sc-";
-/// Offset of the stream id, an `i32`, in the key of a subscriber's position.
-const STREAM_ID_OFFSET: usize = 12;
 /// Interval of searches for counters while a service has none.
 const SEARCH_INTERVAL: Nanos = Nanos::from_millis(100);
 
@@ -67,9 +67,7 @@ fn find(handle: &Handle, streams: [i32; 2]) -> Vec<(CounterReader, i64)> {
     let mut records: Vec<_> = ids
         .filter_map(|id| all.record(id))
         .filter(|record| all.is_registered(record.id, record.registration_id))
-        .filter(|record| {
-            streams.iter().any(|id| record.key[STREAM_ID_OFFSET..].starts_with(&id.to_le_bytes()))
-        })
+        .filter(|record| streams.iter().any(|&id| is_of_stream(&record.key, id)))
         .filter_map(|record| Some((service_id(&record.label)?, record)))
         .collect();
     records.sort_by_key(|(service, record)| (*service, std::cmp::Reverse(record.registration_id)));

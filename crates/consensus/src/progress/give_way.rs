@@ -14,9 +14,52 @@ use crate::id::LeadershipTermId;
 use crate::member::Member;
 use crate::waits::Wait;
 
-/// Clients can cause a lack of shared memory and failed ingress on every leader in turn. So a
-/// member gives way for these causes only once in this time.
+/// In the long run, a member gives way for a cause that clients can bring about once in this time.
 const CLIENT_CAUSE_INTERVAL: Nanos = Nanos::from_secs(30);
+/// It may do so this many times in a row.
+const CLIENT_CAUSE_BURST: i64 = 3;
+
+/// Limits how often a member gives way for a lack of shared memory or for failed ingress. Clients
+/// can cause these on every leader in turn, and must not keep the cluster in elections.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ClientCauses {
+    /// Each giving way moves this time on by [`CLIENT_CAUSE_INTERVAL`].
+    charged_until: Nanos,
+    /// A stall before this time has come along from the last leader, so another change of the
+    /// leader would not help either.
+    inherited_until: Nanos,
+}
+
+impl ClientCauses {
+    const fn covers(cause: StallCause) -> bool {
+        matches!(cause, StallCause::SharedMemory | StallCause::Ingress)
+    }
+
+    /// The time allows for an election, for clients to move, and for the stall to be recognised.
+    pub(super) fn on_leader_gave_way(&mut self, cause: StallCause, timeout: Nanos, now: Nanos) {
+        if Self::covers(cause) {
+            self.inherited_until = self.inherited_until.max(now + Nanos(timeout.0 * 2));
+        }
+    }
+
+    /// An inherited stall stays one while it recurs, as when its client connects again.
+    fn on_own_stall(&mut self, cause: StallCause, now: Nanos) {
+        if Self::covers(cause) && now < self.inherited_until {
+            self.inherited_until = now + CLIENT_CAUSE_INTERVAL;
+        }
+    }
+
+    fn allow_giving_way(&self, now: Nanos) -> bool {
+        let credit = Nanos(CLIENT_CAUSE_INTERVAL.0 * (CLIENT_CAUSE_BURST - 1));
+        self.inherited_until <= now && self.charged_until <= now + credit
+    }
+
+    fn on_gave_way(&mut self, cause: StallCause, now: Nanos) {
+        if Self::covers(cause) {
+            self.charged_until = self.charged_until.max(now) + CLIENT_CAUSE_INTERVAL;
+        }
+    }
+}
 
 /// The last time that this member gave way.
 #[derive(Clone, Copy, Debug)]
@@ -32,8 +75,10 @@ pub(super) struct GaveWay {
 impl Consensus {
     pub(super) fn give_way_if_stalled(&mut self) {
         let (Election::Leader(leader), ctx) = (&self.election, &mut self.ctx) else { return };
-        let Some(cause) = ctx.reason_to_give_way(leader) else { return };
         let (term, at) = (ctx.leadership.term, ctx.mono());
+        ctx.progress.client_causes.on_own_stall(ctx.progress.stall.0, at);
+        let Some(cause) = ctx.reason_to_give_way(leader) else { return };
+        ctx.progress.client_causes.on_gave_way(cause, at);
         ctx.progress.gave_way = Some(GaveWay { term, cause, at, is_back: false });
         ctx.progress.give_way_count += 1;
         let before = self.election.state();
@@ -56,14 +101,10 @@ impl Context {
         let (timeout, service_timeout) = (self.wait(Wait::Stall), self.wait(Wait::ServiceStall));
         let is_hung = measures.service_standstill.duration >= service_timeout;
         let service = if is_hung { StallCause::Service } else { StallCause::SlowService };
-        let is_rare = |cause| {
-            let last = progress.gave_way.filter(|last| last.cause == cause);
-            last.is_none_or(|last| last.at + CLIENT_CAUSE_INTERVAL <= self.mono())
-        };
-        let (memory, ingress) = (StallCause::SharedMemory, StallCause::Ingress);
+        let is_allowed = progress.client_causes.allow_giving_way(self.mono());
         // A service that lags on all members holds up the log too.
         let is_unreplicated =
-            measures.replication.duration >= self.wait(Wait::Replication) && self.keeps_up();
+            measures.replication.duration >= self.replication_timeout() && self.keeps_up();
         let reasons = [
             (
                 StallCause::Recording,
@@ -76,21 +117,30 @@ impl Context {
                 measures.service_deficit.0 >= service_timeout,
             ),
             (
-                memory,
+                StallCause::SharedMemory,
                 ProgressRule::GiveWayForSharedMemory,
-                measures.memory.duration >= timeout && is_rare(memory),
+                measures.memory.duration >= timeout && is_allowed,
             ),
             (StallCause::Replication, ProgressRule::GiveWayForReplication, is_unreplicated),
             (
-                ingress,
+                StallCause::Ingress,
                 ProgressRule::GiveWayForIngress,
-                measures.ingress.failure_duration(timeout) >= timeout && is_rare(ingress),
+                self.ingress_failure() >= timeout && is_allowed,
             ),
         ];
         let holds = |&(cause, rule, is_stalled): &(StallCause, ProgressRule, bool)| {
             is_stalled && progress.follows(rule) && self.could_others_lead(cause)
         };
         reasons.into_iter().find(holds).map(|(cause, ..)| cause)
+    }
+
+    fn replication_timeout(&self) -> Nanos {
+        // Terms that begin at the commit position or later have no committed entry. The last of
+        // them is the present one.
+        let (terms, committed) = (self.log.terms.records(), self.log.committed());
+        let uncommitted = terms.len() - terms.partition_point(|record| record.base < committed);
+        let futile_terms = u32::try_from(uncommitted.saturating_sub(1)).unwrap_or(u32::MAX);
+        self.wait(Wait::Replication { futile_terms })
     }
 
     /// Whether a member keeps up with the work at which this one fails for `cause`. `None` if that
@@ -145,5 +195,39 @@ impl Context {
                 && self.report_of(member.id).map_or(hears_quorum, is_fit)
         };
         self.config.appointed_leader.is_none() && self.peers().any(could_lead)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUT: Nanos = Nanos::from_secs(1);
+
+    #[test]
+    fn a_member_gives_way_for_clients_three_times_in_a_row_and_then_twice_a_minute() {
+        let mut causes = ClientCauses::default();
+        let times = (100..190).map(Nanos::from_secs).filter(|&now| {
+            let is_allowed = causes.allow_giving_way(now);
+            if is_allowed {
+                causes.on_gave_way(StallCause::Ingress, now);
+            }
+            is_allowed
+        });
+        assert!(times.eq([100, 101, 102, 130, 160].map(Nanos::from_secs)));
+    }
+
+    #[test]
+    fn a_member_does_not_give_way_for_a_stall_that_came_along_from_the_last_leader() {
+        let allows_at = |stalls: &[i64], now| {
+            let mut causes = ClientCauses::default();
+            causes.on_leader_gave_way(StallCause::SharedMemory, TIMEOUT, Nanos(0));
+            for &at in stalls {
+                causes.on_own_stall(StallCause::SharedMemory, Nanos::from_secs(at));
+            }
+            causes.allow_giving_way(Nanos::from_secs(now))
+        };
+        assert!(!allows_at(&[1, 20, 40], 40));
+        assert!(allows_at(&[1, 40], 40) && allows_at(&[3], 3));
     }
 }

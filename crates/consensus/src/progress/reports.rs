@@ -60,6 +60,10 @@ impl Consensus {
             let timeout = ctx.wait(Wait::Stall);
             ctx.progress.measures.ingress.on_redirect(timeout);
         }
+        if has_flag(report, GAVE_WAY) && report.leadership_term_id == ctx.leadership.term.0 {
+            let timeout = ctx.wait(Wait::Stall);
+            ctx.progress.client_causes.on_leader_gave_way(report.stall, timeout, now.mono);
+        }
         // This spares the followers the heartbeat timeout.
         let has_leader_left = has_flag(report, GAVE_WAY)
             && report.leadership_term_id == ctx.leadership.term.0

@@ -56,7 +56,7 @@ impl Ingress {
     /// a late report of the same client, which has found the leader.
     pub(super) fn on_redirect(&mut self, timeout: Nanos) {
         let [first, second, last] = &mut self.redirects;
-        if self.silence < timeout {
+        if self.silence < Nanos(timeout.0 / 4) {
             return;
         }
         // A client that asks all members at once causes several reports at the same time.
@@ -136,7 +136,7 @@ impl Context {
         let measures = &mut self.progress.measures;
         let observed = self.progress.observation.service_position;
         measures.service_position = match observed {
-            _ if self.config.service_count == 0 => log.position,
+            None if self.config.service_count == 0 => log.position,
             // A service closes a log when it has read it to the end. But the driver also closes a
             // log that a service has stopped reading.
             None if services.is_idle() && measures.service_standstill.duration < usual => {
@@ -226,6 +226,12 @@ impl Context {
         measures.disk_wait().max(measures.service.duration()) < self.wait(Wait::UsualLag)
     }
 
+    /// As the leader: how long clients, or their long messages, have failed to arrive.
+    pub(super) fn ingress_failure(&self) -> Nanos {
+        let unreached = self.progress.measures.ingress.failure_duration(self.wait(Wait::Stall));
+        unreached.max(self.progress.observation.ingress_gap)
+    }
+
     pub(super) fn service_behind_others(&self) -> Nanos {
         let deficit = self.progress.measures.service_deficit.0;
         if deficit > self.wait(Wait::UsualLag) { deficit } else { Nanos(0) }
@@ -245,7 +251,7 @@ impl Context {
             term == self.leadership.term && self.mono() < at + timeout + timeout
         });
         let (disk, replication) = (measures.disk_wait(), measures.replication.duration);
-        let ingress = measures.ingress.failure_duration(timeout);
+        let ingress = self.ingress_failure();
         let (cause, duration) = if self.progress.observation.state_differs {
             (StallCause::StateDiffers, Nanos(0))
         } else if disk >= timeout {

@@ -1,0 +1,114 @@
+//! Finds out whether messages of clients fail to arrive although shorter ones do, as on a link that
+//! drops long datagrams. The image of such a client has a gap that no retransmission fills.
+
+use std::collections::BTreeMap;
+
+use client::{CounterId, CounterTypeId, Handle};
+use runtime::Nanos;
+use wire::counters::SystemCounter;
+
+use super::is_of_stream;
+
+/// Interval of searches. A search reads the counters of all images, so it is made only while the
+/// driver asks for retransmissions.
+const SEARCH_INTERVAL: Nanos = Nanos::from_millis(200);
+/// The driver repeats its request for a gap more often than this.
+const NAK_SILENCE: Nanos = Nanos::from_secs(1);
+/// A client that runs sends a keep-alive more often than this.
+const CLIENT_SILENCE: Nanos = Nanos::from_secs(2);
+
+/// Up to where an image is received without a gap, and with gaps.
+type Positions = (i64, i64);
+
+struct Image {
+    positions: Positions,
+    /// When something last arrived. `None` if nothing has since the first search.
+    active_at: Option<Nanos>,
+    /// Since when the same gap is there.
+    gap_since: Option<Nanos>,
+}
+
+#[derive(Default)]
+pub(crate) struct IngressGaps {
+    /// The driver's count of NAKs, and when it last rose.
+    naks: (i64, Nanos),
+    next_search: Nanos,
+    /// The images of the ingress stream, by registration id.
+    images: BTreeMap<i64, Image>,
+}
+
+impl IngressGaps {
+    /// For how long at least half of the active clients have had a gap.
+    pub(crate) fn duration(&mut self, handle: &Handle, stream_id: i32, now: Nanos) -> Nanos {
+        if self.next_search <= now {
+            self.next_search = now + SEARCH_INTERVAL;
+            let counter = handle.counters().reader(CounterId(SystemCounter::NaksSent.id()));
+            let naks = counter.map_or(0, |counter| counter.get());
+            if naks != self.naks.0 {
+                self.naks = (naks, now);
+            }
+            let has_gaps = naks > 0 && now < self.naks.1 + NAK_SILENCE;
+            self.update(if has_gaps { search(handle, stream_id) } else { BTreeMap::new() }, now);
+        }
+        self.median_gap(now)
+    }
+
+    fn update(&mut self, found: BTreeMap<i64, Positions>, now: Nanos) {
+        let mut before = std::mem::take(&mut self.images);
+        for (id, positions @ (received, highest)) in found {
+            let last = before.remove(&id);
+            let last = last.unwrap_or(Image { positions, active_at: None, gap_since: None });
+            let active_at = if last.positions == positions { last.active_at } else { Some(now) };
+            let same_gap = last.gap_since.filter(|_| last.positions.0 == received);
+            let gap_since = (received < highest).then(|| same_gap.unwrap_or(now));
+            self.images.insert(id, Image { positions, active_at, gap_since });
+        }
+    }
+
+    fn median_gap(&self, now: Nanos) -> Nanos {
+        let gap = |image: &Image| match image.gap_since {
+            Some(since) => Some(now - since),
+            None => image.active_at.filter(|&at| now < at + CLIENT_SILENCE).map(|_| Nanos(0)),
+        };
+        let mut gaps: Vec<_> = self.images.values().filter_map(gap).collect();
+        gaps.sort_unstable();
+        gaps.get(gaps.len() / 2).copied().unwrap_or_default()
+    }
+}
+
+/// The positions of all images of a stream, by registration id.
+fn search(handle: &Handle, stream_id: i32) -> BTreeMap<i64, Positions> {
+    let (all, mut found) = (handle.counters(), BTreeMap::<i64, Positions>::new());
+    let types = [Some(CounterTypeId::RECEIVER_POSITION), Some(CounterTypeId::RECEIVER_HWM)];
+    let records =
+        all.ids().filter(|&id| types.contains(&all.type_id(id))).filter_map(|id| all.record(id));
+    for record in records.filter(|record| is_of_stream(&record.key, stream_id)) {
+        let (received, highest) = found.entry(record.registration_id).or_default();
+        *(if record.type_id == CounterTypeId::RECEIVER_HWM { highest } else { received }) =
+            record.value;
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The result after searches at 0 and at 1 s. Each client has its positions in both.
+    fn gap_ms(clients: &[[Positions; 2]]) -> i64 {
+        let mut gaps = IngressGaps::default();
+        for (search, now) in [Nanos(0), Nanos::from_secs(1)].into_iter().enumerate() {
+            gaps.update((0..).zip(clients.iter().map(|it| it[search])).collect(), now);
+        }
+        gaps.median_gap(Nanos::from_secs(1)).as_millis()
+    }
+
+    #[test]
+    fn a_gap_counts_if_it_stays_and_half_of_the_active_clients_have_one() {
+        let (stuck, lossy) = ([(32, 96), (32, 128)], [(32, 96), (96, 160)]);
+        let (served, gone) = ([(32, 32), (64, 64)], [(32, 32); 2]);
+        assert_eq!(gap_ms(&[stuck, served, gone, gone]), 1_000);
+        assert_eq!(gap_ms(&[stuck, served, served]), 0);
+        assert_eq!((gap_ms(&[lossy]), gap_ms(&[])), (0, 0));
+    }
+}
