@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod coarse;
+pub mod fault;
 mod fine;
 mod fingerprint_check;
 pub mod hash;

@@ -1,15 +1,19 @@
-//! Liveness check: from any state, a cluster without further faults must serve again.
+//! Liveness check: from any state, a cluster with a sound, connected quorum must serve again.
 //!
 //! The clocks of all members run at almost the same rate. Each message arrives in the next step,
-//! and members record the log entries that are available to them. One member may be dead, as long
-//! as a quorum of members is alive and allowed to vote. The cluster serves again once it has a
-//! leader whose election is complete, and all living members have committed a new entry. A state is
-//! stuck if the cluster does not serve again from there.
+//! and members record the log entries that are available to them. One member may have a
+//! [fault](crate::fault) that lasts. The cluster serves again once it has a sound leader whose
+//! election is complete, and all sound members have committed a new entry. A state is stuck if the
+//! cluster does not serve again from there. The invariants of the search hold on the way.
 
-use consensus::ElectionState;
+use consensus::{ElectionState, Observation, ProgressRule};
+use wire::cluster::progress::ProgressReport;
+use wire::position::Position;
 
+use crate::fault::{Conditions, Fault};
+use crate::member::{Ghost, MemberState};
 use crate::message::Message;
-use crate::node::{Event, Node};
+use crate::node::{Event, Node, position_of};
 use crate::setup::Setup;
 use crate::world::{self, EventKey, World};
 
@@ -20,14 +24,18 @@ const STEPS_PER_TIMEOUT: u64 = 64;
 const TIMEOUTS_MAX: u64 = 60;
 /// Number of random schedules. A state is stuck if all of them fail.
 const SCHEDULES: u64 = 4;
+/// Clients wait for answers, so a leader appends only this many entries beyond its commit position.
+const UNCOMMITTED_MAX: usize = 4;
+/// Steps between two entries of a leader. A member records one entry in a step, and has to catch up.
+const APPEND_INTERVAL: u64 = 4;
 
 /// Result of the liveness checks.
 #[derive(Clone, Debug, Default)]
 pub struct Liveness {
-    /// Number of checks: each starts from a state, with at most one member dead.
+    /// Number of checks: each starts from a state, under one of the [`Conditions`].
     pub checks: usize,
-    /// The first stuck state: its index, and the member that was dead, if any.
-    pub stuck: Option<(usize, Option<usize>)>,
+    /// The first state from which a check failed: its index, and what went wrong.
+    pub stuck: Option<(usize, String)>,
     /// Maximum number of steps until a cluster served.
     pub steps_max: u64,
 }
@@ -36,53 +44,66 @@ pub struct Liveness {
 struct Cluster {
     setup: Setup,
     nodes: Vec<Node>,
-    dead: Option<usize>,
+    ghost: Ghost,
+    conditions: Conditions,
     in_flight: Vec<Message>,
+    /// Reports of progress, each with its receiver.
+    reports: Vec<(usize, ProgressReport)>,
     random_state: u64,
 }
 
-/// The number of steps until the cluster serves, from `state` and with the member `dead` not
-/// running. `None` if the state is stuck.
-#[must_use]
+/// The number of steps until the cluster serves, from `state` and under `conditions`.
+///
+/// # Errors
+/// The state is stuck, or an invariant is violated on the way.
 pub fn steps_until_serving(
     world: &World,
     state: &world::State,
-    dead: Option<usize>,
-) -> Option<u64> {
-    (0..SCHEDULES).find_map(|seed| Cluster::new(world, state, dead, seed).run())
+    conditions: Conditions,
+) -> Result<u64, String> {
+    let run = |seed| Cluster::new(world, state, conditions, seed).run().transpose();
+    let result = (0..SCHEDULES).find_map(run);
+    let result = result.unwrap_or_else(|| Err("the cluster does not serve again".into()));
+    result.map_err(|text| format!("{text}, with {conditions}"))
 }
 
-/// Whether the cluster is expected to serve without the member `dead`. The living members that may
+/// Whether the cluster is expected to serve without the member `faulty`. The other members that may
 /// vote must be a quorum. A member that lost a part of its log may not vote until it has recovered
 /// (rule H1 of docs/election.md). In setups with replaced disks or new members, all members must
-/// also be alive.
+/// also be sound.
 #[must_use]
-pub fn has_voting_quorum(world: &World, state: &world::State, dead: Option<usize>) -> bool {
-    if world.setup.has_introductions() && dead.is_some() {
+pub fn has_voting_quorum(world: &World, state: &world::State, faulty: Option<usize>) -> bool {
+    if world.setup.has_introductions() && faulty.is_some() {
         // `has_introductions` is true for setups with replaced disks or new members. There, the
-        // dead member may be the only one with a part of the log.
+        // faulty member may be the only one with a part of the log.
         return false;
     }
-    let members = (0..world.setup.members).filter(|&member| Some(member) != dead);
+    let members = (0..world.setup.members).filter(|&member| Some(member) != faulty);
     let has_no_loss = |&member: &usize| world.member(state, member).node.core.loss().is_none();
     members.filter(has_no_loss).count() >= world.setup.quorum()
 }
 
 impl Cluster {
-    fn new(world: &World, state: &world::State, dead: Option<usize>, seed: u64) -> Self {
+    fn new(world: &World, state: &world::State, conditions: Conditions, seed: u64) -> Self {
         let members = world.setup.members;
-        let nodes: Vec<Node> =
+        let mut nodes: Vec<Node> =
             (0..members).map(|member| world.member(state, member).node.clone()).collect();
+        if let Some(member) = conditions.like_aeron {
+            nodes[member].core.switch_off(ProgressRule::LimitVeto);
+        }
         let longest = nodes.iter().map(|node| node.readable_log().len()).max().unwrap_or(0);
         // The bounds of the search do not apply: the cluster may need more terms and entries.
         let setup = Setup {
             terms: world.setup.terms + 1_000,
-            entries: longest + 1_000,
+            entries: longest + 10_000,
             has_even_time: true,
             has_crashes: false,
             ..world.setup
         };
-        Self { setup, nodes, dead, in_flight: Vec::new(), random_state: seed }
+        let mut ghost = world.ghost(state).clone();
+        ghost.leaders.resize(setup.terms as usize, None);
+        let (in_flight, reports) = (Vec::new(), Vec::new());
+        Self { setup, nodes, ghost, conditions, in_flight, reports, random_state: seed }
     }
 
     /// A random number below `bound`, by a linear congruential generator with Knuth's constants.
@@ -94,116 +115,156 @@ impl Cluster {
         (self.random_state >> 33) % bound
     }
 
-    fn alive(&self) -> impl Iterator<Item = usize> + use<> {
-        let dead = self.dead;
-        (0..self.nodes.len()).filter(move |&member| Some(member) != dead)
-    }
-
     /// Runs the schedule. Returns the number of steps until the cluster serves; `None` if it does
-    /// not.
-    fn run(mut self) -> Option<u64> {
-        let committed_before = self.nodes.iter().map(Node::commit_position).max().unwrap_or(0);
+    /// not. The error describes a violation.
+    fn run(mut self) -> Result<Option<u64>, String> {
         let appended_before =
             self.nodes.iter().map(|node| node.readable_log().len()).max().unwrap_or(0);
+        let before = self.nodes.iter().map(Node::commit_position).fold(appended_before, usize::max);
         for step in 0..STEPS_PER_TIMEOUT * TIMEOUTS_MAX {
-            self.step();
-            if self.is_serving(committed_before, appended_before) {
-                return Some(step);
+            self.step(step % APPEND_INTERVAL == 0)?;
+            if self.is_serving(before) {
+                return Ok(Some(step));
             }
         }
-        None
+        Ok(None)
     }
 
-    /// Whether there is a leader, all living members have completed the election and have no lost
-    /// log data to recover, and each has committed more entries than any member had committed or
-    /// appended at the start.
-    fn is_serving(&self, committed_before: usize, appended_before: usize) -> bool {
-        let is_active = |member: usize| {
-            let core = &self.nodes[member].core;
-            core.election_state() == ElectionState::Closed && core.loss().is_none()
+    /// Whether a sound member leads, and all sound members have completed the election, have no lost
+    /// log data to recover, and have committed more than `before` entries. A member that reaches
+    /// only one other member may lead too, if the two are a quorum.
+    fn is_serving(&self, before: usize) -> bool {
+        let has_served = |node: &Node| {
+            node.core.election_state() == ElectionState::Closed
+                && node.core.loss().is_none()
+                && node.commit_position() > before
         };
-        let commit_position = |member: usize| self.nodes[member].commit_position();
-        let has_leader = self.alive().any(|member| self.nodes[member].core.is_leading());
-        has_leader
-            && self.alive().all(|m| {
-                is_active(m)
-                    && commit_position(m) > committed_before
-                    && commit_position(m) > appended_before
-            })
+        if let Some((member, Fault::Bridge(near))) = self.conditions.fault
+            && self.nodes[member].core.is_leading()
+        {
+            return has_served(&self.nodes[member]) && has_served(&self.nodes[near]);
+        }
+        let mut sound = self.nodes.iter().filter(|node| Some(node.id) != self.conditions.faulty());
+        sound.clone().any(|node| node.core.is_leading()) && sound.all(has_served)
     }
 
-    fn step(&mut self) {
-        let step_ns = self.timeout_ns() / STEPS_PER_TIMEOUT as i64;
-        let messages = std::mem::take(&mut self.in_flight);
-        for message in messages {
-            self.deliver(message);
+    fn step(&mut self, appends: bool) -> Result<(), String> {
+        for message in std::mem::take(&mut self.in_flight) {
+            self.handle(message.to, &Event::Deliver(message))?;
         }
-        for member in self.alive() {
-            if let Some(key) = world::next_log_event(|member| &self.nodes[member], member)
-                && self.is_source_alive(member)
+        for (to, report) in std::mem::take(&mut self.reports) {
+            let now = self.nodes[to].time();
+            self.nodes[to].core.on_progress_report(&report, now);
+        }
+        for member in 0..self.nodes.len() {
+            if !self.conditions.has(member, Fault::Dead) {
+                self.step_member(member, appends)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn step_member(&mut self, member: usize, appends: bool) -> Result<(), String> {
+        let records = !self.conditions.has(member, Fault::Disk);
+        let event = world::next_log_event(|member| &self.nodes[member], member);
+        let source = self.source(member);
+        // Otherwise the report of this member would show a disk that keeps up.
+        let mut is_unrecorded = false;
+        match (event, source) {
+            (Some(EventKey::RecordRemote(entry)), Some(source))
+                if self.conditions.carries_log(source, member) =>
             {
-                self.apply_log_event(member, key);
+                is_unrecorded = !records;
+                if records {
+                    self.handle(member, &Event::RecordRemote(entry))?;
+                }
             }
-            if self.nodes[member].core.is_leading() {
-                self.handle(member, &Event::Append);
+            (Some(EventKey::Join), Some(source)) if self.conditions.connects(source, member) => {
+                self.handle(member, &Event::Join)?;
             }
-            self.handle(member, &Event::RecordOwn);
-            // Each clock runs up to a sixteenth too fast, so that the schedules differ.
-            let jitter = self.random_below(step_ns as u64) as i64;
-            let setup = self.setup;
-            let sends = self.nodes[member].advance_time(&setup, step_ns + jitter / 16);
-            self.add_in_flight(sends);
-        }
-    }
-
-    fn timeout_ns(&self) -> i64 {
-        crate::node::TIMEOUT.0
-    }
-
-    /// Whether the member from which `member` receives log entries is alive. True if there is none.
-    fn is_source_alive(&self, member: usize) -> bool {
-        let agent = &self.nodes[member].agent;
-        let replicated_from = agent.replication.map(|replication| replication.from);
-        let source = replicated_from.or_else(|| agent.image.as_ref().map(|image| image.leader));
-        source.is_none_or(|source| Some(source) != self.dead)
-    }
-
-    fn apply_log_event(&mut self, member: usize, key: EventKey) {
-        match key {
-            EventKey::RecordRemote(entry) => self.handle(member, &Event::RecordRemote(entry)),
-            EventKey::Join => self.handle(member, &Event::Join),
-            // `world::next_log_event` returns no other events.
             _ => {}
         }
+        let node = &self.nodes[member];
+        if appends
+            && node.core.is_leading()
+            && node.readable_log().len() < node.commit_position() + UNCOMMITTED_MAX
+        {
+            self.handle(member, &Event::Append)?;
+        }
+        if records {
+            self.handle(member, &Event::RecordOwn)?;
+        }
+        if self.conditions.like_aeron != Some(member) {
+            self.observe_progress(member, is_unrecorded)?;
+        }
+        // Each clock runs up to a sixteenth too fast, so that the schedules differ.
+        let step_ns = crate::node::TIMEOUT.0 / STEPS_PER_TIMEOUT as i64;
+        let jitter = self.random_below(step_ns as u64) as i64;
+        let mut node = self.nodes[member].clone();
+        let sends = node.advance_time(&self.setup, step_ns + jitter / 16);
+        self.update(node, sends)
     }
 
-    fn handle(&mut self, member: usize, event: &Event) {
-        let setup = self.setup;
+    /// The member from which `member` receives log entries.
+    fn source(&self, member: usize) -> Option<usize> {
+        let agent = &self.nodes[member].agent;
+        let replicated_from = agent.replication.map(|replication| replication.from);
+        replicated_from.or_else(|| agent.image.as_ref().map(|image| image.leader))
+    }
+
+    /// `is_unrecorded`: the member has received an entry that it has not recorded.
+    fn observe_progress(&mut self, member: usize, is_unrecorded: bool) -> Result<(), String> {
+        let Self { nodes, conditions, reports, .. } = self;
+        let node = &mut nodes[member];
+        let mut observation = Observation::default();
+        observation.received_position = is_unrecorded.then(|| position_of(node.disk.log.len() + 1));
+        observation.service_position =
+            conditions.has(member, Fault::Service).then_some(Position(0));
+        observation.state_differs = conditions.has(member, Fault::State);
+        let now = node.time();
+        node.core.observe_progress(&observation, now);
+        node.core.drain_progress_reports(|to, report| {
+            let to = to.0 as usize;
+            if conditions.connects(member, to) && conditions.like_aeron != Some(to) {
+                reports.push((to, report));
+            }
+        });
+        if observation.state_differs && node.core.is_leading() {
+            return Err(format!("member {member} leads although its state differs"));
+        }
+        Ok(())
+    }
+
+    fn handle(&mut self, member: usize, event: &Event) -> Result<(), String> {
         // `Node::handle` returns all possible outcomes of the event. The first one has no crash.
-        if let Some(step) = self.nodes[member].handle(&setup, event).into_iter().next() {
-            self.nodes[member] = step.node;
-            self.add_in_flight(step.sends);
+        match self.nodes[member].handle(&self.setup, event).into_iter().next() {
+            Some(step) => step.violation.map_or_else(|| self.update(step.node, step.sends), Err),
+            None => Ok(()),
         }
     }
 
-    fn deliver(&mut self, message: Message) {
-        if Some(message.to) != self.dead {
-            self.handle(message.to, &Event::Deliver(message));
-        }
-    }
-
-    /// Adds messages to those in flight. Each is in flight only once, however often it is sent.
-    fn add_in_flight(&mut self, sends: Vec<Message>) {
+    /// Checks the step of a member, and sends its messages. Each message is in flight only once,
+    /// however often it is sent.
+    fn update(&mut self, node: Node, sends: Vec<Message>) -> Result<(), String> {
+        let member = node.id;
         for message in sends {
-            if !self.in_flight.contains(&message) {
+            if self.conditions.connects(member, message.to) && !self.in_flight.contains(&message) {
                 self.in_flight.push(message);
             }
         }
+        let before = std::mem::replace(&mut self.nodes[member], node);
+        let after = &self.nodes[member];
+        let summary = |node: &Node| (node.leads(), node.commit_position(), node.disk.log.len());
+        if summary(&before) == summary(after) && before.disk.terms == after.disk.terms {
+            return Ok(());
+        }
+        MemberState::violation(&self.setup, &before, after, false, false).map_or(Ok(()), Err)?;
+        let state = |node: &Node| MemberState::new(node.clone(), Vec::new(), Vec::new());
+        let states: Vec<_> = self.nodes.iter().map(state).collect();
+        let cluster: Vec<_> = states.iter().collect();
+        // Ballots overlap here, as in fine steps.
+        let setup = Setup { is_coarse: false, ..self.setup };
+        self.ghost = self.ghost.clone().extended(&setup, &cluster, member, !before.leads())?;
+        self.ghost.check(&setup, &cluster)
     }
-}
-
-/// Describes which member is dead, for a message.
-#[must_use]
-pub fn describe_dead(dead: Option<usize>) -> String {
-    dead.map_or_else(|| "all members alive".into(), |member| format!("member {member} dead"))
 }

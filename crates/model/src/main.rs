@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use coracle_model::liveness::describe_dead;
+use coracle_model::liveness::Liveness;
 use coracle_model::mutation;
 use coracle_model::search::{Limits, Report, Search, Verdict};
 use coracle_model::setup::Setup;
@@ -34,8 +34,8 @@ struct Arguments {
     #[arg(long, default_value_t = 0)]
     late: usize,
     /// Switch off this rule: p1 to p3, l1 to l4, f1 to f6, v1 to v3 or h1 to h4 (docs/election.md),
-    /// or commit, vote, known, store or settle (docs/model-check.md). May be repeated. With
-    /// --mutations: test only these rules.
+    /// or commit, vote, known, store, settle, disk, link, service, state, aside or veto
+    /// (docs/model-check.md). May be repeated. With --mutations: test only these rules.
     #[arg(long)]
     without: Vec<String>,
     /// Members do not crash.
@@ -85,6 +85,9 @@ struct Arguments {
     /// again.
     #[arg(long, default_value_t = 0)]
     live: usize,
+    /// Like --live, but one member has a fault that lasts: of its disk, link, service or state.
+    #[arg(long, default_value_t = 0)]
+    stalls: usize,
     /// Stop after this many minutes.
     #[arg(long, default_value_t = 30)]
     minutes: u64,
@@ -168,7 +171,11 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    if arguments.live > 0 && !check_liveness(&mut search, arguments.live) {
+    if arguments.live > 0 && !report_liveness(search.liveness(arguments.live), &mut search) {
+        return ExitCode::FAILURE;
+    }
+    let stalls = arguments.stalls;
+    if stalls > 0 && !report_liveness(search.liveness_with_stalls(stalls), &mut search) {
         return ExitCode::FAILURE;
     }
     println!("result: {end}, {} states, depth {}, no violation", report.states, report.depth);
@@ -179,7 +186,7 @@ fn main() -> ExitCode {
 /// empty. Prints a row for each rule; the column `control` is the check with all rules on. Fails if
 /// a rule was missed: see [`mutation::MutantResult::is_found`].
 fn run_mutation_test(only: &[String]) -> ExitCode {
-    println!("rule  found by  bound    steps    states   control seconds  violation");
+    println!("rule    found by  bound    steps    states   control seconds  violation");
     let (mut found, mut missed) = (0, Vec::new());
     for rule in mutation::rules() {
         if !only.is_empty() && !only.iter().any(|name| name.eq_ignore_ascii_case(rule)) {
@@ -224,17 +231,15 @@ fn run_random_walks(arguments: &Arguments, setup: Setup) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Picks about `count` states, and checks for each that the cluster can serve again. Returns
-/// whether it always can.
-fn check_liveness(search: &mut Search, count: usize) -> bool {
-    let liveness = search.liveness(count);
+/// Prints the result of liveness checks. Returns whether the cluster always served again.
+fn report_liveness(liveness: Liveness, search: &mut Search) -> bool {
     println!(
         "liveness: {} checks, at most {} steps until the cluster served",
         liveness.checks, liveness.steps_max
     );
-    let Some((index, dead)) = liveness.stuck else { return true };
+    let Some((index, text)) = liveness.stuck else { return true };
     search.steps_to(index).iter().for_each(|line| println!("{line}"));
-    println!("result: the cluster does not serve again, with {}", describe_dead(dead));
+    println!("result: {text}");
     false
 }
 

@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use consensus::Rules;
+use consensus::{ProgressRule, Rules};
 
-use crate::liveness::describe_dead;
+use crate::fault::{Conditions, Fault};
 use crate::search::{Limits, Search, Verdict};
 use crate::setup::Setup;
 
@@ -97,11 +97,22 @@ fn mutants() -> Vec<Mutant> {
         mutant("h3", ExpectedFailure::Violation, 2, 1),
         mutant("h4", ExpectedFailure::Violation, 3, 1),
         mutant("vote", ExpectedFailure::Violation, 2, 1),
+        mutant("disk", ExpectedFailure::StuckState, 1, 2),
+        mutant("link", ExpectedFailure::StuckState, 1, 2),
+        mutant("service", ExpectedFailure::StuckState, 1, 2),
+        mutant("state", ExpectedFailure::StuckState, 1, 2),
+        mutant("aside", ExpectedFailure::StuckState, 1, 2),
+        mutant("veto", ExpectedFailure::StuckState, 1, 2),
     ];
     for mutant in &mut mutants {
         // F5 matters only after a disk was lost, and H1 to H4 only after a recording was corrupt.
         mutant.setup.lost_disks = u32::from(mutant.rule == "f5");
         mutant.setup.corruptions = u32::from(mutant.rule.starts_with('h'));
+        if mutant.rule == "veto" {
+            // Of three members, the one that reaches both others is a quorum with each.
+            mutant.setup.members = 5;
+            mutant.setup.has_crashes = false;
+        }
         if mutant.rule == "f4" {
             // Without F4, a follower accepts a commit position below the base of the leader's term,
             // and can commit entries that no quorum has. The cluster needs five members for this:
@@ -115,6 +126,26 @@ fn mutants() -> Vec<Mutant> {
     mutants
 }
 
+/// The conditions under which a cluster needs the rule that is switched off in `setup`.
+#[must_use]
+pub fn conditions_for(setup: &Setup) -> Vec<Conditions> {
+    let Some(rule) = setup.switched_off else {
+        return Conditions::with_dead_members(setup.members);
+    };
+    let needs_rule = |conditions: &Conditions| match conditions.fault {
+        _ if conditions.like_aeron.is_some() => false,
+        Some((_, Fault::Disk)) => rule == ProgressRule::GiveWayForRecording,
+        Some((_, Fault::Link)) => {
+            matches!(rule, ProgressRule::GiveWayForReplication | ProgressRule::StandAside)
+        }
+        Some((_, Fault::Service)) => rule == ProgressRule::GiveWayForService,
+        Some((_, Fault::State)) => rule == ProgressRule::GiveWayForState,
+        Some((_, Fault::Bridge(_))) => rule == ProgressRule::LimitVeto,
+        Some((_, Fault::Dead)) | None => false,
+    };
+    Conditions::with_stalls(setup.members).into_iter().filter(needs_rule).collect()
+}
+
 /// The names of all rules in the mutation test.
 #[must_use]
 pub fn rules() -> Vec<&'static str> {
@@ -122,10 +153,10 @@ pub fn rules() -> Vec<&'static str> {
 }
 
 /// Searches the states within `limits`. If there is no violation and `samples` is set, also checks
-/// liveness from that many states.
+/// liveness from that many states, under these conditions.
 fn run_check(
     setup: Setup,
-    samples: Option<usize>,
+    samples: Option<(usize, &[Conditions])>,
     limits: Limits,
     clock: &impl Fn() -> Duration,
 ) -> CheckResult {
@@ -142,11 +173,10 @@ fn run_check(
     if let Verdict::Violated { text, scenario } = report.verdict {
         result.text = Some(text);
         result.scenario = scenario;
-    } else if let Some(samples) = samples {
+    } else if let Some((samples, conditions)) = samples {
         result.found_by = "liveness";
-        if let Some((index, dead)) = search.liveness(samples).stuck {
-            result.text =
-                Some(format!("the cluster does not serve again, with {}", describe_dead(dead)));
+        if let Some((index, text)) = search.liveness_under(conditions, samples).stuck {
+            result.text = Some(text);
             result.scenario = search.steps_to(index);
             // The scenario has two lines for each step.
             result.steps = result.scenario.len() / 2;
@@ -164,14 +194,16 @@ fn run_check(
 pub fn test_rule(rule: &str, clock: impl Fn() -> Duration) -> Option<MutantResult> {
     let mutant = mutants().into_iter().find(|mutant| mutant.rule == rule)?;
     let expects_stuck_state = mutant.expected == ExpectedFailure::StuckState;
-    let mutated = run_check(mutant.setup, expects_stuck_state.then_some(SAMPLES.0), LIMITS, &clock);
+    let conditions = conditions_for(&mutant.setup);
+    let samples = |count| expects_stuck_state.then_some((count, conditions.as_slice()));
+    let mutated = run_check(mutant.setup, samples(SAMPLES.0), LIMITS, &clock);
     let limits = Limits { states: mutated.states.max(CONTROL_MIN), ..LIMITS };
-    let all = Setup { rules: Rules::default(), ..mutant.setup };
-    let control = run_check(all, expects_stuck_state.then_some(SAMPLES.1), limits, &clock);
+    let all = Setup { rules: Rules::default(), switched_off: None, ..mutant.setup };
+    let control = run_check(all, samples(SAMPLES.1), limits, &clock);
     let Setup { members, terms, entries, .. } = mutant.setup;
     let seconds = clock().as_secs_f64();
     let row = format!(
-        "{rule:<5} {:<9} {members}: {terms} x {entries} {:>6} {:>9} {:>9} {seconds:>7.1}  {}",
+        "{rule:<7} {:<9} {members}: {terms} x {entries} {:>6} {:>9} {:>9} {seconds:>7.1}  {}",
         mutated.found_by,
         mutated.steps,
         mutated.states,

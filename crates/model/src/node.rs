@@ -256,7 +256,10 @@ impl Node {
         // Each member has its own seed, so that random waits differ.
         let seed = id as u64 * 1_000 + 7;
         let time = Now { mono: Nanos(now), epoch: EPOCH };
-        let core = Consensus::new(config(setup, id, is_alone), &recovery, seed, time);
+        let mut core = Consensus::new(config(setup, id, is_alone), &recovery, seed, time);
+        if let Some(rule) = setup.switched_off {
+            core.switch_off(rule);
+        }
         Self { id, core, disk, agent: Agent::default(), now, is_alone }
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use consensus::{ElectionState, Membership, Seat};
 
+use crate::fault::Conditions;
 use crate::hash::HashSet128;
 use crate::liveness::{self, Liveness};
 use crate::node::Node;
@@ -190,26 +191,35 @@ impl Search {
         report
     }
 
-    /// Checks liveness from about `count` of the states, but at least one. These states are evenly
-    /// spaced in the order in which they were found. From each state, the check runs once with all
-    /// members alive, and once for each member with only this member dead. A run is left out if too
-    /// few living members may vote, or if the dead member may be the only one with a part of the
-    /// log: see `liveness::has_voting_quorum`. The check ends at the first stuck state.
+    /// Checks liveness from about `count` of the states, with all members alive, and with each one
+    /// dead.
     pub fn liveness(&self, count: usize) -> Liveness {
+        self.liveness_under(&Conditions::with_dead_members(self.world.setup.members), count)
+    }
+
+    /// Checks liveness from about `count` of the states, with each lasting fault of each member.
+    pub fn liveness_with_stalls(&self, count: usize) -> Liveness {
+        self.liveness_under(&Conditions::with_stalls(self.world.setup.members), count)
+    }
+
+    /// Checks liveness from about `count` of the states, but at least one. These states are evenly
+    /// spaced in the order in which they were found. A run is left out if too few sound members may
+    /// vote, or if the faulty member may be the only one with a part of the log: see
+    /// `liveness::has_voting_quorum`. The check ends at the first failure.
+    pub fn liveness_under(&self, all_conditions: &[Conditions], count: usize) -> Liveness {
         let mut liveness = Liveness::default();
         let spacing = (self.len() / count.max(1)).max(1);
         for index in (0..self.len()).step_by(spacing) {
             let state = self.state(index);
-            let each_member = (0..self.world.setup.members).map(Some);
-            for dead in std::iter::once(None).chain(each_member) {
-                if !liveness::has_voting_quorum(&self.world, &state, dead) {
+            for &conditions in all_conditions {
+                if !liveness::has_voting_quorum(&self.world, &state, conditions.faulty()) {
                     continue;
                 }
                 liveness.checks += 1;
-                match liveness::steps_until_serving(&self.world, &state, dead) {
-                    Some(steps) => liveness.steps_max = liveness.steps_max.max(steps),
-                    None => {
-                        liveness.stuck = Some((index, dead));
+                match liveness::steps_until_serving(&self.world, &state, conditions) {
+                    Ok(steps) => liveness.steps_max = liveness.steps_max.max(steps),
+                    Err(text) => {
+                        liveness.stuck = Some((index, text));
                         return liveness;
                     }
                 }

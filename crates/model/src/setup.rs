@@ -3,7 +3,7 @@
 //! Ids such as P1 or H4 are rules of docs/election.md. For the other rule names, and for invariants
 //! such as I-17, see docs/model-check.md.
 
-use consensus::Rules;
+use consensus::{ProgressRule, Rules};
 
 use crate::world::{MEMBERS_MAX, SLOT_COUNT};
 
@@ -54,6 +54,8 @@ pub struct Setup {
     pub has_even_time: bool,
     /// The rules of consensus that all members follow.
     pub rules: Rules,
+    /// A rule of docs/progress.md that no member follows.
+    pub switched_off: Option<ProgressRule>,
 }
 
 impl Setup {
@@ -79,13 +81,17 @@ impl Setup {
             kept_per_fingerprint: 0,
             has_even_time: false,
             rules: Rules::default(),
+            switched_off: None,
         }
     }
 
     /// The same settings with one more rule switched off. `None` if no rule has this name.
     #[must_use]
     pub fn without(mut self, rule: &str) -> Option<Self> {
-        *rule_named(&mut self.rules, rule)? = false;
+        match progress_rule_named(rule) {
+            Some(rule) => self.switched_off = Some(rule),
+            None => *rule_named(&mut self.rules, rule)? = false,
+        }
         Some(self)
     }
 
@@ -135,6 +141,18 @@ impl Setup {
     pub fn quorum(&self) -> usize {
         self.members / 2 + 1
     }
+}
+
+fn progress_rule_named(name: &str) -> Option<ProgressRule> {
+    Some(match name.to_ascii_lowercase().as_str() {
+        "disk" => ProgressRule::GiveWayForRecording,
+        "link" => ProgressRule::GiveWayForReplication,
+        "service" => ProgressRule::GiveWayForService,
+        "state" => ProgressRule::GiveWayForState,
+        "aside" => ProgressRule::StandAside,
+        "veto" => ProgressRule::LimitVeto,
+        _ => return None,
+    })
 }
 
 /// The switch of the rule with this name, in upper or lower case. `None` if there is no such rule.

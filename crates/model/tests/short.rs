@@ -10,6 +10,7 @@ use std::time::Duration;
 use consensus::{LeadershipTermId, TermRecord};
 use coracle_model::hash::Renaming;
 use coracle_model::member::MemberState;
+use coracle_model::mutation;
 use coracle_model::node::{Disk, Node};
 use coracle_model::search::{Limits, Report, Search, Verdict};
 use coracle_model::setup::Setup;
@@ -129,6 +130,22 @@ fn the_check_fails_without_each_of_the_rules_for_losses() {
 fn the_liveness_check_fails_if_leaders_never_step_down() {
     let (search, _) = run(Setup::new(2, 1).without("l4").unwrap());
     assert!(search.liveness(2_000).stuck.is_some());
+}
+
+#[test]
+fn a_sound_quorum_serves_under_each_lasting_fault_also_beside_a_member_like_aerons() {
+    let (search, _) = run(Setup::new(1, 2));
+    let liveness = search.liveness_with_stalls(4);
+    assert!(liveness.checks >= 160 && liveness.stuck.is_none(), "{:?}", liveness.stuck);
+}
+
+#[test]
+fn the_liveness_check_fails_without_each_rule_for_stalled_leaders() {
+    for rule in ["disk", "link", "service", "state", "aside"] {
+        let setup = Setup::new(1, 2).without(rule).unwrap();
+        let liveness = run(setup).0.liveness_under(&mutation::conditions_for(&setup), 200);
+        assert!(liveness.stuck.is_some(), "{rule}");
+    }
 }
 
 #[test]
