@@ -181,7 +181,7 @@ impl Context {
                 last_forced_election: None,
                 failed_copies: None,
             },
-            progress: Progress::new(),
+            progress: Progress::new(term),
             loss: recovery.loss,
             state: ReplicatedState::new(&config),
             control: Control::new(),

@@ -271,15 +271,6 @@ impl Members {
             && voters(true).count() >= quorum
     }
 
-    /// A number that changes whenever a member reports more of the log.
-    pub(crate) fn sum_of_reports(&self) -> i64 {
-        let reports = self.members.iter().flat_map(|member| {
-            let (term, position) = member.reported_log.map_or((0, 0), |log| (log.0.0, log.1.0));
-            [term, position, member.acknowledged.map_or(0, |position| position.0)]
-        });
-        reports.fold(0, i64::wrapping_add)
-    }
-
     /// Whether this member cannot win the ballot any more. `term` is its present candidate term.
     ///
     /// One cause is a vote against this member. The other is a request for votes in a higher term:

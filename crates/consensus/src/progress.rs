@@ -26,7 +26,7 @@ pub use reports::PeerProgress;
 
 use crate::Consensus;
 use crate::election::{Election, ElectionState};
-use crate::id::MemberId;
+use crate::id::{LeadershipTermId, MemberId};
 use crate::waits::Wait;
 use give_way::{ClientCauses, GaveWay};
 use precedence::Leaderless;
@@ -99,6 +99,8 @@ pub(crate) struct Progress {
     gave_way: Option<GaveWay>,
     give_way_count: u64,
     client_causes: ClientCauses,
+    /// The last term that committed an entry while it was the newest, or the last one at the start.
+    last_served_term: LeadershipTermId,
     leaderless: Option<Leaderless>,
     /// Clients that this member has reached while it did not lead, in order to redirect them.
     pub(crate) redirect_count: i64,
@@ -112,8 +114,9 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(last_served_term: LeadershipTermId) -> Self {
         Self {
+            last_served_term,
             observation: Observation::default(),
             observed_at: None,
             span: Nanos(0),

@@ -90,10 +90,14 @@ pub(crate) enum Wait {
     Stall,
     /// Replaces [`Wait::Stall`] for the work of services.
     ServiceStall,
-    /// A leader gives way if its log has reached no quorum for this long. The wait doubles with
-    /// each of the last terms in which nothing was committed. Otherwise every leader would give way
-    /// on machines that need longer than a stall timeout to join the log.
+    /// A leader gives way if its log has reached no quorum for this long. A follower whose attempt
+    /// to join the log has timed out needs time for another one. Its timeout grows with each failed
+    /// election, so this wait doubles with each of the last terms that committed nothing. Otherwise
+    /// every leader would give way before a slow follower has joined.
     Replication { futile_terms: u32 },
+    /// How long a member lets others stand first. They may need a heartbeat timeout to find that
+    /// there is no leader, and another one for their nomination.
+    StandAside,
     /// A member keeps up as long as its work waits less than this.
     UsualLag,
 }
@@ -155,7 +159,10 @@ impl Waits {
                 heartbeat + times(heartbeat, 2).min(STALL_MARGIN_MAX)
             }
             Wait::ServiceStall => self.length(Wait::Stall) + SERVICE_MARGIN,
-            Wait::Replication { futile_terms } => doubled(self.length(Wait::Stall), futile_terms),
+            Wait::Replication { futile_terms } => {
+                doubled(times(self.pauses.heartbeat_timeout(), 3), futile_terms)
+            }
+            Wait::StandAside => times(self.pauses.heartbeat_timeout(), 3),
             Wait::UsualLag => Nanos(self.length(Wait::Stall).0 / 2),
         }
     }

@@ -196,19 +196,23 @@ fn a_leader_gives_way_if_long_messages_of_clients_do_not_arrive() {
 
 #[test]
 fn a_new_leader_waits_longer_for_its_followers_after_terms_without_a_commit() {
-    for (terms, limit) in [(&[][..], 1_250), (&[(0, 0), (1, 0)], 4_850)] {
-        let mut bench = member(3, &Recovery { terms: records(terms), ..Recovery::empty() });
+    let mut bench = member(3, &Recovery::empty());
+    for (count, limit) in [(1, 1_250), (2, 2_450), (3, 4_850)] {
         bench.win_election();
         let waited = (50..10_000).step_by(50).find(|_| {
             bench.ms += 50;
             for id in [ONE, TWO] {
-                bench.receive(canvass(id, -1, 0));
+                // The questions of a comparison of terms are no progress.
+                bench.receive(canvass(id, -1, 96 * (bench.ms / 50 % 2)));
                 bench.core.on_progress_report(&report(id), at(bench.ms));
             }
             bench.core.observe_progress(&Observation::default(), at(bench.ms));
-            bench.core.health().give_way_cause == StallCause::Replication
+            bench.core.health().give_way_count == count
         });
-        assert_eq!(waited, Some(limit));
+        assert!(waited.is_some_and(|ms| (limit..=limit + 50).contains(&ms)), "{waited:?}");
+        bench.on_archive(ArchiveInput::LogLeft { recorded: Position(0) });
+        bench.core.observe_progress(&Observation::default(), at(bench.ms));
+        bench.ms += 10_000;
     }
 }
 

@@ -12,6 +12,7 @@ use crate::election::leader::Leader;
 use crate::election::{self, Election};
 use crate::id::LeadershipTermId;
 use crate::member::Member;
+use crate::term::TermRecord;
 use crate::waits::Wait;
 
 /// In the long run, a member gives way for a cause that clients can bring about once in this time.
@@ -74,7 +75,12 @@ pub(super) struct GaveWay {
 
 impl Consensus {
     pub(super) fn give_way_if_stalled(&mut self) {
-        let (Election::Leader(leader), ctx) = (&self.election, &mut self.ctx) else { return };
+        let ctx = &mut self.ctx;
+        let last = ctx.log.terms.records().last();
+        if let Some(record) = last.filter(|record| record.base < ctx.log.committed()) {
+            ctx.progress.last_served_term = record.term;
+        }
+        let Election::Leader(leader) = &self.election else { return };
         let (term, at) = (ctx.leadership.term, ctx.mono());
         ctx.progress.client_causes.on_own_stall(ctx.progress.stall.0, at);
         let Some(cause) = ctx.reason_to_give_way(leader) else { return };
@@ -135,11 +141,10 @@ impl Context {
     }
 
     fn replication_timeout(&self) -> Nanos {
-        // Terms that begin at the commit position or later have no committed entry. The last of
-        // them is the present one.
-        let (terms, committed) = (self.log.terms.records(), self.log.committed());
-        let uncommitted = terms.len() - terms.partition_point(|record| record.base < committed);
-        let futile_terms = u32::try_from(uncommitted.saturating_sub(1)).unwrap_or(u32::MAX);
+        let served = self.progress.last_served_term;
+        let is_futile = |record: &&TermRecord| served < record.term;
+        let count = self.log.terms.records().iter().rev().skip(1).take_while(is_futile).count();
+        let futile_terms = u32::try_from(count).unwrap_or(u32::MAX);
         self.wait(Wait::Replication { futile_terms })
     }
 

@@ -16,7 +16,7 @@ use crate::waits::Wait;
 /// way, the others stand first for this long.
 const RECOVERY_TIME: Nanos = Nanos::from_secs(60);
 /// Ballots of other members prolong the time for which a member stands aside to at most this many
-/// stall timeouts.
+/// times its length.
 const ASIDE_TIMEOUTS_MAX: i64 = 4;
 
 /// A time in which this member has no leader.
@@ -87,7 +87,7 @@ impl Context {
         if self.progress.rank == Rank::Fit || self.is_successor() {
             return false;
         }
-        let timeout = self.wait(Wait::Stall);
+        let timeout = self.wait(Wait::StandAside);
         let is_over =
             self.progress.leaderless.is_some_and(|Leaderless { since, last_ballot_at, .. }| {
                 (last_ballot_at + timeout).min(since + Nanos(timeout.0 * ASIDE_TIMEOUTS_MAX))

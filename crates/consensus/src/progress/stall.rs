@@ -1,5 +1,7 @@
 //! Measures this member's progress, and names the cause if there is none.
 
+use alloc::collections::BTreeMap;
+
 use wire::cluster::progress::StallCause;
 use wire::position::Position;
 use wire::time::Nanos;
@@ -9,7 +11,7 @@ use super::lag::{Deficit, Lag, Standstill};
 use crate::context::Context;
 use crate::control::ModuleState;
 use crate::election::Election;
-use crate::id::LeadershipTermId;
+use crate::id::{LeadershipTermId, MemberId};
 use crate::waits::Wait;
 
 /// Redirects that are further apart than this are not attempts of one client. Aeron's clients try
@@ -34,6 +36,8 @@ pub(super) struct Measures {
     pub(super) commit: Standstill,
     /// As the leader: the wait for followers to record what this member has recorded.
     pub(super) replication: Standstill,
+    /// As the leader: the end of the log that each member has last reported.
+    follower_positions: BTreeMap<MemberId, Position>,
     /// The wait for a part of the leader's log.
     reception: Standstill,
     /// The term in which the log last failed to arrive, and when.
@@ -183,6 +187,7 @@ impl Context {
     }
 
     fn measure_leadership(&mut self, election: &Election, span: Nanos) {
+        let followers = self.sum_of_follower_positions();
         let (log, committed) = (&self.log, self.log.committed());
         let (commit, replication) = match election {
             Election::Leader(leader) if leader.is_election_complete() => {
@@ -192,9 +197,7 @@ impl Context {
                     value.filter(|_| log.recorded > committed),
                 )
             }
-            Election::Leader(leader) if leader.awaits_followers() => {
-                (None, Some(self.members.sum_of_reports()))
-            }
+            Election::Leader(leader) if leader.awaits_followers() => (None, Some(followers)),
             _ => (None, None),
         };
         let is_serving = matches!(election, Election::Leader(_))
@@ -209,6 +212,18 @@ impl Context {
         // A leader whose log is held up does not read what clients send.
         let is_reading = is_serving && measures.commit.duration < usual;
         measures.ingress.observe(is_reading && !has_heard_client, span);
+    }
+
+    /// A number that changes whenever a member reports another end of its log. The questions with
+    /// which a member compares its terms name the position 0, and are no progress.
+    fn sum_of_follower_positions(&mut self) -> i64 {
+        let positions = &mut self.progress.measures.follower_positions;
+        for member in self.members.iter() {
+            let reported =
+                member.acknowledged.or_else(|| member.reported_log.map(|(_, position)| position));
+            positions.extend(reported.filter(|position| position.0 > 0).map(|it| (member.id, it)));
+        }
+        positions.values().fold(0, |sum, position| sum.wrapping_add(position.0))
     }
 
     /// Whether this member votes, and its disk and services keep up with what it has received.
