@@ -13,6 +13,7 @@ pub mod config;
 pub mod driver_directory;
 pub mod echo;
 pub mod node;
+mod observed_module;
 mod ports;
 pub mod relief;
 mod restarting_module;

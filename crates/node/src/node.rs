@@ -26,6 +26,7 @@ use driver::DriverAgents;
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 
 use crate::config::Config;
+use crate::observed_module::{self, Observer};
 use crate::relief::{Relief, SharedState};
 use crate::restarting_module::{ModuleLauncher, RestartingModule, SharedAuthenticator};
 
@@ -84,6 +85,7 @@ pub struct NodeAgents {
     launcher: ModuleLauncher,
     /// How long a leader waits for other members when the cluster shuts down.
     termination_timeout: Nanos,
+    observer: Option<Observer>,
 }
 
 /// The agents of a node for three threads or more.
@@ -163,7 +165,8 @@ pub fn launch(
             }
         }
     }
-    Ok(NodeAgents { driver, archive, module, containers, launcher, termination_timeout })
+    let observer = None;
+    Ok(NodeAgents { driver, archive, module, containers, launcher, termination_timeout, observer })
 }
 
 fn close_all(containers: &mut [Container], now: Now) {
@@ -177,6 +180,13 @@ fn close_driver(driver: &mut DriverAgents, now: Now) {
 }
 
 impl NodeAgents {
+    /// Makes the node call `observer` after each pass of its consensus module. Simulation tests
+    /// check their invariants with it.
+    #[doc(hidden)]
+    pub fn observe_module(&mut self, observer: impl FnMut(&ConsensusModule) + Send + 'static) {
+        self.observer = Some(Box::new(observer));
+    }
+
     /// The whole node as one agent: for few cores, and for simulations.
     #[must_use]
     pub fn together(self) -> Node {
@@ -184,7 +194,7 @@ impl NodeAgents {
         // The sender must be the first part: see `Node::step_sender_again`.
         let driver = [sender, receiver, conductor].map(|agent| Part::new(PartKind::Driver, agent));
         let archive = Part::new(PartKind::Archive, Box::new(self.archive));
-        let module = module_part(self.module, self.launcher, &self.containers);
+        let module = module_part(self.module, self.launcher, self.observer, &self.containers);
         let vital = driver.into_iter().chain([archive, module]).collect();
         let shared = SharedState::new(vital, clients(&self.containers));
         Node::new("node", shared, containers(self.containers), self.termination_timeout)
@@ -194,7 +204,7 @@ impl NodeAgents {
     /// close the others.
     #[must_use]
     pub fn apart(self) -> Apart {
-        let vital = vec![module_part(self.module, self.launcher, &self.containers)];
+        let vital = vec![module_part(self.module, self.launcher, self.observer, &self.containers)];
         let shared = SharedState::new(vital, clients(&self.containers));
         let cluster =
             Node::new("cluster", shared, containers(self.containers), self.termination_timeout);
@@ -208,12 +218,13 @@ impl NodeAgents {
 fn module_part(
     module: ConsensusModule,
     launcher: ModuleLauncher,
+    observer: Option<Observer>,
     containers: &[Container],
 ) -> Part {
-    let agent: Box<dyn Agent> = if containers.is_empty() {
-        Box::new(RestartingModule { module, launcher })
+    let agent = if containers.is_empty() {
+        observed_module::agent(RestartingModule { module, launcher }, observer)
     } else {
-        Box::new(module)
+        observed_module::agent(module, observer)
     };
     Part::new(PartKind::Module, agent)
 }

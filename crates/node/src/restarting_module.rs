@@ -5,6 +5,7 @@
 //! The old module cannot simply continue, because it has no way to give the restarted service a
 //! snapshot and a log position to start from.
 
+use std::borrow::Borrow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cluster::ConsensusModule;
@@ -86,6 +87,12 @@ impl Authenticator for SharedAuthenticator {
 pub(crate) struct RestartingModule {
     pub(crate) module: ConsensusModule,
     pub(crate) launcher: ModuleLauncher,
+}
+
+impl Borrow<ConsensusModule> for RestartingModule {
+    fn borrow(&self) -> &ConsensusModule {
+        &self.module
+    }
 }
 
 impl Agent for RestartingModule {

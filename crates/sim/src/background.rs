@@ -19,6 +19,7 @@ use runtime::files::{File, Files, write_all_at};
 use runtime::random::Rng;
 
 use crate::current::{CurrentAgent, OwningAgent};
+use crate::job_delays::JobDelays;
 use crate::lock;
 use crate::network::NetworkCore;
 use crate::trace::Trace;
@@ -110,6 +111,7 @@ pub(crate) struct BackgroundCore {
     /// For each host with a slow or stalled disk: how much longer its jobs take, and a time before
     /// which none of them ends.
     slow_hosts: BTreeMap<HostId, (Nanos, Nanos)>,
+    pub(crate) delays: JobDelays,
     trace: Trace,
 }
 
@@ -128,6 +130,7 @@ impl BackgroundCore {
             due: BinaryHeap::new(),
             jobs: BTreeMap::new(),
             slow_hosts: BTreeMap::new(),
+            delays: JobDelays::default(),
             trace: Trace::default(),
         }
     }
@@ -154,6 +157,7 @@ impl BackgroundCore {
     /// no later than `longest` from now.
     pub(crate) fn repair(&mut self, host: HostId) {
         self.slow_hosts.remove(&host);
+        self.delays.clear(host);
         let latest = self.now + self.longest;
         for queue in self.queues.values_mut().filter(|queue| queue.owner.host == host) {
             queue.last_due = queue.last_due.min(latest);
@@ -219,6 +223,7 @@ impl BackgroundCore {
         let Some(queue) = self.queues.get_mut(&queue_id) else { return ticket };
         let spread = (self.longest - self.shortest).0.max(0).cast_unsigned();
         let delay = self.shortest + Nanos(self.rng.below(spread + 1).cast_signed());
+        let extra = extra + self.delays.of(context.host, &job);
         queue.last_due = queue.last_due.max(self.now + delay + extra).max(earliest);
         self.due.push(Reverse((queue.last_due, ticket)));
         self.jobs.insert(ticket, DueJob { queue: queue_id, ticket, job, context });

@@ -30,6 +30,8 @@ pub struct DiskFaults {
     tears: AtomicBool,
     /// For how long each read, write or sync blocks the agent that requested it, in nanoseconds.
     latency_ns: AtomicU64,
+    /// How much longer a sync blocks the agent, in nanoseconds.
+    sync_latency_ns: AtomicU64,
     /// For how long these operations have blocked the agent that is being stepped, in nanoseconds.
     blocked_ns: AtomicU64,
     // Totals: failed operations, successful syncs, and operations that succeeded with a fault.
@@ -60,6 +62,7 @@ impl Default for DiskFaults {
             ignores_syncs: AtomicBool::new(false),
             tears: AtomicBool::new(false),
             latency_ns: AtomicU64::new(0),
+            sync_latency_ns: AtomicU64::new(0),
             blocked_ns: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             synced: AtomicU64::new(0),
@@ -155,6 +158,10 @@ impl DiskFaults {
         self.latency_ns.store(span.0.max(0).cast_unsigned(), Ordering::Relaxed);
     }
 
+    pub(crate) fn slow_syncs(&self, span: Nanos) {
+        self.sync_latency_ns.store(span.0.max(0).cast_unsigned(), Ordering::Relaxed);
+    }
+
     /// Ends all faults except those of [`ignore_syncs`](Self::ignore_syncs) and
     /// [`tear_blocks`](Self::tear_blocks), and sets the size of the disk to 1 TiB. The counts of
     /// past faults and syncs are not reset.
@@ -168,6 +175,7 @@ impl DiskFaults {
         self.misdirect_writes(0);
         self.corrupt_reads(0);
         self.slow(Nanos(0));
+        self.slow_syncs(Nanos(0));
     }
 
     /// How many operations have failed so far, including those that failed for lack of space.
@@ -292,6 +300,7 @@ impl DiskFaults {
     /// Applies the faults to a sync. Returns whether the sync makes anything durable.
     pub(crate) fn on_sync(&self) -> io::Result<bool> {
         self.add_latency();
+        self.blocked_ns.fetch_add(self.sync_latency_ns.load(Ordering::Relaxed), Ordering::Relaxed);
         let passing = self.passing_syncs.load(Ordering::Relaxed);
         if passing > 0 {
             self.passing_syncs.store(passing - 1, Ordering::Relaxed);

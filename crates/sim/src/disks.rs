@@ -94,6 +94,13 @@ impl World {
         lock(&self.background).set_slow(host, span);
     }
 
+    /// From now on, each sync of a host takes longer by `span`, whether a background job or an
+    /// agent requests it. The agent is blocked meanwhile. Reads and writes are not affected.
+    pub fn slow_syncs(&mut self, host: HostId, span: Nanos) {
+        self.disk_faults(host).slow_syncs(span);
+        lock(&self.background).delays.syncs.insert(host, span);
+    }
+
     /// Stalls the disk of a host for `span`. Reads, writes, syncs and background jobs that begin
     /// during the stall do not end before the stall ends.
     pub fn stall_disk(&mut self, host: HostId, span: Nanos) {

@@ -17,6 +17,7 @@ mod disk_faults;
 mod disks;
 pub mod faults;
 mod inode;
+mod job_delays;
 pub mod journal;
 mod links;
 mod network;

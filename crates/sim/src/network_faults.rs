@@ -73,6 +73,12 @@ impl World {
         lock(&self.network).set_name(name, addresses);
     }
 
+    /// From now on, each name lookup of a host takes longer by `span`, as if the name server were
+    /// silent. [`World::repair_disk`] ends this fault, like all delays of background jobs.
+    pub fn slow_lookups(&mut self, host: HostId, span: Nanos) {
+        lock(&self.background).delays.lookups.insert(host, span);
+    }
+
     /// Calls `filter` for each datagram that is sent. The filter decides what happens to the
     /// datagram, before faults of the link are applied. It must not use the simulated network,
     /// which is locked meanwhile.

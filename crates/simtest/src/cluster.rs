@@ -22,6 +22,10 @@
 //! After faults have ended, a leader must appear, all messages of living clients must be answered,
 //! all timers must fire, and all members must have the same log and state (I-20). After that there
 //! must be no further election (I-21).
+//!
+//! Some runs then get faults that last. While a sound, connected majority exists, each message must
+//! be answered within a bound (I-36). If all members are equally slow, the leader must stay (I-37).
+//! A stuck member must not stop the purges of the others (I-38).
 
 mod checker;
 mod client_process;
@@ -33,10 +37,13 @@ pub mod fixture;
 mod fixture_faults;
 mod frames;
 mod joins;
+mod lasting_faults;
 mod leaks;
+mod liveness;
 mod memory_faults;
 mod minimise;
 mod node;
+mod node_thread;
 mod operator;
 mod oracle;
 mod plan;
@@ -151,6 +158,9 @@ pub struct Outcome {
     /// The longest time without a leader after more than half of the members had recovered; `None`
     /// for a hostile run.
     pub longest_leaderless: Option<Nanos>,
+    /// The longest time that a message waited for its answer under lasting faults of a minority,
+    /// while a sound majority existed; `None` for a run without such faults.
+    pub longest_wait: Option<Nanos>,
     /// A hash of all events. It is equal in every run of the seed.
     pub trace_hash: u64,
 }
@@ -170,6 +180,7 @@ impl Outcome {
         let spans = [
             named("until a majority had recovered", self.recovery_time),
             named("without a leader after healing", self.longest_leaderless),
+            named("without an answer under lasting faults", self.longest_wait),
         ];
         spans.into_iter().flatten().collect()
     }
@@ -178,7 +189,8 @@ impl Outcome {
     #[must_use]
     pub fn rows(&self) -> Vec<(&'static str, u64)> {
         let mut rows = self.totals.rows();
-        rows.extend(FaultKind::ALL.iter().map(|&kind| (kind.name(), self.fault_count(kind))));
+        let drawn = FaultKind::ALL.iter().filter(|kind| !FaultKind::ON_REQUEST.contains(kind));
+        rows.extend(drawn.map(|&kind| (kind.name(), self.fault_count(kind))));
         rows.extend(
             self.failpoint_counts.iter().map(|(point, count)| (point.description(), *count)),
         );
@@ -202,6 +214,10 @@ pub fn run_scenario(scenario: &Scenario, bug: InjectedBug) -> Result<Outcome, Fa
     let mut simulation = SimulationRun::new(scenario, bug)?;
     simulation.inject_faults()?;
     simulation.heal(RECOVERY_TIME_MAX)?;
+    if !scenario.lasting_events.is_empty() && !scenario.plan.is_hostile {
+        simulation.inject_lasting_faults()?;
+        simulation.heal(RECOVERY_TIME_MAX)?;
+    }
     simulation.finish(RUN_LENGTH_MIN)
 }
 

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runtime::Nanos;
 use runtime::random::Rng;
 
 use super::contents::{LONGEST_PAYLOAD, draw_length, fill};
@@ -23,6 +24,8 @@ struct Client {
     executed: i64,
     acknowledged: BTreeSet<i64>,
     was_killed: bool,
+    /// By message number: when each unanswered message was submitted.
+    waiting_since: BTreeMap<i64, Nanos>,
     /// By message number: the length in bytes that [`Clients::next_content`] has drawn.
     lengths: BTreeMap<i64, usize>,
 }
@@ -89,8 +92,10 @@ impl Clients {
     }
 
     /// Called when a client has submitted its next message.
-    pub(super) fn on_submitted(&mut self, (id, number): MessageId) {
-        self.clients.entry(id).or_default().submitted = number;
+    pub(super) fn on_submitted(&mut self, (id, number): MessageId, now: Nanos) {
+        let client = self.clients.entry(id).or_default();
+        client.submitted = number;
+        client.waiting_since.insert(number, now);
     }
 
     /// Called when a service has executed a message of the client `name`. Returns which message it
@@ -131,7 +136,15 @@ impl Clients {
 
     /// Records an answer. Returns whether it is the first answer to this message.
     pub(super) fn on_answered(&mut self, (id, number): MessageId) -> bool {
-        self.clients.entry(id).or_default().acknowledged.insert(number)
+        let client = self.clients.entry(id).or_default();
+        client.waiting_since.remove(&number);
+        client.acknowledged.insert(number)
+    }
+
+    /// When the oldest unanswered message of a living client was submitted.
+    pub(super) fn oldest_unanswered(&self) -> Option<Nanos> {
+        let living = self.clients.values().filter(|client| !client.was_killed);
+        living.filter_map(|client| client.waiting_since.values().next().copied()).min()
     }
 
     /// Called when a client process was killed. Its unanswered messages may have been executed or

@@ -1,5 +1,6 @@
 //! Injects faults on members, clients and links.
 
+use ::node::Threads;
 use runtime::Nanos;
 use runtime::random::Rng;
 use sim::{Delay, LinkFaults, World};
@@ -7,7 +8,7 @@ use sim::{Delay, LinkFaults, World};
 use super::plan::{FaultKind, draw_index};
 use super::scenario::FaultEvent;
 use super::simulation::SimulationRun;
-use super::{Failure, node};
+use super::{Failure, MemberAgent, node};
 use crate::lock;
 
 /// Longest time in milliseconds until a member starts again after it was killed or stopped.
@@ -81,6 +82,7 @@ impl SimulationRun {
             FaultKind::RemoveMemory => self.remove_memory(member),
             FaultKind::TransferLeadership => self.request_transfer(rng),
             FaultKind::Sigterm => self.begin_shutdown(member, rng),
+            _ => return self.draw_lasting_fault(kind, rng),
         }
         Ok(())
     }
@@ -249,8 +251,11 @@ impl SimulationRun {
             FaultKind::Pause => self.world.pause(id, span),
             FaultKind::Freeze => self.world.freeze(self.members[member].host, span),
             _ => {
-                let agent = draw_index(rng, self.world.agent_count(id));
-                self.world.pause_agent(id, agent, span);
+                use MemberAgent::{Archive, Driver, Module, Service};
+                let agent = [Driver, Archive, Module, Service][draw_index(rng, 4)];
+                if !self.pause_agent(member, agent, span) {
+                    self.world.pause(id, span);
+                }
             }
         }
         // `on_paused` records a long pause, after which the test tolerates an exit of the member's
@@ -263,6 +268,26 @@ impl SimulationRun {
             self.members[member].on_paused(now, span, kind);
         }
         self.count_fault(kind);
+    }
+
+    /// See [`Fixture::pause_agent`](super::fixture::Fixture::pause_agent).
+    pub(super) fn pause_agent(&mut self, member: usize, agent: MemberAgent, span: Nanos) -> bool {
+        let state = &mut self.members[member];
+        let Some(id) = state.id else { return false };
+        let (now, is_apart) = (self.world.elapsed(), state.threads == Threads::Dedicated);
+        // The indexes are those of the agents that `node::launch` returns.
+        match agent {
+            MemberAgent::Service => lock(&self.oracle).service_times.occupy(member, now, span),
+            MemberAgent::SecondService if self.plan.services > 1 => {
+                self.world.pause_agent(id, self.world.agent_count(id) - 1, span);
+            }
+            MemberAgent::Driver | MemberAgent::Archive | MemberAgent::Module if is_apart => {
+                self.world.pause_agent(id, agent as usize, span);
+            }
+            _ => return false,
+        }
+        state.on_paused(now, span, FaultKind::PauseAgent);
+        true
     }
 
     /// Starts a second process on the directories of a running member, and checks that it is

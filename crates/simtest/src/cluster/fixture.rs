@@ -32,7 +32,7 @@ pub struct MemberState {
 /// A simulated cluster with clients, and methods to inject faults.
 pub struct Fixture {
     pub(super) simulation: SimulationRun,
-    rng: Rng,
+    pub(super) rng: Rng,
 }
 
 impl Fixture {

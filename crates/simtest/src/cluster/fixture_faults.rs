@@ -14,7 +14,6 @@ use runtime::Nanos;
 use super::fixture::Fixture;
 use super::node::{CLUSTER_DIRECTORY, DRIVER_DIRECTORY};
 use super::operator::{Answer, Operator};
-use super::plan::FaultKind;
 use super::processes::Refusal;
 use super::{Failure, node};
 use crate::lock;
@@ -22,22 +21,22 @@ use crate::lock;
 /// How long the test waits for the answer to an operator's command, in milliseconds.
 const OPERATOR_TIMEOUT_MS: i64 = 5_000;
 
-/// An agent of a member. The values are indexes in the list of agents that `node::launch` returns.
+/// A part of a member.
 ///
-/// At each start of a member, a random choice decides whether its agents share one thread or have a
-/// thread each.
+/// At each start of a member, a random choice decides whether driver and archive have threads of
+/// their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberAgent {
     /// The media driver.
-    Driver = 0,
+    Driver,
     /// The archive.
-    Archive = 1,
-    /// The consensus module.
-    Module = 2,
+    Archive,
+    /// The consensus module, and the main service with it.
+    Module,
     /// The main service.
-    Service = 3,
+    Service,
     /// The second service. A member has one only with the setting `services 2`.
-    SecondService = 4,
+    SecondService,
 }
 
 impl Fixture {
@@ -95,18 +94,10 @@ impl Fixture {
         })
     }
 
-    /// Pauses one agent of a member for `millis` milliseconds. Returns `false` and pauses nothing
-    /// if the member is down, has no such agent, or runs all agents on one thread.
+    /// Pauses one part of a member for `millis` milliseconds. Returns `false` and pauses nothing
+    /// if the member is down, has no such part, or runs the part on the thread of the whole node.
     pub fn pause_agent(&mut self, member: usize, agent: MemberAgent, millis: i64) -> bool {
-        let Some(id) = self.simulation.members[member].id else { return false };
-        let count = self.simulation.world.agent_count(id);
-        if count == 1 || count <= agent as usize {
-            return false;
-        }
-        let (now, span) = (self.simulation.world.elapsed(), Nanos::from_millis(millis));
-        self.simulation.members[member].on_paused(now, span, FaultKind::PauseAgent);
-        self.simulation.world.pause_agent(id, agent as usize, span);
-        true
+        self.simulation.pause_agent(member, agent, Nanos::from_millis(millis))
     }
 
     /// Allows the process of a member to end by itself from now on. Without this call, such an end

@@ -131,6 +131,9 @@ impl Search {
 
     /// Removes all faults of one kind, for each kind.
     fn drop_kinds(&mut self) {
+        for event in self.best.lasting_events.clone() {
+            self.try_change(|it| it.lasting_events.retain(|other| *other != event));
+        }
         let mut kinds: Vec<_> = self.best.fault_events.iter().map(|event| event.kind).collect();
         kinds.sort();
         kinds.dedup();
@@ -148,6 +151,7 @@ impl Search {
             });
         }
         self.try_change(|it| it.plan.kills_voters = false);
+        self.try_change(|it| it.plan.has_names = false);
         self.try_change(|it| it.plan.tears_blocks = false);
         self.try_change(|it| it.plan.checksums = false);
         self.try_change(|it| it.plan.snapshot_interval_ms = 0);

@@ -1,24 +1,24 @@
-//! A member of the cluster: driver, archive, consensus module and services in one process.
+//! A member of the cluster: the product's node, as `node::launch` assembles it from the settings of
+//! the profile `safe`.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use archive::checksum::Checksum;
 use cluster::ConsensusModule;
-use cluster::authentication::AcceptAll;
 use cluster_service::{ClusteredService, Container};
 use consensus::{Counters, ElectionState, ModuleState, Rules};
 use memory::buffer::AtomicBuffer;
 use memory::error_log::read_errors;
+use node::{Config, EchoService, Members, NodeAgents, Settings, Threads};
 use runtime::active_clock::{ActiveClock, ActiveClockAgent};
-use runtime::agent::Together;
-use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
-
+use runtime::{Agent, Nanos, Now, Ports};
 use wire::cluster::mark::{ERROR_LOG_OFFSET, MARK_FILE_NAME};
 
 use super::joins::JoinCounter;
+use super::node_thread::NodeThread;
 use super::oracle::Oracle;
-use super::plan::Plan;
+use super::plan::{BASE_PORT, Plan};
 use super::second_service::SecondService;
 use super::service::HashChainService;
 use crate::lock;
@@ -76,52 +76,35 @@ impl CoreView {
     }
 }
 
-/// The consensus module. After each of its passes the state of its core is copied for the test.
-struct ObservedModule {
-    module: ConsensusModule,
-    view: Arc<Mutex<CoreView>>,
+/// Returns the function that copies the state of a member's core into `view` after each pass.
+fn observer(
     member: usize,
+    view: Arc<Mutex<CoreView>>,
     oracle: Arc<Mutex<Oracle>>,
-    joins: JoinCounter,
-}
-
-impl Agent for ObservedModule {
-    fn name(&self) -> &str {
-        self.module.name()
-    }
-
-    fn on_start(&mut self, now: Now) -> Result<(), Halt> {
-        self.module.on_start(now)
-    }
-
-    fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
-        let work = self.module.do_work(now);
-        self.joins.observe(&self.module, self.member, &self.oracle);
-        if let Some(core) = self.module.core() {
-            if core.transfer_count() > 0 {
-                lock(&self.oracle).observe_transfers(self.member, core);
-            }
-            *lock(&self.view) = CoreView {
-                is_leading: core.is_leading(),
-                is_recovered: core.module_state() != ModuleState::Init,
-                election: core.election_state(),
-                term: core.leadership_term_id().0,
-                commit: core.commit_position().0,
-                append: core.append_position().0,
-                has_lost_entries: core.loss().is_some(),
-                counters: core.counters(),
-            };
+) -> impl FnMut(&ConsensusModule) + Send {
+    let mut joins = JoinCounter::default();
+    move |module| {
+        joins.observe(module, member, &oracle);
+        let Some(core) = module.core() else { return };
+        if core.transfer_count() > 0 {
+            lock(&oracle).observe_transfers(member, core);
         }
-        work
-    }
-
-    fn on_close(&mut self, now: Now) {
-        self.module.on_close(now);
+        *lock(&view) = CoreView {
+            is_leading: core.is_leading(),
+            is_recovered: core.module_state() != ModuleState::Init,
+            election: core.election_state(),
+            term: core.leadership_term_id().0,
+            commit: core.commit_position().0,
+            append: core.append_position().0,
+            has_lost_entries: core.loss().is_some(),
+            counters: core.counters(),
+        };
     }
 }
 
-/// Launches a member and returns its agents, in the order of [`MemberAgent`](super::MemberAgent).
-/// They run in one process.
+/// Launches a member, and returns an agent for each of its threads: those of driver and archive if
+/// they have their own, the node's thread, and that of the second service if there is one. The
+/// second service runs beside the node, as a service in another process does.
 ///
 /// The consensus module copies its state into `view` after each pass. The services report to
 /// `oracle`. An injected bug switches off one of the `rules`.
@@ -131,53 +114,48 @@ impl Agent for ObservedModule {
 pub(super) fn launch(
     plan: &Plan,
     member: usize,
-    rules: Rules,
+    (rules, threads): (Rules, Threads),
     (view, oracle): (Arc<Mutex<CoreView>>, Arc<Mutex<Oracle>>),
     ports: &Ports,
     now: Now,
 ) -> Result<Vec<Box<dyn Agent>>, String> {
-    let driver = driver::launch(driver_config(plan), ports, now);
-    let driver = driver.map_err(|error| format!("driver: {error}"))?;
-    let allow = Box::new(archive::AllowAll);
-    let archive = archive::launch(archive_config(plan, member), client_config(), allow, ports, now);
-    let archive = archive.map_err(|error| format!("archive: {error}"))?;
-    let mut config = module_config(plan, member);
-    config.rules = rules;
-    let archive_client = archive_client::Config {
-        control_channel: "aeron:ipc".to_string(),
-        response_channel: "aeron:ipc".to_string(),
-        ..archive_client::Config::default()
+    let mut config = node_config(plan, member)?;
+    config.cluster.rules = rules;
+    // During a pause of the whole process, the clock of a node advances by at most this time.
+    let step_max = Nanos(config.cluster.timeouts.leader_heartbeat_timeout.0 / 4);
+    let (beside_node, client) = (config.services.split_off(1), config.client.clone());
+    let service = Box::new(HashChainService::new(member, Arc::clone(&oracle)));
+    let mut parts = launch_node(config, service, ports, now)?;
+    lock(&oracle).transfers.on_started(member, parts.module.close_handle());
+    parts.observe_module(observer(member, view, Arc::clone(&oracle)));
+    let mut agents: Vec<Box<dyn Agent>> = Vec::new();
+    let node = if threads == Threads::Shared {
+        parts.together()
+    } else {
+        let apart = parts.apart();
+        agents.extend([Box::new(apart.driver.together()) as _, Box::new(apart.archive) as _]);
+        apart.cluster
     };
-    let module =
-        cluster::launch(config, client_config(), archive_client, Box::new(AcceptAll), ports, now);
-    let module = module.map_err(|error| format!("module: {error}"))?;
-    lock(&oracle).transfers.on_started(member, module.close_handle());
-    let mut agents: Vec<Box<dyn Agent>> = vec![
-        Box::new(driver.together()),
-        Box::new(archive),
-        Box::new(ObservedModule {
-            module,
-            view,
-            member,
-            oracle: Arc::clone(&oracle),
-            joins: JoinCounter::default(),
-        }),
-    ];
-    for id in 0..plan.services {
-        let service: Box<dyn ClusteredService> = match id {
-            0 => Box::new(HashChainService::new(member, Arc::clone(&oracle))),
-            _ => Box::new(SecondService::new(member, Arc::clone(&oracle))),
-        };
-        let container = Container::launch(service_config(id), client_config(), service, ports, now);
-        agents.push(Box::new(container.map_err(|error| format!("container {id}: {error}"))?));
+    agents.push(Box::new(NodeThread::new(node, member, Arc::clone(&oracle))));
+    for options in beside_node {
+        let service = Box::new(SecondService::new(member, Arc::clone(&oracle)));
+        let container = Container::launch(options, client.clone(), service, ports, now);
+        agents.push(Box::new(container.map_err(|error| format!("second service: {error}"))?));
     }
-    // All agents share this clock, as the threads of a real node do. During a pause of the whole
-    // process the clock advances by at most a quarter of the leader heartbeat timeout. So the pause
-    // alone does not make a follower leave its leader.
-    let clock = Arc::new(ActiveClock::new(Nanos(leader_timeout().0 / 4), now));
+    let clock = Arc::new(ActiveClock::new(step_max, now));
     let with_clock =
         |agent| -> Box<dyn Agent> { Box::new(ActiveClockAgent::new(agent, Arc::clone(&clock))) };
     Ok(agents.into_iter().map(with_clock).collect())
+}
+
+fn launch_node(
+    config: Config,
+    service: Box<dyn ClusteredService>,
+    ports: &Ports,
+    now: Now,
+) -> Result<NodeAgents, String> {
+    let authenticator = config.cluster_access.authenticator();
+    node::launch(config, vec![service], authenticator, ports, now).map_err(|it| it.to_string())
 }
 
 /// A second process on the directories of a running member. It must be refused. Each variant names
@@ -207,41 +185,19 @@ impl SecondProcess {
         now: Now,
     ) -> Option<String> {
         let [driver_directory, archive_directory] = SECOND_PROCESS_DIRECTORIES;
-        let mut driver_config = driver_config(plan);
-        let mut client_config = client_config();
-        let mut archive_config = archive_config(plan, member);
+        let mut config = node_config(plan, member).ok()?;
+        config.services.truncate(1);
         if self != Self::Node {
-            driver_config.directory.path = PathBuf::from(driver_directory);
-            client_config.directory = PathBuf::from(driver_directory);
+            config.set("aeron.dir", driver_directory).ok()?;
         }
         if self == Self::Module {
-            archive_config.storage.directory = PathBuf::from(archive_directory);
+            config.set("aeron.archive.dir", archive_directory).ok()?;
         }
-        let driver = match driver::launch(driver_config, ports, now) {
-            Ok(driver) => driver,
-            Err(error) => return Some(error.to_string()),
-        };
-        let allow = Box::new(archive::AllowAll);
-        let archive = archive::launch(archive_config, client_config.clone(), allow, ports, now);
-        let archive = match archive {
-            Ok(archive) => archive,
-            Err(error) => return Some(error.to_string()),
-        };
-        let config = module_config(plan, member);
-        let archive_client = archive_client::Config::default();
-        let module =
-            cluster::launch(config, client_config, archive_client, Box::new(AcceptAll), ports, now);
-        drop((driver, archive));
-        module.err().map(|error| error.to_string())
+        launch_node(config, Box::new(EchoService::default()), ports, now).err()
     }
 }
 
-/// Combines the agents of a member into one agent, which steps them in order, as on one thread.
-pub(super) fn combine_agents(agents: Vec<Box<dyn Agent>>) -> Vec<Box<dyn Agent>> {
-    vec![Box::new(Together::new("node", agents))]
-}
-
-/// Options of every driver: small buffers, a short term length, the receiver window of the plan,
+/// Options of the drivers of clients: small buffers, a short term length, the receiver window of the plan,
 /// and a short linger of closed publications.
 pub(super) fn driver_config(plan: &Plan) -> driver::Config {
     let mut config = driver::Config::small(DRIVER_DIRECTORY);
@@ -262,49 +218,47 @@ pub(super) fn client_config() -> client::Config {
     }
 }
 
-fn archive_config(plan: &Plan, member: usize) -> archive::Config {
-    let mut config = archive::Config::default();
-    config.storage.directory = PathBuf::from(ARCHIVE_DIRECTORY);
-    config.storage.segment_file_length = SEGMENT_LENGTH;
-    config.storage.file_io_max_length = 64 << 10;
-    config.storage.catalog_capacity = 64 << 10;
-    config.storage.low_storage_space_threshold = 1 << 20;
-    config.storage.file_sync_level = plan.sync;
-    config.storage.catalog_file_sync_level = plan.sync;
-    if plan.checksums {
-        config.storage.record_checksum = Some(Checksum::Crc32c);
-        config.storage.replay_checksum = Some(Checksum::Crc32c);
-        // `guards` is the former name of the option `wal`.
-        config.storage.guards = plan.has_wal();
-    }
-    config.control.channel = format!("aeron:udp?endpoint={}", plan.endpoint(member, 4));
-    let address = Plan::address(member);
-    config.control.replication_channel = format!("aeron:udp?endpoint={address}:0");
-    config
-}
-
 /// How long a follower waits for a heartbeat of the leader before it starts an election.
 pub(super) fn leader_timeout() -> Nanos {
     cluster::config::Config::fast().timeouts.leader_heartbeat_timeout
 }
 
-fn module_config(plan: &Plan, member: usize) -> cluster::config::Config {
-    let mut config = cluster::config::Config::fast();
-    config.member.member_id = i32::try_from(member).unwrap_or_default();
-    config.member.members = plan.members_text();
-    config.member.directory = PathBuf::from(CLUSTER_DIRECTORY);
-    config.member.guards = plan.has_wal();
-    config.member.joins_from_snapshot = plan.joins;
-    config.joins_without_older_terms = plan.joins_without_older_terms;
-    config.channels.ingress_channel = "aeron:udp".to_string();
-    config.channels.log_channel = plan.log_channel(member).to_string();
-    config.member.service_count = i32::try_from(plan.services).unwrap_or(1);
-    let address = Plan::address(member);
-    config.channels.replication_channel = format!("aeron:udp?endpoint={address}:0");
-    config.limits.max_sessions = 64;
-    config.snapshots = plan.snapshots.clone();
-    config.timeouts.session_timeout = Nanos::from_secs(5);
-    config
+/// The options of a member: those of the profile `safe`, with small buffers and files, and with the
+/// settings of the plan.
+fn node_config(plan: &Plan, member: usize) -> Result<Config, String> {
+    let hosts = (0..plan.listed_member_count()).map(|it| plan.host_name(it)).collect();
+    let members = Members::Hosts { hosts, base_port: BASE_PORT };
+    let threshold = ("aeron.archive.low.storage.space.threshold".to_string(), "1m".to_string());
+    let settings = Settings {
+        aeron_directory: Some(DRIVER_DIRECTORY.into()),
+        term_length: Some(TERM_LENGTH),
+        services: vec![String::new(); plan.services],
+        properties: vec![threshold],
+        ..Settings::new("/", i32::try_from(member).unwrap_or_default(), members)
+    };
+    let mut config = settings.config().map_err(|error| error.to_string())?;
+    let small = driver_config(plan);
+    config.driver.buffers = small.buffers;
+    config.driver.terms.receiver_window = small.terms.receiver_window;
+    config.driver.timeouts.publication_linger = small.timeouts.publication_linger;
+    config.client.resource_linger = client_config().resource_linger;
+    config.services.iter_mut().for_each(|service| service.error_buffer_length = 64 << 10);
+    let storage = &mut config.archive.storage;
+    (storage.file_io_max_length, storage.catalog_capacity) = (64 << 10, 64 << 10);
+    (storage.file_sync_level, storage.catalog_file_sync_level) = (plan.sync, plan.sync);
+    storage.record_checksum = plan.checksums.then_some(Checksum::Crc32c);
+    storage.replay_checksum = storage.record_checksum;
+    // `guards` is the former name of the option `wal`.
+    storage.guards = plan.has_wal();
+    let module = &mut config.cluster;
+    module.member.guards = plan.has_wal();
+    module.member.joins_from_snapshot = plan.joins;
+    module.joins_without_older_terms = plan.joins_without_older_terms;
+    module.channels.log_channel = plan.log_channel(member).to_string();
+    module.limits.max_sessions = 64;
+    module.snapshots = plan.snapshots.clone();
+    module.timeouts.session_timeout = Nanos::from_secs(5);
+    Ok(config)
 }
 
 /// The error log of a member's consensus module, a line for each error.
@@ -314,13 +268,4 @@ pub(super) fn errors(ports: &Ports) -> String {
     let buffer = AtomicBuffer::new(mapping.region().clone());
     let errors = buffer.slice(ERROR_LOG_OFFSET, buffer.length() - ERROR_LOG_OFFSET);
     read_errors(&errors).map(|error| error.text + "\n").collect()
-}
-
-fn service_config(id: usize) -> cluster_service::Config {
-    cluster_service::Config {
-        service_id: i32::try_from(id).unwrap_or_default(),
-        directory: PathBuf::from(CLUSTER_DIRECTORY),
-        error_buffer_length: 64 << 10,
-        ..cluster_service::Config::default()
-    }
 }

@@ -17,6 +17,7 @@ use runtime::Nanos;
 
 use super::clients::{Clients, MessageId};
 use super::contents::{Contents, Purpose};
+use super::node_thread::ServiceTimes;
 use super::service_faults::ServiceFaults;
 use super::totals::Totals;
 use super::transfers::Transfers;
@@ -113,6 +114,7 @@ pub(super) struct Oracle {
     pub(super) now: Nanos,
     /// Failures of services that scenarios inject.
     pub(super) service_faults: ServiceFaults,
+    pub(super) service_times: ServiceTimes,
     pub(super) transfers: Transfers,
     /// State hash of the second service by log position.
     second_service_hashes: BTreeMap<i64, u64>,
@@ -141,6 +143,7 @@ impl Oracle {
             history: VecDeque::new(),
             now: Nanos(0),
             service_faults: ServiceFaults::default(),
+            service_times: ServiceTimes::default(),
             transfers: Transfers::default(),
             second_service_hashes: BTreeMap::new(),
             hash: 0,
@@ -200,6 +203,7 @@ impl Oracle {
     /// Clears the progress of a member that starts or ends.
     pub(super) fn reset(&mut self, member: usize) {
         self.members[member] = Progress::default();
+        self.service_times.release(member);
     }
 
     /// Called when the main service of a member has started. If `count` is above 0, the service has
@@ -230,6 +234,7 @@ impl Oracle {
         applied: AppliedEvent,
         content: &[u8],
     ) {
+        self.service_times.on_applied(member, count, self.now);
         let progress = &mut self.members[member];
         if count != progress.count + 1 {
             let previous = progress.count;
@@ -303,7 +308,7 @@ impl Oracle {
     /// Called when a client has submitted its next message.
     pub(super) fn on_submitted(&mut self, client: i64, number: i64) {
         self.totals.submitted += 1;
-        self.clients.on_submitted((client, number));
+        self.clients.on_submitted((client, number), self.now);
     }
 
     /// Records and checks an answer. It must contain the event number of the message and the state

@@ -153,6 +153,39 @@ named! {
         /// Three times, a member shuts down as after SIGTERM. A leader first transfers its
         /// leadership.
         Sigterm: "sigterm",
+        /// No sync of a member returns.
+        HungSync: "hung-sync",
+        /// No read, write or sync of a member returns.
+        HungDisk: "hung-disk",
+        /// Each sync of a member takes 0.1 to 3 s.
+        SlowSync: "slow-sync",
+        /// Each read, write and sync of a member takes 10 or 100 ms.
+        SlowIo: "slow-io",
+        /// The links between a member and the other members drop long datagrams.
+        DropLong: "drop-long",
+        /// The links between a member and the other members drop the datagrams for one port.
+        DropPort: "drop-port",
+        /// Some or all links of a member to other members fail in one direction.
+        OneWay: "one-way",
+        /// A member reaches only some of the other members.
+        PartialPartition: "partial",
+        /// The old leader has the longest log and reaches only one follower, whose log is longer
+        /// than those of the remaining members.
+        OneNeighbour: "one-neighbour",
+        /// Messages of clients do not reach a member: none, or no long ones.
+        DropIngress: "drop-ingress",
+        /// The service of a member does not return from an event.
+        HungService: "hung-service",
+        /// The service of a member takes 0.1 to 2 s for each event.
+        SlowService: "slow-service",
+        /// No name lookup of a member returns.
+        SilentNameServer: "silent-dns",
+        /// The shared memory of a member's host has no space.
+        NoMemory: "no-memory",
+        /// The services of all members take 20 s for the same event.
+        LongStep: "long-step",
+        /// The syncs of all members are equally slow.
+        AllSyncsSlow: "all-syncs-slow",
     }
 }
 
@@ -174,6 +207,38 @@ impl FaultKind {
         Self::Sigterm,
     ];
 
+    /// Lasting faults: they begin when the cluster has recovered from all other faults, and the
+    /// cluster has to answer while they last.
+    pub const LASTING: &[Self] = &[
+        Self::HungSync,
+        Self::HungDisk,
+        Self::SlowSync,
+        Self::SlowIo,
+        Self::DropLong,
+        Self::DropPort,
+        Self::OneWay,
+        Self::PartialPartition,
+        Self::OneNeighbour,
+        Self::DropIngress,
+        Self::HungService,
+        Self::SlowService,
+        Self::SilentNameServer,
+        Self::NoMemory,
+        Self::LongStep,
+        Self::AllSyncsSlow,
+    ];
+
+    /// The kinds that occur only on request, because the cluster does not survive them.
+    pub const ON_REQUEST: &[Self] = Self::LASTING;
+
+    /// Whether a seed can be made to have this kind: see [`Scenario::draw_with`].
+    ///
+    /// [`Scenario::draw_with`]: super::Scenario::draw_with
+    #[must_use]
+    pub fn can_be_requested(self) -> bool {
+        Self::USER_EVENTS.contains(&self) || Self::LASTING.contains(&self)
+    }
+
     /// Number of steps of an event of this kind. Each step is a `FaultEvent` of its own. The last
     /// decimal digit of `FaultEvent::number` is the step, counted from 0.
     pub(super) const fn steps(self) -> u64 {
@@ -189,6 +254,24 @@ impl FaultKind {
 /// a run.
 const LOG_CHANNEL: &str = "aeron:udp?term-length=64k";
 
+/// The first port of member 0.
+pub(super) const BASE_PORT: u16 = 20_000;
+
+/// The fixed ports of a member, as offsets from its first port: see `node::Members::Hosts`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Port {
+    Archive = 1,
+    Ingress = 2,
+    Consensus = 3,
+    Log = 4,
+}
+
+impl Port {
+    pub(super) fn of(self, member: usize) -> u16 {
+        BASE_PORT + 100 * u16::try_from(member).unwrap_or_default() + self as u16
+    }
+}
+
 /// Receiver windows in bytes: Aeron's default, and one that is shorter than the longest messages.
 pub(super) const RECEIVER_WINDOWS: [i32; 2] = [128 << 10, 4 << 10];
 
@@ -201,6 +284,8 @@ pub struct Plan {
     /// Number of members in the list with which consensus modules start. The list has the members
     /// with the lowest ids. `None`: it has all members.
     pub(super) listed_member_count: Option<usize>,
+    /// Whether the list of members has host names instead of addresses.
+    pub(super) has_names: bool,
     /// Number of hosts with clients.
     pub(super) client_hosts: usize,
     /// Number of clients on each of these hosts.
@@ -255,6 +340,7 @@ impl Plan {
         Self {
             members,
             listed_member_count: None,
+            has_names: false,
             client_hosts: 1 + draw_index(rng, 2),
             clients: 1 + draw_index(rng, 2),
             rate: 8 + rng.below(24),
@@ -285,10 +371,9 @@ impl Plan {
 
     /// Draws the kinds of faults of a run, each with a chance of one half.
     /// [`FaultKind::CorruptDatagrams`] is one of them in every hostile run and in no other. User
-    /// events and [`FaultKind::HealLinks`] are scheduled separately.
+    /// events, lasting faults and [`FaultKind::HealLinks`] are scheduled separately.
     pub(super) fn draw_fault_kinds(&self, rng: &mut Rng) -> Vec<FaultKind> {
-        let candidates =
-            FaultKind::ALL.iter().copied().filter(|it| !FaultKind::USER_EVENTS.contains(it));
+        let candidates = FaultKind::ALL.iter().copied().filter(|it| !it.can_be_requested());
         let drawn = candidates.filter(|_| rng.chance(0.5));
         // Kinds are removed only after the draws, because fewer draws would change the run of a
         // seed.
@@ -315,26 +400,15 @@ impl Plan {
         IpAddr::from([10, 0, 0, u8::try_from(host + 1).unwrap_or(u8::MAX)])
     }
 
-    /// An endpoint of a member. `purpose` is 0 for clients, 1 for other members, 2 for the log, 3
-    /// for catch-up and 4 for the member's archive.
-    #[allow(clippy::unused_self)] // Called like the other methods of the plan.
-    pub(super) fn endpoint(&self, member: usize, purpose: u16) -> String {
-        format!("{}:{}", Self::address(member), 20_000 + purpose * 10)
-    }
-
-    /// The list of members in the configuration of consensus modules.
-    pub(super) fn members_text(&self) -> String {
-        let member = |member: usize| {
-            let endpoints: Vec<_> = (0..5).map(|it| self.endpoint(member, it)).collect();
-            format!("{member},{}", endpoints.join(","))
-        };
-        (0..self.listed_member_count()).map(member).collect::<Vec<_>>().join("|")
+    /// The host of a member in the list of members: its name or its address.
+    pub(super) fn host_name(&self, member: usize) -> String {
+        if self.has_names { format!("host{member}") } else { Self::address(member).to_string() }
     }
 
     /// The ingress endpoints in the configuration of clients. They name all members, even those
-    /// that `members_text` omits.
+    /// that are not in the list of members.
     pub(super) fn ingress_text(&self) -> String {
-        let member = |member: usize| format!("{member}={}", self.endpoint(member, 0));
+        let member = |it: usize| format!("{it}={}:{}", Self::address(it), Port::Ingress.of(it));
         (0..self.members).map(member).collect::<Vec<_>>().join(",")
     }
 

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use ::node::Threads;
 use runtime::Nanos;
 use runtime::random::Rng;
 use sim::{HostId, Image, ProcessId, World};
@@ -36,6 +37,8 @@ pub(super) struct Member {
     pub(super) host: HostId,
     /// Its process; `None` while the member is down.
     pub(super) id: Option<ProcessId>,
+    /// Which parts of its present process share a thread.
+    pub(super) threads: Threads,
     /// When its process starts next, if the member is down. With [`Nanos::MAX`] it stays down.
     pub(super) start_at: Nanos,
     pub(super) paused_until: Nanos,
@@ -80,6 +83,7 @@ impl Member {
         Self {
             host,
             id: None,
+            threads: Threads::Shared,
             start_at,
             paused_until: Nanos(0),
             observer,
@@ -158,7 +162,7 @@ impl SimulationRun {
         self.repair(member);
         let has_corrupt_mark_file = std::mem::take(&mut self.members[member].has_corrupt_mark_file);
         match self.try_start(member) {
-            Err(_) if self.plan.is_hostile => {
+            Err(_) if self.plan.is_hostile || self.lasting.has_host_fault(member) => {
                 self.members[member].start_at = self.world.elapsed() + LONG_PAUSE;
                 Ok(())
             }
@@ -187,13 +191,13 @@ impl SimulationRun {
         let start_number = self.members[member].start_count;
         // The label seeds this choice. Rewording it would change the run of every seed.
         let label = format!("life {start_number} of member {member}");
-        let is_one_thread = self.world.rng(&label).chance(0.5);
+        let threads =
+            if self.world.rng(&label).chance(0.5) { Threads::Shared } else { Threads::Dedicated };
         let (plan, rules) =
             (self.members[member].options.as_ref().unwrap_or(&self.plan), self.rules);
         let mut refusal = None;
         let id = self.world.spawn(host, |ports| {
-            match node::launch(plan, member, rules, shared, ports, now) {
-                Ok(agents) if is_one_thread => node::combine_agents(agents),
+            match node::launch(plan, member, (rules, threads), shared, ports, now) {
                 Ok(agents) => agents,
                 Err(error) => {
                     refusal = Some(error);
@@ -211,14 +215,14 @@ impl SimulationRun {
         self.checker.on_started(member, self.world.elapsed());
         let failed_operations_before = self.world.disk_faults(host).failed();
         let state = &mut self.members[member];
-        state.id = Some(id);
+        (state.id, state.threads) = (Some(id), threads);
         state.memory_faults = MemoryFaults::default();
         (state.fault_since_start, state.sync_failed_at, state.failed_operations_before) =
             (None, None, failed_operations_before);
         Ok(())
     }
 
-    /// Ends all faults of a member's disk and shared memory. If the disk ignored syncs, everything
+    /// Ends the faults of a member's disk and shared memory, except lasting ones. If the disk ignored syncs, everything
     /// that was written meanwhile becomes durable.
     pub(super) fn repair(&mut self, member: usize) {
         let host = self.members[member].host;
@@ -229,6 +233,7 @@ impl SimulationRun {
             self.world.make_disk_durable(host);
         }
         self.members[member].disk_fault = None;
+        self.apply_host_faults(member);
     }
 
     /// Kills all members at once; each restarts after its own random time.
@@ -341,6 +346,7 @@ impl SimulationRun {
                 self.log(format_args!("member {member}: {name}: {halt}"));
                 let is_explained = fault_since_start.is_some()
                     || self.members[member].may_exit
+                    || self.lasting.has_host_fault(member)
                     || self.checker.is_corrupt(member);
                 if !is_explained && !self.plan.is_hostile {
                     return Err(self.failure(format!("member {member}: {name}: {halt}")));

@@ -98,12 +98,20 @@ fn recording_log(ports: &Ports) -> Vec<u8> {
     read_file(ports, &Path::new(CLUSTER_DIRECTORY).join("recording.log")).unwrap_or_default()
 }
 
-/// Position of the newest valid snapshot of the consensus module; 0 if there is none.
-pub(super) fn newest_snapshot(ports: &Ports) -> i64 {
+/// Positions of the valid snapshots of the consensus module, the newest first.
+pub(super) fn snapshot_positions(ports: &Ports) -> Vec<i64> {
     let bytes = recording_log(ports);
     let is_module =
         |it: &Entry<'_>| it.kind == EntryKind::Snapshot && it.service_id == MODULE_SERVICE_ID;
-    valid_entries(&bytes).filter(is_module).map(|entry| entry.log_position).max().unwrap_or(0)
+    let mut positions: Vec<_> =
+        valid_entries(&bytes).filter(is_module).map(|entry| entry.log_position).collect();
+    positions.sort_unstable_by(|left, right| right.cmp(left));
+    positions
+}
+
+/// Position of the newest valid snapshot of the consensus module; 0 if there is none.
+pub(super) fn newest_snapshot(ports: &Ports) -> i64 {
+    snapshot_positions(ports).first().copied().unwrap_or(0)
 }
 
 /// Recording id of the log, from the first term entry of `recording.log` that has one. An entry

@@ -16,6 +16,7 @@ use runtime::Nanos;
 use runtime::point::Point;
 use runtime::random::Rng;
 
+use super::lasting_faults;
 use super::plan::{FaultKind, Plan, RECEIVER_WINDOWS, draw_index};
 use super::retention;
 
@@ -43,6 +44,9 @@ pub struct Scenario {
     pub(super) fault_events: Vec<FaultEvent>,
     /// When faults end, in milliseconds.
     pub(super) end: u64,
+    /// Lasting faults, and the events that occur while they last. Their times count from the
+    /// cluster's recovery from all other faults.
+    pub(super) lasting_events: Vec<FaultEvent>,
 }
 
 /// A line that is not valid in a scenario.
@@ -61,9 +65,31 @@ impl Scenario {
     }
 
     /// The scenario of a seed. Each kind of user event that `requested` lists is always scheduled.
-    /// Any other kind is scheduled in a third of the runs.
+    /// Any other kind is scheduled in a third of the runs. If `requested` lists lasting faults, the
+    /// scenario has one of them.
     #[must_use]
     pub fn draw_with(seed: u64, requested: &[FaultKind]) -> Self {
+        let mut scenario = Self::draw_passing_faults(seed, requested);
+        let (plan, mut rng) = (&mut scenario.plan, Rng::new(seed, "features"));
+        if rng.chance(0.4) {
+            // The profile `safe` as it is.
+            (plan.sync, plan.checksums) = (SyncLevel::Data, true);
+        }
+        plan.has_names = rng.chance(0.3);
+        lasting_faults::schedule(&mut scenario, requested);
+        scenario
+    }
+
+    /// This scenario with only its lasting faults.
+    #[must_use]
+    pub fn with_only_lasting_faults(mut self) -> Self {
+        self.fault_events.clear();
+        (self.plan.listed_member_count, self.plan.kills_voters) = (None, false);
+        Self { end: FIRST_FAULT_MS, ..self }
+    }
+
+    /// Draws settings, user events, and the faults that end.
+    fn draw_passing_faults(seed: u64, requested: &[FaultKind]) -> Self {
         let mut scenario = Self::draw_settings_and_faults(seed);
         scenario.plan.snapshots = retention::draw(seed);
         scenario.plan.joins = scenario.plan.snapshots.keep > 0;
@@ -102,7 +128,7 @@ impl Scenario {
             events.push(FaultEvent { at, kind, number });
             at += 20 + rng.below(2 * pause);
         }
-        Self { seed, plan, fault_events: events, end: FAULTS_END_MS }
+        Self { seed, plan, fault_events: events, end: FAULTS_END_MS, lasting_events: Vec::new() }
     }
 
     /// The settings of a seed, with an empty schedule. No failpoint fires, no member is killed
@@ -110,7 +136,7 @@ impl Scenario {
     /// members neither take snapshots by themselves nor purge.
     #[must_use]
     pub fn without_faults(seed: u64) -> Self {
-        let mut scenario = Self::draw(seed);
+        let mut scenario = Self::draw_passing_faults(seed, &[]);
         scenario.fault_events.clear();
         scenario.plan.kills_voters = false;
         scenario.plan.failpoints.clear();
@@ -135,7 +161,7 @@ impl Scenario {
     /// resets only the options for snapshots and joins. The text of a scenario omits snapshot
     /// options that have their default values, so parsing must begin with the defaults.
     fn with_empty_schedule(seed: u64) -> Self {
-        let mut scenario = Self::draw(seed);
+        let mut scenario = Self::draw_passing_faults(seed, &[]);
         (scenario.plan.snapshots, scenario.plan.joins) = (SnapshotConfig::default(), false);
         Self { fault_events: Vec::new(), ..scenario }
     }
@@ -161,6 +187,7 @@ impl Scenario {
                     _ => return None,
                 };
             }
+            "names" => plan.has_names = parse_yes_no(value)?,
             "joins" => plan.joins = parse_yes_no(value)?,
             "checksums" => plan.checksums = parse_yes_no(value)?,
             "tears" => plan.tears_blocks = parse_yes_no(value)?,
@@ -182,10 +209,12 @@ impl Scenario {
                 return Some(());
             }
             "end" => self.end = value.parse().ok()?,
-            "at" => {
+            "at" | "then" => {
                 let kind = FaultKind::from_name(words.next()?)?;
                 let number = words.next()?.parse().ok()?;
-                self.fault_events.push(FaultEvent { at: value.parse().ok()?, kind, number });
+                let events =
+                    if name == "at" { &mut self.fault_events } else { &mut self.lasting_events };
+                events.push(FaultEvent { at: value.parse().ok()?, kind, number });
             }
             _ => return None,
         }
@@ -196,7 +225,7 @@ impl Scenario {
 impl fmt::Display for Scenario {
     /// Writes every setting and the schedule, so that the text is enough to repeat the run.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, plan, fault_events: events, end } = self;
+        let Self { seed, plan, fault_events: events, end, lasting_events } = self;
         let sync = match plan.sync {
             SyncLevel::None => "none",
             SyncLevel::Data => "data",
@@ -212,6 +241,7 @@ impl fmt::Display for Scenario {
         writeln!(f, "checksums {}\ntears {}", yes_no(plan.checksums), yes_no(plan.tears_blocks))?;
         writeln!(f, "voters {}\nhostile {}", yes_no(plan.kills_voters), yes_no(plan.is_hostile))?;
         writeln!(f, "services {}\njoins {}", plan.services, yes_no(plan.joins))?;
+        writeln!(f, "names {}", yes_no(plan.has_names))?;
         for (member, channel) in &plan.log_channel_overrides {
             writeln!(f, "log-channel-of {member} {channel}")?;
         }
@@ -228,6 +258,9 @@ impl fmt::Display for Scenario {
         writeln!(f, "end {end}")?;
         for FaultEvent { at, kind, number } in events {
             writeln!(f, "at {at} {} {number}", kind.name())?;
+        }
+        for FaultEvent { at, kind, number } in lasting_events {
+            writeln!(f, "then {at} {} {number}", kind.name())?;
         }
         Ok(())
     }
@@ -248,6 +281,7 @@ impl FromStr for Scenario {
             scenario.apply_line(line).ok_or_else(error)?;
         }
         scenario.fault_events.sort_by_key(|event| event.at);
+        scenario.lasting_events.sort_by_key(|event| event.at);
         Ok(scenario)
     }
 }
@@ -316,10 +350,11 @@ mod tests {
     #[test]
     fn all_fault_kinds_are_drawn() {
         let scenarios = (0..400).map(Scenario::draw);
-        let drawn: Vec<_> = scenarios.flat_map(|it| it.fault_events).collect();
+        let drawn: Vec<_> =
+            scenarios.flat_map(|it| [it.fault_events, it.lasting_events].concat()).collect();
         for kind in FaultKind::ALL {
             let is_drawn = drawn.iter().any(|event| event.kind == *kind);
-            assert!(is_drawn, "{}", kind.name());
+            assert_eq!(is_drawn, !FaultKind::ON_REQUEST.contains(kind), "{}", kind.name());
         }
     }
 }

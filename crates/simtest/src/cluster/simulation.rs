@@ -14,7 +14,9 @@ use sim::{HostId, LinkFaults, ProcessId, Verdict, World};
 use wire::counters::CounterTypeId;
 
 use super::checker::MemberChecker;
+use super::lasting_faults::LastingFaults;
 use super::leaks::{DriverResources, RETENTION_GROWTH};
+use super::liveness::Liveness;
 use super::node::{CoreView, DRIVER_DIRECTORY, driver_config};
 use super::oracle::{Oracle, Phase};
 use super::plan::{FaultKind, Plan};
@@ -69,6 +71,8 @@ pub(super) struct SimulationRun {
     pub(super) last_snapshot: Nanos,
     /// The faults of all links, except for links that have faults of their own.
     pub(super) links: LinkFaults,
+    pub(super) lasting: LastingFaults,
+    pub(super) liveness: Liveness,
     /// How often each fault was injected, in the order of [`FaultKind::ALL`].
     pub(super) fault_counts: Vec<u64>,
     /// Draws the times of snapshots.
@@ -143,9 +147,11 @@ impl SimulationRun {
             next_snapshot: Nanos::from_secs(1),
             last_snapshot: Nanos(0),
             links: LinkFaults::default(),
+            lasting: LastingFaults::default(),
+            liveness: Liveness::default(),
             fault_counts: vec![0; FaultKind::ALL.len()],
         };
-        simulation.observe_votes();
+        simulation.set_filter();
         simulation.start_client_drivers()?;
         Ok(simulation)
     }
@@ -197,8 +203,9 @@ impl SimulationRun {
     /// if the run is hostile.
     pub(super) fn heal(&mut self, timeout: Nanos) -> Result<(), Failure> {
         self.log("faults end");
+        self.end_lasting_faults();
         self.world.heal();
-        self.observe_votes();
+        self.set_filter();
         self.align_clocks();
         self.restore_full_member_list();
         self.stop_closing_members(true);
@@ -306,6 +313,7 @@ impl SimulationRun {
             failpoint_counts,
             recovery_time,
             longest_leaderless,
+            longest_wait: self.liveness.longest_wait,
             trace_hash,
         })
     }
@@ -469,17 +477,19 @@ impl SimulationRun {
         self.record_snapshot_faults();
         self.checker.check(self.world.elapsed());
         self.check_purges();
+        self.check_liveness();
         self.check()?;
         self.handle_exits_and_expired_faults()
     }
 
-    /// Installs a network filter that reads the votes in all datagrams. Call this again after
-    /// [`World::heal`], which removes the filter.
-    fn observe_votes(&mut self) {
-        let votes = Arc::clone(&self.votes);
+    /// Installs a network filter that reads the votes in all datagrams, and drops the datagrams for
+    /// blocked ports. Call this again after [`World::heal`], which removes the filter.
+    pub(super) fn set_filter(&mut self) {
+        let (votes, blocked) = (Arc::clone(&self.votes), self.lasting.blocked_ports.clone());
         self.world.set_filter(move |passing| {
             lock(&votes).on_datagram(passing.bytes);
-            Verdict::Pass
+            let route = (passing.from, passing.to, passing.destination.port());
+            if blocked.contains(&route) { Verdict::Drop } else { Verdict::Pass }
         });
     }
 

@@ -60,19 +60,21 @@ struct ClusterTest {
     /// Inject this bug, and pass only if the test finds it.
     #[arg(long, alias = "plant", value_enum, value_name = "BUG")]
     inject: Option<ClusterBug>,
-    /// Schedule user events (operational events, such as replace-disk) of this kind in every seed.
-    /// By default, one seed in three has them. May be repeated. docs/simulation.md lists the kinds.
+    /// Schedule a user event (such as replace-disk) or a lasting fault (such as hung-sync) of this
+    /// kind in every seed. May be repeated. docs/simulation.md lists the kinds.
     #[arg(long, value_name = "KIND", value_parser = parse_kind)]
     with: Vec<cluster::FaultKind>,
+    /// Leave out the faults and user events before the lasting faults.
+    #[arg(long)]
+    only_lasting: bool,
 }
 
-/// Parses a value of `--with`, which names a kind of user event. User events are events that occur
-/// in normal operation, such as the replacement of a disk. `--with` accepts no other faults,
-/// because only user events have a separate schedule for each kind.
+/// Parses a value of `--with`. Only user events and lasting faults have a separate schedule for
+/// each kind, so other faults cannot be requested.
 fn parse_kind(name: &str) -> Result<cluster::FaultKind, String> {
-    let kinds = cluster::FaultKind::USER_EVENTS;
-    kinds.iter().copied().find(|it| it.name() == name).ok_or_else(|| {
-        let names: Vec<_> = kinds.iter().map(|it| it.name()).collect();
+    let kinds = cluster::FaultKind::ALL.iter().copied().filter(|it| it.can_be_requested());
+    kinds.clone().find(|it| it.name() == name).ok_or_else(|| {
+        let names: Vec<_> = kinds.map(cluster::FaultKind::name).collect();
         format!("expected one of {}", names.join(", "))
     })
 }
@@ -172,18 +174,18 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
         ClusterBug::JoinWithoutOlderTerms => cluster::InjectedBug::JoinWithoutOlderTerms,
     });
     if let Some(seed) = test.show {
-        print!("{}", cluster::Scenario::draw_with(seed, &test.with));
+        print!("{}", test.draw(seed));
         return ExitCode::SUCCESS;
     }
     if let Some(path) = &test.scenario {
         return scenarios::run_file(path, injected, test.story);
     }
     if let Some(seed) = test.minimise {
-        let scenario = cluster::Scenario::draw_with(seed, &test.with);
+        let scenario = test.draw(seed);
         return scenarios::print_minimised(&scenario, injected);
     }
     let results = sweep::run(&test.sweep(), |seed| {
-        let scenario = cluster::Scenario::draw_with(seed, &test.with);
+        let scenario = test.draw(seed);
         let outcome = cluster::run_scenario(&scenario, injected)
             .map_err(|failure| scenarios::describe_failure(&failure, test.story))?;
         let (trace, totals, measured_times) =
@@ -198,10 +200,16 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
 }
 
 impl ClusterTest {
+    fn draw(&self, seed: u64) -> cluster::Scenario {
+        let scenario = cluster::Scenario::draw_with(seed, &self.with);
+        if self.only_lasting { scenario.with_only_lasting_faults() } else { scenario }
+    }
+
     fn sweep(&self) -> Sweep {
         let with: String =
             self.with.iter().map(|kind| format!(" --with {}", kind.name())).collect();
-        self.seeds.sweep("cluster", &(inject_option(self.inject) + &with))
+        let only_lasting = if self.only_lasting { " --only-lasting" } else { "" };
+        self.seeds.sweep("cluster", &(inject_option(self.inject) + &with + only_lasting))
     }
 }
 
@@ -227,14 +235,13 @@ mod tests {
     }
 
     #[test]
-    fn only_user_events_can_be_requested() {
+    fn only_user_events_and_lasting_faults_can_be_requested() {
         let error = |kind| {
             let words = ["simulate", "cluster", "--with", kind];
             Arguments::try_parse_from(words).err().map(|it| it.to_string())
         };
         for kind in cluster::FaultKind::ALL {
-            let is_user_event = cluster::FaultKind::USER_EVENTS.contains(kind);
-            assert_eq!(error(kind.name()).is_none(), is_user_event, "{}", kind.name());
+            assert_eq!(error(kind.name()).is_none(), kind.can_be_requested(), "{}", kind.name());
         }
         let text = error("power-cut").unwrap();
         assert!(text.contains("expected one of replace-disk, message-lengths, "), "{text}");

@@ -1,14 +1,10 @@
 //! Scenarios of the log, of disks and of catch-up. Test names begin with the ids that
 //! docs/simulation.md lists: `s_26` is S-26.
-//!
-//! The fixture checks all invariants of the simulation test after each step. `Fixture::finish` ends
-//! all faults, and checks that the cluster recovers. Settings have the format of scenario files,
-//! which the same page describes. All times are virtual, in milliseconds.
 
+use coracle_simtest::cluster::FaultKind;
 use coracle_simtest::cluster::fixture::Fixture;
-use coracle_simtest::cluster::{Failure, FaultKind};
 
-type TestResult = Result<(), Failure>;
+use crate::TestResult;
 
 #[test]
 fn s_26_uncommitted_entries_of_an_old_leader_are_truncated() -> TestResult {

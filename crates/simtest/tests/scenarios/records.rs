@@ -1,16 +1,12 @@
 //! Scenarios of lost or misplaced files: purged logs, missing votes, directories of other members.
 //! Test names begin with the ids that docs/simulation.md lists: `s_31` is S-31.
-//!
-//! The fixture checks all invariants of the simulation test after each step. `Fixture::finish` ends
-//! all faults, and checks that the cluster recovers. Settings have the format of scenario files,
-//! which the same page describes. All times are virtual, in milliseconds.
 
 use archive_client::SourceLocation;
 use coracle_simtest::cluster::fixture::Fixture;
 use coracle_simtest::cluster::{Failure, MemberAgent};
 use wire::position::Position;
 
-type TestResult = Result<(), Failure>;
+use crate::TestResult;
 
 /// Length of a segment of the log, in bytes.
 const SEGMENT: i64 = 128 << 10;

@@ -1,14 +1,9 @@
 //! Scenarios of missing snapshots. Test names begin with the id that docs/simulation.md lists:
 //! `s_77` is S-77.
-//!
-//! The fixture checks all invariants of the simulation test after each step. `Fixture::finish` ends
-//! all faults, and checks that the cluster recovers. Settings have the format of scenario files,
-//! which the same page describes. All times are virtual, in milliseconds.
 
-use coracle_simtest::cluster::Failure;
 use coracle_simtest::cluster::fixture::Fixture;
 
-type TestResult = Result<(), Failure>;
+use crate::TestResult;
 
 /// Recording 0 is the log. Recordings 1 to 4 are two snapshots, each with one recording of the
 /// service and one of the consensus module.

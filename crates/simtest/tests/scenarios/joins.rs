@@ -1,9 +1,4 @@
 //! Scenarios in which a member joins from a snapshot, because the others have purged their logs.
-//!
-//! The fixture checks all invariants of the simulation test after each step. `Fixture::finish` ends
-//! all faults, and checks that the cluster recovers. All times are virtual, in milliseconds.
-
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 
@@ -15,7 +10,7 @@ use sim::journal::Event;
 use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
 
-type TestResult = Result<(), Failure>;
+use crate::TestResult;
 
 /// Length of a segment of the log, in bytes.
 const SEGMENT: i64 = 128 << 10;

@@ -1,14 +1,10 @@
 //! Scenarios of elections and terms. Test names begin with the ids that docs/simulation.md lists:
 //! `s_01` is S-1. The leader heartbeat timeout is 400 ms.
-//!
-//! The fixture checks all invariants of the simulation test after each step. `Fixture::finish` ends
-//! all faults, and checks that the cluster recovers. Settings have the format of scenario files,
-//! which the same page describes. All times are virtual, in milliseconds.
 
+use coracle_simtest::cluster::FaultKind;
 use coracle_simtest::cluster::fixture::Fixture;
-use coracle_simtest::cluster::{Failure, FaultKind};
 
-type TestResult = Result<(), Failure>;
+use crate::TestResult;
 
 #[test]
 fn s_01_members_without_a_log_elect_a_leader_and_serve() -> TestResult {

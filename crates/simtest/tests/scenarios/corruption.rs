@@ -1,16 +1,12 @@
 //! Scenarios of corrupt files and misdirected writes. Test names begin with the ids that
 //! docs/simulation.md lists: `s_55` is S-55.
 //!
-//! The fixture checks all invariants of the simulation test after each step. `Fixture::finish` ends
-//! all faults, and checks that the cluster recovers. Settings have the format of scenario files,
-//! which the same page describes. All times are virtual, in milliseconds.
-//!
 //! In the totals, `losses` counts logs that lost a part, and `regains` those that recovered it.
 
+use coracle_simtest::cluster::FaultKind;
 use coracle_simtest::cluster::fixture::Fixture;
-use coracle_simtest::cluster::{Failure, FaultKind};
 
-type TestResult = Result<(), Failure>;
+use crate::TestResult;
 
 /// Checksums and syncs as in the safe profile of a node, no snapshots except those that a test
 /// requests, and 60 messages per second.

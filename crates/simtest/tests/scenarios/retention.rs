@@ -1,7 +1,4 @@
 //! Scenarios of automatic snapshots, snapshots by a follower, and purges (docs/snapshots.md).
-//!
-//! The fixture checks all invariants of the simulation test after each step. All times are virtual,
-//! in milliseconds.
 
 use cluster::retention::counters::SnapshotCounter::{
     Copied, LogStart, Purges, Removed, TakenAlone,
@@ -9,7 +6,7 @@ use cluster::retention::counters::SnapshotCounter::{
 use coracle_simtest::cluster::fixture::Fixture;
 use coracle_simtest::cluster::{Failure, MemberAgent};
 
-type TestResult = Result<(), Failure>;
+use crate::TestResult;
 
 /// A cluster that takes a snapshot each second, and keeps two.
 fn fixture(seed: u64, members: usize, by: &str) -> Result<Fixture, Failure> {

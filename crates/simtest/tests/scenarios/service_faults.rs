@@ -1,38 +1,17 @@
 //! Scenarios of services that fail, are not deterministic or lag behind, and of members with two
 //! services. Test names begin with the ids that docs/simulation.md lists: `s_36` is S-36.
 //!
-//! The fixture checks all invariants of the simulation test after each step. `Fixture::finish` ends
-//! all faults, and checks that the cluster recovers. Settings have the format of scenario files,
-//! which the same page describes. All times are virtual, in milliseconds.
-//!
 //! `Fixture::poison` makes the services of some members fail at the next client message, and at the
 //! same message again after each restart. With an empty list it ends this fault.
 
 use coracle_simtest::cluster::fixture::Fixture;
 use coracle_simtest::cluster::{Failure, MemberAgent};
 
-type TestResult = Result<(), Failure>;
-
-/// A cluster of three members, in which each agent runs on its own thread. The seed decides whether
-/// a member has such threads, so this function tries one seed after the other.
-fn with_threads(first_seed: u64, settings: &str) -> Result<Fixture, Failure> {
-    // `pause_agent` returns false if the member runs all agents on one thread. 0 is no pause.
-    let has_threads = |fixture: &mut Fixture| {
-        (0..3).all(|member| fixture.pause_agent(member, MemberAgent::Service, 0))
-    };
-    for seed in (first_seed..).step_by(1_000) {
-        let mut fixture = Fixture::with_settings(seed, 3, settings)?;
-        fixture.leader()?;
-        if has_threads(&mut fixture) {
-            return Ok(fixture);
-        }
-    }
-    unreachable!("a member has a thread for each agent with a probability of one half")
-}
+use crate::TestResult;
 
 #[test]
 fn s_36_a_follower_with_a_slow_service_becomes_leader() -> TestResult {
-    let mut fixture = with_threads(36, "rate 100\nsnapshots 0")?;
+    let mut fixture = Fixture::with_settings(36, 3, "rate 100\nsnapshots 0")?;
     let old = fixture.leader()?;
     fixture.await_answers(20)?;
     for follower in fixture.others(&[old]) {
@@ -222,7 +201,7 @@ fn s_79_timers_that_are_all_due_at_once_fire_once_in_one_order() -> TestResult {
 
 #[test]
 fn s_82_a_member_with_one_slow_service_of_two_takes_snapshots() -> TestResult {
-    let mut fixture = with_threads(82, "services 2\nrate 60")?;
+    let mut fixture = Fixture::with_settings(82, 3, "services 2\nrate 60")?;
     for _ in 0..3 {
         let leader = fixture.leader()?;
         fixture.await_answers(30)?;
@@ -237,7 +216,7 @@ fn s_82_a_member_with_one_slow_service_of_two_takes_snapshots() -> TestResult {
 
 #[test]
 fn s_82_a_service_that_hangs_stops_its_member() -> TestResult {
-    let mut fixture = with_threads(182, "services 2\nrate 60")?;
+    let mut fixture = Fixture::with_settings(182, 3, "services 2\nrate 60")?;
     let leader = fixture.leader()?;
     fixture.await_answers(30)?;
     fixture.allow_exit(leader);

@@ -1,14 +1,9 @@
 //! Scenarios of snapshots, timers, clients and clocks. Test names begin with the ids that
 //! docs/simulation.md lists: `s_69` is S-69.
-//!
-//! The fixture checks all invariants of the simulation test after each step. `Fixture::finish` ends
-//! all faults, and checks that the cluster recovers. Settings have the format of scenario files,
-//! which the same page describes. All times are virtual, in milliseconds.
 
-use coracle_simtest::cluster::Failure;
 use coracle_simtest::cluster::fixture::Fixture;
 
-type TestResult = Result<(), Failure>;
+use crate::TestResult;
 
 #[test]
 fn s_69_a_member_that_is_killed_at_any_step_of_a_snapshot_recovers() -> TestResult {

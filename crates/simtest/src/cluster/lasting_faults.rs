@@ -1,0 +1,342 @@
+//! Lasting faults: a part of a member is alive and makes no progress, and nothing repairs it.
+//!
+//! The member with such a fault is *sick*, the other members are *sound*. Only a minority is sick,
+//! and no fault concerns a link between two sound members or between a sound member and a client.
+//! [`liveness`](super::liveness) checks what the sound members must achieve meanwhile.
+
+use std::collections::BTreeSet;
+
+use runtime::Nanos;
+use runtime::random::Rng;
+use sim::{HostId, LinkFaults};
+
+use super::Failure;
+use super::fixture::Fixture;
+use super::oracle::Phase;
+use super::plan::{FaultKind, Port, draw_index};
+use super::scenario::{FaultEvent, Scenario};
+use super::simulation::SimulationRun;
+use crate::lock;
+
+/// Longer than any run.
+const FOREVER: Nanos = Nanos::from_secs(3_600);
+/// The time that the event of [`FaultKind::LongStep`] takes.
+const LONG_STEP: Nanos = Nanos::from_secs(20);
+/// When the other faults end in a run with lasting faults, in milliseconds. Such a run then costs
+/// about as much as any other.
+const PASSING_FAULTS_END_MS: u64 = 22_000;
+/// Longest datagram in bytes on a link that drops long ones. Heartbeats and votes are shorter.
+const SHORT_MTU: usize = 1_200;
+/// The numbers of the events begin here, above those of all other faults.
+const FIRST_NUMBER: u64 = 1_000_000;
+/// Events that occur while faults last. They cause elections and new sessions.
+const DISTURBANCES: [FaultKind; 4] =
+    [FaultKind::Kill, FaultKind::Sigterm, FaultKind::TransferLeadership, FaultKind::RestartClient];
+
+/// A lasting fault of a host. It has to be applied again whenever the test repairs the host.
+#[derive(Clone, Copy, Debug)]
+enum HostFault {
+    SlowSyncs(Nanos),
+    SlowDisk(Nanos),
+    HungDisk,
+    HungLookups,
+    FullMemory,
+}
+
+/// The lasting faults that have begun.
+#[derive(Debug, Default)]
+pub(super) struct LastingFaults {
+    pub(super) sick: BTreeSet<usize>,
+    host_faults: Vec<(usize, HostFault)>,
+    /// Sender, receiver and destination port of the datagrams that are dropped.
+    pub(super) blocked_ports: Vec<(HostId, HostId, u16)>,
+}
+
+impl LastingFaults {
+    /// Whether a member has a fault because of which it may end, or refuse to start.
+    pub(super) fn has_host_fault(&self, member: usize) -> bool {
+        self.sick.contains(&member) && self.host_faults.iter().any(|(it, _)| *it == member)
+    }
+}
+
+/// Adds lasting faults to half of the scenarios, or to each one if `requested` lists any.
+pub(super) fn schedule(scenario: &mut Scenario, requested: &[FaultKind]) {
+    let mut rng = Rng::new(scenario.seed, "lasting faults");
+    let lasting = || FaultKind::LASTING.iter().copied();
+    let mut kinds: Vec<_> = lasting().filter(|it| requested.contains(it)).collect();
+    if !kinds.is_empty() {
+        scenario.plan.is_hostile = false;
+        scenario.fault_events.retain(|event| event.kind != FaultKind::CorruptDatagrams);
+    } else if rng.chance(0.5) && !scenario.plan.is_hostile {
+        kinds.extend(lasting().filter(|it| !FaultKind::ON_REQUEST.contains(it)));
+    }
+    if kinds.is_empty() {
+        return;
+    }
+    let first = pick(&mut rng, &kinds);
+    let mut events = vec![(1_000, first)];
+    let concerns_all = |kind| matches!(kind, FaultKind::LongStep | FaultKind::AllSyncsSlow);
+    if !concerns_all(first) {
+        kinds.retain(|&kind| !concerns_all(kind) && kind != FaultKind::OneNeighbour);
+        if scenario.plan.members == 5 && !kinds.is_empty() && rng.chance(0.4) {
+            events.push((1_000 + rng.below(5_000), pick(&mut rng, &kinds)));
+        }
+        for _ in 0..rng.below(3) {
+            events.push((1_100 + rng.below(6_000), pick(&mut rng, &DISTURBANCES)));
+        }
+    }
+    events.sort_by_key(|&(at, _)| at);
+    if first == FaultKind::OneNeighbour {
+        (scenario.plan.members, scenario.plan.listed_member_count) = (5, None);
+    }
+    scenario.plan.has_names |= events.iter().any(|it| it.1 == FaultKind::SilentNameServer);
+    let event = |(number, (at, kind))| FaultEvent { at, kind, number };
+    scenario.lasting_events = (FIRST_NUMBER..).zip(events).map(event).collect();
+    scenario.end = PASSING_FAULTS_END_MS;
+    scenario.fault_events.retain(|event| event.at < PASSING_FAULTS_END_MS);
+}
+
+fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+    choices[draw_index(rng, choices.len())]
+}
+
+impl SimulationRun {
+    /// Lets the clients of a recovered cluster send again, injects the lasting faults and their
+    /// events, and runs until a stall would have been noticed.
+    pub(super) fn inject_lasting_faults(&mut self) -> Result<(), Failure> {
+        self.checker.recovery = None;
+        let mut oracle = lock(&self.oracle);
+        (oracle.phase, oracle.fresh_answers) = (Phase::Faults, 0);
+        if self.plan.snapshots.keep > 0 {
+            // The log has to grow by several segments, so that there is something to purge.
+            oracle.clients.fixed_length = Some(6_000);
+        }
+        drop(oracle);
+        let began = self.world.elapsed();
+        for event in self.scenario.lasting_events.clone() {
+            let at = began + Nanos::from_millis(event.at.cast_signed());
+            self.operate_until(|it| it.world.elapsed() >= at)?;
+            self.inject(event)?;
+        }
+        self.await_verdict()
+    }
+
+    /// Runs the cluster with its snapshots and shutdowns until `is_done` returns true.
+    pub(super) fn operate_until(&mut self, is_done: impl Fn(&Self) -> bool) -> Result<(), Failure> {
+        while !is_done(self) {
+            self.run(Nanos::from_millis(50))?;
+            self.stop_closing_members(false);
+            self.request_snapshot_if_due();
+        }
+        Ok(())
+    }
+
+    /// Begins a lasting fault on the leader or on a follower. Does nothing if the sound members
+    /// would then be no majority.
+    pub(super) fn draw_lasting_fault(
+        &mut self,
+        kind: FaultKind,
+        rng: &mut Rng,
+    ) -> Result<(), Failure> {
+        let sound = self.sound_members();
+        if sound.len() <= self.plan.quorum() {
+            return Ok(());
+        }
+        let hits_leader = rng.chance(0.5) || kind == FaultKind::OneNeighbour;
+        let leader = self.checker.leader().filter(|it| hits_leader && sound.contains(it));
+        self.begin_lasting_fault(kind, leader.unwrap_or_else(|| pick(rng, &sound)), rng)
+    }
+
+    pub(super) fn sound_members(&self) -> Vec<usize> {
+        (0..self.members.len()).filter(|it| !self.lasting.sick.contains(it)).collect()
+    }
+
+    fn begin_lasting_fault(
+        &mut self,
+        kind: FaultKind,
+        member: usize,
+        rng: &mut Rng,
+    ) -> Result<(), Failure> {
+        self.count_fault(kind);
+        let role = if self.checker.leader() == Some(member) { "leader" } else { "follower" };
+        let mut millis = |choices: &[i64]| Nanos::from_millis(pick(rng, choices));
+        let details = match kind {
+            FaultKind::LongStep | FaultKind::AllSyncsSlow => {
+                self.slow_all_members(kind, millis(&[300, 1_500, 3_000]));
+                return Ok(());
+            }
+            FaultKind::HungSync => self.add_host_fault(member, HostFault::SlowSyncs(FOREVER)),
+            FaultKind::HungDisk => self.add_host_fault(member, HostFault::HungDisk),
+            FaultKind::SlowSync => {
+                self.add_host_fault(member, HostFault::SlowSyncs(millis(&[100, 500, 1_000, 3_000])))
+            }
+            FaultKind::SlowIo => {
+                self.add_host_fault(member, HostFault::SlowDisk(millis(&[10, 100])))
+            }
+            FaultKind::SilentNameServer => self.add_host_fault(member, HostFault::HungLookups),
+            FaultKind::NoMemory => self.add_host_fault(member, HostFault::FullMemory),
+            FaultKind::HungService => self.slow_service(member, FOREVER),
+            FaultKind::SlowService => self.slow_service(member, millis(&[100, 500, 2_000])),
+            FaultKind::OneNeighbour => self.leave_one_neighbour(member, rng)?,
+            FaultKind::DropIngress => self.drop_ingress(member, rng),
+            _ => self.break_links(kind, member, rng),
+        };
+        let description = format!("{} on {role} {member} ({details})", kind.name());
+        self.log(&description);
+        self.lasting.sick.insert(member);
+        self.liveness.on_sick_member(kind, description);
+        Ok(())
+    }
+
+    fn slow_all_members(&mut self, kind: FaultKind, sync_time: Nanos) {
+        let (description, span) = if kind == FaultKind::LongStep {
+            let mut oracle = lock(&self.oracle);
+            oracle.service_times.long_step = Some((oracle.event_count() + 1, LONG_STEP));
+            (kind.name().to_string(), LONG_STEP)
+        } else {
+            for member in 0..self.members.len() {
+                self.add_host_fault(member, HostFault::SlowSyncs(sync_time));
+            }
+            (format!("{} ({} ms)", kind.name(), sync_time.as_millis()), Nanos(5 * sync_time.0))
+        };
+        self.log(&description);
+        self.expect_same_leader(description, span);
+    }
+
+    fn slow_service(&self, member: usize, span: Nanos) -> String {
+        lock(&self.oracle).service_times.per_event.insert(member, span);
+        format!("{} ms an event", span.as_millis())
+    }
+
+    fn add_host_fault(&mut self, member: usize, fault: HostFault) -> String {
+        self.lasting.host_faults.push((member, fault));
+        self.apply_host_faults(member);
+        format!("{fault:?}")
+    }
+
+    pub(super) fn apply_host_faults(&mut self, member: usize) {
+        let host = self.members[member].host;
+        for &(_, fault) in self.lasting.host_faults.iter().filter(|(it, _)| *it == member) {
+            match fault {
+                HostFault::SlowSyncs(span) => self.world.slow_syncs(host, span),
+                HostFault::SlowDisk(span) => self.world.slow_disk(host, span),
+                HostFault::HungDisk => self.world.stall_disk(host, FOREVER),
+                HostFault::HungLookups => self.world.slow_lookups(host, FOREVER),
+                HostFault::FullMemory => self.world.memory_faults(host).set_space(0),
+            }
+        }
+    }
+
+    /// Breaks links between a member and other members. Returns which ones.
+    fn break_links(&mut self, kind: FaultKind, member: usize, rng: &mut Rng) -> String {
+        let mut others: Vec<_> = (0..self.members.len()).filter(|&it| it != member).collect();
+        rng.shuffle(&mut others);
+        if kind == FaultKind::PartialPartition || rng.chance(0.3) {
+            others.truncate(1 + draw_index(rng, others.len().max(2) - 1));
+        }
+        let (outgoing, incoming) = match kind {
+            FaultKind::PartialPartition => (true, true),
+            FaultKind::OneWay => pick(rng, &[(true, false), (false, true)]),
+            _ => pick(rng, &[(true, false), (false, true), (true, true)]),
+        };
+        let mut links = Vec::new();
+        links.extend(others.iter().filter(|_| outgoing).map(|&other| (member, other)));
+        links.extend(others.iter().filter(|_| incoming).map(|&other| (other, member)));
+        let port = pick(rng, &[Port::Log, Port::Log, Port::Consensus, Port::Archive]);
+        if kind == FaultKind::DropPort {
+            self.block_port(&links, port);
+            return format!("port {port:?} on {links:?}");
+        }
+        for &(from, to) in &links {
+            let (from, to) = (self.members[from].host, self.members[to].host);
+            if kind == FaultKind::DropLong {
+                self.world.set_link(from, to, LinkFaults { mtu: SHORT_MTU, ..Default::default() });
+            } else {
+                self.world.cut(from, to);
+            }
+        }
+        format!("{links:?}")
+    }
+
+    /// Drops what the first member of each pair sends to a port of the second.
+    fn block_port(&mut self, links: &[(usize, usize)], port: Port) {
+        let host = |member: usize| self.members[member].host;
+        let routes = links.iter().map(|&(from, to)| (host(from), host(to), port.of(to)));
+        self.lasting.blocked_ports.extend(routes);
+        self.set_filter();
+    }
+
+    fn drop_ingress(&mut self, member: usize, rng: &mut Rng) -> String {
+        let (to, is_by_length) = (self.members[member].host, rng.chance(0.5));
+        for &from in &self.client_hosts {
+            if is_by_length {
+                self.world.set_link(from, to, LinkFaults { mtu: SHORT_MTU, ..Default::default() });
+            } else {
+                self.lasting.blocked_ports.push((from, to, Port::Ingress.of(member)));
+            }
+        }
+        self.set_filter();
+        if is_by_length { "long datagrams" } else { "all datagrams" }.to_string()
+    }
+
+    /// Lets the leader's log reach only one follower, and then none. After a short failure of the
+    /// whole network, all links work again except those between the old leader and other hosts than
+    /// that follower.
+    fn leave_one_neighbour(&mut self, leader: usize, rng: &mut Rng) -> Result<String, Failure> {
+        let mut links: Vec<_> =
+            (0..self.members.len()).filter(|&it| it != leader).map(|it| (leader, it)).collect();
+        rng.shuffle(&mut links);
+        for links in [&links[1..], &links[..1]] {
+            self.block_port(links, Port::Log);
+            self.run(Nanos::from_millis(280))?;
+        }
+        let hosts: Vec<_> = self.world.hosts().collect();
+        hosts.iter().for_each(|&host| self.world.partition(&[host]));
+        self.run(Nanos::from_millis(1_200))?;
+        self.world.restore_links();
+        self.lasting.blocked_ports.clear();
+        self.set_filter();
+        let pair = [leader, links[0].1].map(|member| self.members[member].host);
+        for other in hosts.into_iter().filter(|host| !pair.contains(host)) {
+            self.world.cut(pair[0], other);
+            self.world.cut(other, pair[0]);
+        }
+        Ok(format!("reaches only member {}", links[0].1))
+    }
+
+    /// Forgets all lasting faults, so that the next repair of links and hosts ends them. This
+    /// happens only after the verdict, to compare the sick members with the sound ones.
+    pub(super) fn end_lasting_faults(&mut self) {
+        let mut oracle = lock(&self.oracle);
+        for &member in &self.lasting.sick {
+            oracle.service_times.release(member);
+            // Timeouts of the member may have expired while it was blocked.
+            if self.lasting.has_host_fault(member) {
+                self.members[member].fault_since_start.get_or_insert(FaultKind::StalledDisk);
+            }
+        }
+        oracle.service_times.per_event.clear();
+        oracle.service_times.long_step = None;
+        self.lasting = LastingFaults::default();
+        self.liveness.end();
+    }
+}
+
+impl Fixture {
+    /// Begins a fault of [`FaultKind::LASTING`] on a member. From now until [`Fixture::finish`],
+    /// the invariants of lasting faults are checked too.
+    ///
+    /// # Errors
+    /// The first violated invariant.
+    pub fn begin_lasting_fault(&mut self, member: usize, kind: FaultKind) -> Result<(), Failure> {
+        self.simulation.begin_lasting_fault(kind, member, &mut self.rng)
+    }
+
+    /// Runs until a stall that the lasting faults cause would have been noticed.
+    ///
+    /// # Errors
+    /// The first violated invariant.
+    pub fn await_verdict(&mut self) -> Result<(), Failure> {
+        self.simulation.await_verdict()
+    }
+}

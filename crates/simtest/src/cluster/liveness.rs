@@ -1,0 +1,163 @@
+//! The invariants that hold while [faults last](super::lasting_faults): see docs/simulation.md.
+//!
+//! - I-36: while a majority of the members is sound and runs, each message is answered in time.
+//! - I-37: if all members are equally slow, the leader stays.
+//! - I-38: sound members purge their logs.
+
+use std::collections::VecDeque;
+
+use runtime::{Nanos, Ports};
+
+use super::node::SEGMENT_LENGTH;
+use super::plan::FaultKind;
+use super::simulation::SimulationRun;
+use super::{Failure, records};
+use crate::lock;
+
+/// Longest time that a message may wait for its answer.
+const WAIT_MAX: Nanos = Nanos::from_secs(5);
+/// The same if a service is sick. Members are more patient with services than with disks and links.
+const SICK_SERVICE_WAIT_MAX: Nanos = Nanos::from_secs(10);
+/// Longest time from the snapshots that allow a purge until the purge.
+const PURGE_DELAY_MAX: Nanos = Nanos::from_secs(15);
+/// Time in which a run with purges passes a stuck member by several segments and snapshots.
+const LOG_GROWTH_TIME: Nanos = Nanos::from_secs(7);
+/// A run fails if its sound members have not run for long enough within this time.
+const VERDICT_TIME_MAX: Nanos = Nanos::from_secs(90);
+
+/// What the cluster has to achieve under its lasting faults.
+#[derive(Debug, Default)]
+pub(super) struct Liveness {
+    /// A description of each lasting fault. Nothing is checked while there is none.
+    faults: Vec<String>,
+    wait_max: Nanos,
+    /// Since when a sound majority has run without a further lasting fault.
+    majority_since: Option<Nanos>,
+    /// The leader and its term, if all members are equally slow.
+    steady_leader: Option<(usize, i64)>,
+    /// Times at which all sound members had the snapshots for a purge, and up to which position.
+    due_purges: VecDeque<(Nanos, i64)>,
+    /// See [`Outcome::longest_wait`](super::Outcome::longest_wait).
+    pub(super) longest_wait: Option<Nanos>,
+}
+
+impl Liveness {
+    pub(super) fn on_sick_member(&mut self, kind: FaultKind, description: String) {
+        let is_service = matches!(kind, FaultKind::HungService | FaultKind::SlowService);
+        let wait_max = if is_service { SICK_SERVICE_WAIT_MAX } else { WAIT_MAX };
+        (self.wait_max, self.majority_since) = (self.wait_max.max(wait_max), None);
+        self.due_purges.clear();
+        self.faults.push(description);
+    }
+
+    pub(super) fn end(&mut self) {
+        *self = Self { longest_wait: self.longest_wait, ..Self::default() };
+    }
+}
+
+impl SimulationRun {
+    /// Called when all members have become equally slow, which delays answers by up to `delay`.
+    pub(super) fn expect_same_leader(&mut self, description: String, delay: Nanos) {
+        let views = self.checker.views();
+        self.liveness.steady_leader = self.checker.leader().map(|it| (it, views[it].term));
+        self.liveness.wait_max = delay + WAIT_MAX;
+        self.liveness.faults.push(description);
+    }
+
+    /// Runs until a stall that began with the last event would have violated an invariant.
+    pub(super) fn await_verdict(&mut self) -> Result<(), Failure> {
+        let mut span = self.liveness.wait_max + Nanos::from_secs(2);
+        if self.plan.snapshots.keep > 0 {
+            span = span.max(LOG_GROWTH_TIME + PURGE_DELAY_MAX);
+        }
+        let began = self.world.elapsed();
+        let is_decided = |it: &Self| {
+            let since = it.liveness.majority_since.map(|since| since.max(began));
+            it.liveness.faults.is_empty() || since.is_some_and(|at| it.world.elapsed() > at + span)
+        };
+        self.operate_until(|it| is_decided(it) || it.world.elapsed() > began + VERDICT_TIME_MAX)?;
+        if is_decided(self) {
+            return Ok(());
+        }
+        Err(self.failure(self.describe_stall("I-36: the sound members do not keep running")))
+    }
+
+    /// Checks I-36 to I-38. Does nothing without lasting faults.
+    pub(super) fn check_liveness(&mut self) {
+        if self.liveness.faults.is_empty() {
+            return;
+        }
+        let violation = self
+            .check_answers()
+            .or_else(|| self.check_leader())
+            .or_else(|| self.check_due_purges());
+        if let Some(violation) = violation {
+            let violation = self.describe_stall(&violation);
+            lock(&self.oracle).fail(violation);
+        }
+    }
+
+    fn check_answers(&mut self) -> Option<String> {
+        let now = self.world.elapsed();
+        let running = self.sound_members().into_iter().filter(|&it| self.members[it].id.is_some());
+        let has_majority = running.count() >= self.plan.quorum();
+        let liveness = &mut self.liveness;
+        liveness.majority_since = has_majority.then(|| liveness.majority_since.unwrap_or(now));
+        let submitted = lock(&self.oracle).clients.oldest_unanswered().unwrap_or(now);
+        let wait = now - submitted.max(liveness.majority_since?);
+        if !self.lasting.sick.is_empty() {
+            liveness.longest_wait = liveness.longest_wait.max(Some(wait));
+        }
+        (wait > liveness.wait_max)
+            .then(|| format!("I-36: no answer for {} ms from a sound majority", wait.as_millis()))
+    }
+
+    fn check_leader(&self) -> Option<String> {
+        let (leader, term) = self.liveness.steady_leader?;
+        let view = self.checker.views()[leader];
+        (!view.is_leading || view.term != term).then(|| {
+            format!("I-37: member {leader} no longer leads term {term}, but all are equally slow")
+        })
+    }
+
+    fn check_due_purges(&mut self) -> Option<String> {
+        let (now, sound) = (self.world.elapsed(), self.sound_members());
+        let oldest_kept = usize::try_from(self.plan.snapshots.keep).ok()?.checked_sub(1)?;
+        if self.lasting.sick.is_empty() || sound.iter().any(|&it| self.members[it].id.is_none()) {
+            self.liveness.due_purges.clear();
+            return None;
+        }
+        let ports = |&member: &usize| self.world.ports(self.members[member].observer);
+        let disks: Vec<Ports> = sound.iter().map(ports).collect();
+        let limit = |disk| records::snapshot_positions(disk).get(oldest_kept).copied().unwrap_or(0);
+        let due_purges = &mut self.liveness.due_purges;
+        due_purges.push_back((now, disks.iter().map(limit).min()?));
+        due_purges.front().filter(|(at, _)| now > *at + PURGE_DELAY_MAX)?;
+        let (at, position) = due_purges.pop_front()?;
+        sound.iter().zip(&disks).find_map(|(member, disk)| {
+            let start = records::log_start(disk)?;
+            // Only whole segments are removed.
+            (start + i64::from(SEGMENT_LENGTH) < position).then(|| {
+                format!(
+                    "I-38: the log of member {member} begins at {start}, but for {} ms the \
+                     snapshots have allowed a purge up to {position}",
+                    (now - at).as_millis()
+                )
+            })
+        })
+    }
+
+    /// Adds the lasting faults and the state of each member to a violation.
+    fn describe_stall(&self, violation: &str) -> String {
+        let mut text = format!("{violation}: {}", self.liveness.faults.join(", "));
+        let oracle = lock(&self.oracle);
+        for (member, view) in self.checker.views().into_iter().enumerate() {
+            let role = if view.is_leading { ", leader" } else { "" };
+            text += &format!(
+                "\n  member {member}: {:?}, term {}, append {}, commit {}, applied {}{role}",
+                view.election, view.term, view.append, view.commit, oracle.members[member].position
+            );
+        }
+        text
+    }
+}

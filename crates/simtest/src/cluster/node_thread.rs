@@ -1,0 +1,101 @@
+//! The thread of a node, on which services can take time, and the relief thread beside it.
+//!
+//! A call of a service takes no virtual time. So the service only records how long its calls would
+//! have taken, and the node's thread stands still for that time after the pass.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use node::{Node, Relief};
+use runtime::{Agent, Halt, Nanos, Now, Work};
+
+use super::oracle::Oracle;
+use crate::lock;
+
+/// The longest time until the relief thread of a real node notices a busy service.
+const RELIEF_DELAY: Nanos = Nanos::from_millis(120);
+
+/// How long the main services of the members take. All times are those of the world.
+#[derive(Debug, Default)]
+pub(super) struct ServiceTimes {
+    /// By member: the time that each event takes.
+    pub(super) per_event: BTreeMap<usize, Nanos>,
+    /// The number of an event that takes long on all members, and how long it takes.
+    pub(super) long_step: Option<(u64, Nanos)>,
+    /// By member: when the service returns.
+    busy_until: BTreeMap<usize, Nanos>,
+}
+
+impl ServiceTimes {
+    /// Called when a member's service has applied event number `count`.
+    pub(super) fn on_applied(&mut self, member: usize, count: u64, now: Nanos) {
+        let long_step = self.long_step.filter(|(event, _)| *event == count).map(|(_, span)| span);
+        if let Some(span) = long_step.or_else(|| self.per_event.get(&member).copied()) {
+            self.occupy(member, now, span);
+        }
+    }
+
+    /// Keeps a member's service busy for `span`, after the calls that it is busy with.
+    pub(super) fn occupy(&mut self, member: usize, now: Nanos, span: Nanos) {
+        let until = self.busy_until.entry(member).or_default();
+        *until = now.max(*until) + span;
+    }
+
+    /// Makes a member's service return now.
+    pub(super) fn release(&mut self, member: usize) {
+        self.busy_until.remove(&member);
+    }
+}
+
+/// Steps a node. While its service is busy, steps its [`Relief`] instead. One agent stands for both
+/// threads, because a disk that blocks one of them blocks the other too: they share a lock.
+pub(super) struct NodeThread {
+    node: Node,
+    relief: Relief,
+    /// When the relief thread takes over; `None` while the service is not busy.
+    relief_at: Option<Nanos>,
+    member: usize,
+    oracle: Arc<Mutex<Oracle>>,
+}
+
+impl NodeThread {
+    pub(super) fn new(node: Node, member: usize, oracle: Arc<Mutex<Oracle>>) -> Self {
+        Self { relief: node.relief(), node, relief_at: None, member, oracle }
+    }
+
+    /// For how much longer the service is busy; `None` if it has returned.
+    fn busy_time(&self) -> Option<Nanos> {
+        let oracle = lock(&self.oracle);
+        let until = *oracle.service_times.busy_until.get(&self.member)?;
+        (until > oracle.now).then(|| until - oracle.now)
+    }
+}
+
+impl Agent for NodeThread {
+    fn name(&self) -> &str {
+        self.node.name()
+    }
+
+    fn on_start(&mut self, now: Now) -> Result<(), Halt> {
+        self.node.on_start(now)
+    }
+
+    fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
+        let Some(busy_time) = self.busy_time() else {
+            self.relief_at = None;
+            return self.node.do_work(now);
+        };
+        let relief_at = *self.relief_at.get_or_insert(now.mono + RELIEF_DELAY);
+        let work = if now.mono < relief_at {
+            Work::NONE.due(relief_at)
+        } else {
+            let step = |passes| self.relief.step(passes, now);
+            self.relief.passes().and_then(step).unwrap_or(Work::NONE)
+        };
+        Ok(work.due(now.mono + busy_time))
+    }
+
+    fn on_close(&mut self, now: Now) {
+        self.node.on_close(now);
+    }
+}
