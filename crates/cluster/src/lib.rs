@@ -21,6 +21,7 @@ pub mod directory;
 pub mod egress;
 pub mod halt;
 pub mod ingress;
+mod injected_bugs;
 mod launch;
 pub mod log_archive;
 pub mod log_follower;

@@ -80,6 +80,20 @@ pub fn should_inject(point: Point) -> bool {
     }
 }
 
+/// Whether a test has injected the bug with this name on this thread, to show that it finds the
+/// bug. Always false without the feature `points`.
+#[inline]
+#[must_use]
+pub fn is_bug_injected(name: &str) -> bool {
+    #[cfg(feature = "points")]
+    return armed::BUG.get() == Some(name);
+    #[cfg(not(feature = "points"))]
+    {
+        let _ = name;
+        false
+    }
+}
+
 /// The earlier name of [`should_inject`].
 #[deprecated(note = "use `should_inject`")]
 #[doc(hidden)]
@@ -90,11 +104,11 @@ pub fn strikes(point: Point) -> bool {
 }
 
 #[cfg(feature = "points")]
-pub use armed::{arm, disarm};
+pub use armed::{arm, disarm, inject_bug};
 
 #[cfg(feature = "points")]
 mod armed {
-    use std::cell::RefCell;
+    use std::cell::{Cell, RefCell};
 
     use super::Point;
     use crate::random::Rng;
@@ -142,6 +156,12 @@ mod armed {
 
     thread_local! {
         static ARMED: RefCell<Vec<ArmedPoint>> = const { RefCell::new(Vec::new()) };
+        pub(super) static BUG: Cell<Option<&'static str>> = const { Cell::new(None) };
+    }
+
+    /// Injects the bug with this name on this thread, until [`disarm`] is called.
+    pub fn inject_bug(name: &'static str) {
+        BUG.set(Some(name));
     }
 
     /// Enables faults on this thread. `chance` returns the probability of each point. Each point
@@ -153,6 +173,7 @@ mod armed {
 
     /// Disables faults on this thread. Returns how many faults each point injected.
     pub fn disarm() -> Vec<(Point, u64)> {
+        BUG.set(None);
         let armed = ARMED.take();
         Point::ALL.into_iter().zip(armed.into_iter().map(|point| point.fault_count)).collect()
     }

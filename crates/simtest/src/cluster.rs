@@ -36,12 +36,14 @@ mod faults;
 pub mod fixture;
 mod fixture_faults;
 mod frames;
+mod injected_bug;
 mod joins;
 mod lasting_faults;
 mod leaks;
 mod liveness;
 mod memory_faults;
 mod minimise;
+mod named;
 mod node;
 mod node_thread;
 mod operator;
@@ -61,10 +63,10 @@ mod transfers;
 mod user_events;
 mod votes;
 
-use consensus::Rules;
 use runtime::Nanos;
 
 pub use fixture_faults::MemberAgent;
+pub use injected_bug::InjectedBug;
 pub use minimise::{MinimisedScenario, minimise};
 pub use plan::FaultKind;
 pub use scenario::{FaultEvent, Scenario, ScenarioError};
@@ -86,44 +88,6 @@ const RECOVERY_TIME_MAX: Nanos = Nanos::from_secs(30);
 /// Pairs of an event's name and its minimum count per seed, as an average over many seeds. Lower
 /// averages mean that the runs do too little to find bugs.
 pub const TOTALS_PER_SEED_MIN: [(&str, u64); 2] = [("leaders", 2), ("messages acknowledged", 200)];
-
-/// A bug that is injected into a simulation test.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum InjectedBug {
-    /// No bug.
-    #[default]
-    None,
-    /// Members forget their votes at a restart.
-    VoteNotSaved,
-    /// Leaders commit messages that their own archive has not recorded.
-    CommitBeyondRecorded,
-    /// Members purge their log up to a snapshot before a quorum has that snapshot.
-    PurgeWithoutQuorum,
-    /// Members that copy a snapshot put the source member's recording ids into their recording log,
-    /// instead of the ids of their own copy.
-    CopyWithForeignIds,
-    /// Leaders hand over their leadership before their whole log is committed.
-    HandOverUndrained,
-    /// A member that joins from a snapshot does not record the leadership terms before the
-    /// snapshot's term.
-    JoinWithoutOlderTerms,
-}
-
-impl InjectedBug {
-    const fn apply_to(self, mut rules: Rules) -> Rules {
-        match self {
-            // `JoinWithoutOlderTerms` changes no rule, because that bug is injected outside the
-            // consensus core: see `Plan::joins_without_older_terms`.
-            Self::None | Self::JoinWithoutOlderTerms => {}
-            Self::VoteNotSaved => rules.vote_saved = false,
-            Self::CommitBeyondRecorded => rules.commit_within_recorded = false,
-            Self::PurgeWithoutQuorum => rules.purge_within_quorum = false,
-            Self::CopyWithForeignIds => rules.copy_has_own_recording_ids = false,
-            Self::HandOverUndrained => rules.drain_before_hand_over = false,
-        }
-        rules
-    }
-}
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

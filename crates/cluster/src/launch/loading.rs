@@ -63,7 +63,8 @@ impl ConsensusModule {
             }
             return Err(StartError::NoSnapshot(log_start));
         }
-        let core = Consensus::new(settings.consensus.clone(), &recovery, self.ports.seed, now);
+        let mut core = Consensus::new(settings.consensus.clone(), &recovery, self.ports.seed, now);
+        crate::injected_bugs::apply(&mut core);
         let Some(set) = set else {
             self.run(resources, archive, recording, core, None, now);
             return Ok(Work::done(1));

@@ -32,6 +32,14 @@ const FIRST_NUMBER: u64 = 1_000_000;
 /// Events that occur while faults last. They cause elections and new sessions.
 const DISTURBANCES: [FaultKind; 4] =
     [FaultKind::Kill, FaultKind::Sigterm, FaultKind::TransferLeadership, FaultKind::RestartClient];
+/// Faults under which a member may begin a replay from another one, and never finish it.
+const REPLAY_FAULTS: [FaultKind; 5] = [
+    FaultKind::DropLong,
+    FaultKind::DropPort,
+    FaultKind::HungSync,
+    FaultKind::HungService,
+    FaultKind::NoMemory,
+];
 
 /// A lasting fault of a host. It has to be applied again whenever the test repairs the host.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +55,8 @@ enum HostFault {
 #[derive(Debug, Default)]
 pub(super) struct LastingFaults {
     pub(super) sick: BTreeSet<usize>,
+    /// Whether the run lasts long enough to show that the sound members purge their logs.
+    pub(super) awaits_purges: bool,
     host_faults: Vec<(usize, HostFault)>,
     /// Sender, receiver and destination port of the datagrams that are dropped.
     pub(super) blocked_ports: Vec<(HostId, HostId, u16)>,
@@ -96,6 +106,10 @@ pub(super) fn schedule(scenario: &mut Scenario, requested: &[FaultKind]) {
     scenario.fault_events.retain(|event| event.at < PASSING_FAULTS_END_MS);
 }
 
+fn describe_time(span: Nanos) -> String {
+    if span == FOREVER { "for ever".to_string() } else { format!("{} ms", span.as_millis()) }
+}
+
 fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[draw_index(rng, choices.len())]
 }
@@ -107,7 +121,10 @@ impl SimulationRun {
         self.checker.recovery = None;
         let mut oracle = lock(&self.oracle);
         (oracle.phase, oracle.fresh_answers) = (Phase::Faults, 0);
-        if self.plan.snapshots.keep > 0 {
+        let may_hold_replay = |event: &FaultEvent| REPLAY_FAULTS.contains(&event.kind);
+        self.lasting.awaits_purges = self.plan.snapshots.keep > 0
+            && self.scenario.lasting_events.iter().any(may_hold_replay);
+        if self.lasting.awaits_purges {
             // The log has to grow by several segments, so that there is something to purge.
             oracle.clients.fixed_length = Some(6_000);
         }
@@ -205,13 +222,16 @@ impl SimulationRun {
 
     fn slow_service(&self, member: usize, span: Nanos) -> String {
         lock(&self.oracle).service_times.per_event.insert(member, span);
-        format!("{} ms an event", span.as_millis())
+        describe_time(span)
     }
 
     fn add_host_fault(&mut self, member: usize, fault: HostFault) -> String {
         self.lasting.host_faults.push((member, fault));
         self.apply_host_faults(member);
-        format!("{fault:?}")
+        match fault {
+            HostFault::SlowSyncs(span) | HostFault::SlowDisk(span) => describe_time(span),
+            _ => describe_time(FOREVER),
+        }
     }
 
     pub(super) fn apply_host_faults(&mut self, member: usize) {

@@ -18,8 +18,9 @@ use crate::lock;
 const WAIT_MAX: Nanos = Nanos::from_secs(5);
 /// The same if a service is sick. Members are more patient with services than with disks and links.
 const SICK_SERVICE_WAIT_MAX: Nanos = Nanos::from_secs(10);
-/// Longest time from the snapshots that allow a purge until the purge.
-const PURGE_DELAY_MAX: Nanos = Nanos::from_secs(15);
+/// Longest time from the snapshots that allow a purge until the purge. A leader waits 10 s for the
+/// status of a stuck member, and 10 s for a replay that does not advance.
+const PURGE_DELAY_MAX: Nanos = Nanos::from_secs(25);
 /// Time in which a run with purges passes a stuck member by several segments and snapshots.
 const LOG_GROWTH_TIME: Nanos = Nanos::from_secs(7);
 /// A run fails if its sound members have not run for long enough within this time.
@@ -67,7 +68,7 @@ impl SimulationRun {
     /// Runs until a stall that began with the last event would have violated an invariant.
     pub(super) fn await_verdict(&mut self) -> Result<(), Failure> {
         let mut span = self.liveness.wait_max + Nanos::from_secs(2);
-        if self.plan.snapshots.keep > 0 {
+        if self.lasting.awaits_purges {
             span = span.max(LOG_GROWTH_TIME + PURGE_DELAY_MAX);
         }
         let began = self.world.elapsed();
@@ -123,7 +124,7 @@ impl SimulationRun {
     fn check_due_purges(&mut self) -> Option<String> {
         let (now, sound) = (self.world.elapsed(), self.sound_members());
         let oldest_kept = usize::try_from(self.plan.snapshots.keep).ok()?.checked_sub(1)?;
-        if self.lasting.sick.is_empty() || sound.iter().any(|&it| self.members[it].id.is_none()) {
+        if !self.lasting.awaits_purges || sound.iter().any(|&it| self.members[it].id.is_none()) {
             self.liveness.due_purges.clear();
             return None;
         }

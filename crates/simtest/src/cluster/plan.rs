@@ -9,35 +9,7 @@ use cluster::retention::config::SnapshotConfig;
 use runtime::point::Point;
 use runtime::random::Rng;
 
-/// Defines an enumeration with a name for each variant and a list of all variants.
-macro_rules! named {
-    ($(#[$doc:meta])* $name:ident { $($(#[$each:meta])* $variant:ident: $text:literal,)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum $name {
-            $($(#[$each])* $variant,)*
-        }
-
-        impl $name {
-            /// All variants, in order.
-            pub const ALL: &[Self] = &[$(Self::$variant),*];
-
-            /// The name in the text of a scenario.
-            #[must_use]
-            pub const fn name(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $text,)*
-                }
-            }
-
-            /// The variant with this name.
-            #[must_use]
-            pub fn from_name(name: &str) -> Option<Self> {
-                Self::ALL.iter().copied().find(|it| it.name() == name)
-            }
-        }
-    };
-}
+use super::named::named;
 
 named! {
     /// A kind of fault, or of an ordinary event such as the restart of a client. The string after

@@ -123,8 +123,9 @@ impl SimulationRun {
                 .find(|(it, _)| *it == point)
                 .map_or(0.0, |(_, it)| probability(*it))
         });
+        point::inject_bug(bug.name());
         let mut simulation = Self {
-            rules: bug.apply_to(Rules::default()),
+            rules: bug.rules(),
             checker: MemberChecker::new(
                 Arc::clone(&oracle),
                 Arc::clone(&votes),

@@ -57,9 +57,9 @@ struct ClusterTest {
     /// Run the scenario in this file instead of seeds.
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
-    /// Inject this bug, and pass only if the test finds it.
-    #[arg(long, alias = "plant", value_enum, value_name = "BUG")]
-    inject: Option<ClusterBug>,
+    /// Inject this bug, and pass only if the test finds it. docs/simulation.md lists the bugs.
+    #[arg(long, alias = "plant", value_name = "BUG", value_parser = parse_bug)]
+    inject: Option<cluster::InjectedBug>,
     /// Schedule a user event (such as replace-disk) or a lasting fault (such as hung-sync) of this
     /// kind in every seed. May be repeated. docs/simulation.md lists the kinds.
     #[arg(long, value_name = "KIND", value_parser = parse_kind)]
@@ -116,23 +116,14 @@ enum TransportBug {
     NakNeverSent,
 }
 
-/// A bug that the simulation test of clusters must find.
-#[derive(Clone, Copy, ValueEnum)]
-enum ClusterBug {
-    /// Members forget their votes at a restart.
-    VoteNotSaved,
-    /// Leaders commit messages that their own archive has not recorded.
-    CommitBeyondRecorded,
-    /// Members purge their log up to a snapshot before a quorum has that snapshot.
-    PurgeWithoutQuorum,
-    /// Members that copy a snapshot put the source member's recording ids into their recording log,
-    /// instead of the ids of their own copy.
-    CopyWithForeignIds,
-    /// Leaders hand over their leadership before their whole log is committed.
-    HandOverUndrained,
-    /// Members that join from a snapshot do not record the leadership terms before the snapshot's
-    /// term.
-    JoinWithoutOlderTerms,
+/// Parses a value of `--inject` for the simulation test of clusters.
+fn parse_bug(name: &str) -> Result<cluster::InjectedBug, String> {
+    let bugs = cluster::InjectedBug::ALL.iter().copied();
+    let bugs = bugs.filter(|bug| *bug != cluster::InjectedBug::None);
+    bugs.clone().find(|bug| bug.name() == name).ok_or_else(|| {
+        let names: Vec<_> = bugs.map(cluster::InjectedBug::name).collect();
+        format!("expected one of {}", names.join(", "))
+    })
 }
 
 /// The command-line option that injects this bug; empty without a bug.
@@ -165,14 +156,7 @@ fn run_transport(seeds: &Seeds, inject: Option<TransportBug>) -> ExitCode {
 }
 
 fn run_cluster(test: &ClusterTest) -> ExitCode {
-    let injected = test.inject.map_or(cluster::InjectedBug::None, |bug| match bug {
-        ClusterBug::VoteNotSaved => cluster::InjectedBug::VoteNotSaved,
-        ClusterBug::CommitBeyondRecorded => cluster::InjectedBug::CommitBeyondRecorded,
-        ClusterBug::PurgeWithoutQuorum => cluster::InjectedBug::PurgeWithoutQuorum,
-        ClusterBug::CopyWithForeignIds => cluster::InjectedBug::CopyWithForeignIds,
-        ClusterBug::HandOverUndrained => cluster::InjectedBug::HandOverUndrained,
-        ClusterBug::JoinWithoutOlderTerms => cluster::InjectedBug::JoinWithoutOlderTerms,
-    });
+    let injected = test.inject.unwrap_or_default();
     if let Some(seed) = test.show {
         print!("{}", test.draw(seed));
         return ExitCode::SUCCESS;
@@ -209,7 +193,8 @@ impl ClusterTest {
         let with: String =
             self.with.iter().map(|kind| format!(" --with {}", kind.name())).collect();
         let only_lasting = if self.only_lasting { " --only-lasting" } else { "" };
-        self.seeds.sweep("cluster", &(inject_option(self.inject) + &with + only_lasting))
+        let inject = self.inject.map_or_else(String::new, |it| format!(" --inject {}", it.name()));
+        self.seeds.sweep("cluster", &(inject + &with + only_lasting))
     }
 }
 
@@ -251,6 +236,6 @@ mod tests {
     fn earlier_names_of_options_still_work() {
         let test = cluster_test("--first 7 --plant vote-not-saved");
         assert_eq!(test.seeds.seed, 7);
-        assert!(matches!(test.inject, Some(ClusterBug::VoteNotSaved)));
+        assert_eq!(test.inject, Some(cluster::InjectedBug::VoteNotSaved));
     }
 }

@@ -1,0 +1,65 @@
+//! Bugs that a run can inject without a new build, to show that the test finds them.
+
+use consensus::Rules;
+
+use super::named::named;
+
+named! {
+    /// A bug that is injected into a simulation test.
+    #[derive(Default)]
+    InjectedBug {
+        /// No bug.
+        #[default]
+        None: "none",
+        /// Members forget their votes at a restart.
+        VoteNotSaved: "vote-not-saved",
+        /// Leaders commit messages that their own archive has not recorded.
+        CommitBeyondRecorded: "commit-beyond-recorded",
+        /// Members purge their log up to a snapshot before a quorum has that snapshot.
+        PurgeWithoutQuorum: "purge-without-quorum",
+        /// Members that copy a snapshot put the source member's recording ids into their recording
+        /// log, instead of the ids of their own copy.
+        CopyWithForeignIds: "copy-with-foreign-ids",
+        /// Leaders hand over their leadership before their whole log is committed.
+        HandOverUndrained: "hand-over-undrained",
+        /// A member that joins from a snapshot does not record the leadership terms before the
+        /// snapshot's term.
+        JoinWithoutOlderTerms: "join-without-older-terms",
+        /// Leaders grant read positions without confirming that they still lead.
+        ReadUnconfirmed: "read-unconfirmed",
+        /// A leader stays although its disk does not record the log.
+        LeadsWithoutRecording: "leads-without-recording",
+        /// A leader stays although its log does not reach the followers.
+        LeadsWithoutReplication: "leads-without-replication",
+        /// A leader stays although its service does not keep up.
+        LeadsWithoutService: "leads-without-service",
+        /// A leader stays although its shared memory is full.
+        LeadsWithoutMemory: "leads-without-memory",
+        /// A leader stays although clients do not reach it.
+        LeadsWithoutIngress: "leads-without-ingress",
+        /// A member leads although its state differs from that of a majority.
+        LeadsWithOtherState: "leads-with-other-state",
+        /// A stalled member becomes candidate like any other.
+        StalledMemberStands: "stalled-member-stands",
+        /// One vote against defeats a quorum in every ballot.
+        VetoWithoutLimit: "veto-without-limit",
+    }
+}
+
+impl InjectedBug {
+    /// The rules of the consensus core with this bug. The other bugs are switched on by
+    /// `Plan::joins_without_older_terms`, or by their name: see [`runtime::point::inject_bug`].
+    pub(super) fn rules(self) -> Rules {
+        let mut rules = Rules::default();
+        match self {
+            Self::VoteNotSaved => rules.vote_saved = false,
+            Self::CommitBeyondRecorded => rules.commit_within_recorded = false,
+            Self::PurgeWithoutQuorum => rules.purge_within_quorum = false,
+            Self::CopyWithForeignIds => rules.copy_has_own_recording_ids = false,
+            Self::HandOverUndrained => rules.drain_before_hand_over = false,
+            Self::ReadUnconfirmed => rules.confirm_leadership_for_reads = false,
+            _ => {}
+        }
+        rules
+    }
+}
