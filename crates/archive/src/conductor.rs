@@ -68,6 +68,7 @@ pub(crate) struct Setup {
     pub(crate) sources: Vec<RequestSource>,
     pub(crate) events: EventsStream,
     pub(crate) counters: ArchiveCounters,
+    pub(crate) ends_stalled_replays: bool,
 }
 
 pub(crate) struct Conductor {
@@ -122,7 +123,7 @@ impl Conductor {
             archive_id: setup.archive_id,
             client: setup.client,
             recorder: Recorder::new(&store, &config.storage, ports),
-            replayer: Replayer::new(&store),
+            replayer: Replayer::new(&store, setup.ends_stalled_replays),
             catalog_sync: CatalogSync::new(sync_kind, ports.background()),
             history_sync: recordings::HistorySync::new(ports.background()),
             background: ports.background(),

@@ -77,6 +77,7 @@ pub struct Archive {
     /// Full passes handle requests, sessions and messages from the driver. The short passes between
     /// them only record and replay.
     pass_timer: FullPassTimer,
+    ends_stalled_replays: bool,
 }
 
 /// Opens the archive's directory, repairs the files of the previous run, and begins to connect to
@@ -99,10 +100,24 @@ pub fn launch(
     let directory = Directory::open(ports, &config, &client_config.directory, now)?;
     let connecting = Client::connect(client_config, ports, now);
     let stage = Stage::Connecting(Box::new((connecting, directory, authenticator)));
-    Ok(Archive { config, ports: ports.clone(), stage, pass_timer: FullPassTimer::new() })
+    Ok(Archive {
+        config,
+        ports: ports.clone(),
+        stage,
+        pass_timer: FullPassTimer::new(),
+        ends_stalled_replays: false,
+    })
 }
 
 impl Archive {
+    /// Lets a purge end the replays over UDP that stand in its way, once it has been requested
+    /// every few seconds for 10 s and they have not advanced, or have fallen behind by another
+    /// 4 GiB. Otherwise the archive refuses the purge for as long as they last, as Aeron does. Call
+    /// this before the archive's first pass.
+    pub const fn end_stalled_replays(&mut self) {
+        self.ends_stalled_replays = true;
+    }
+
     /// Whether the archive accepts requests.
     #[must_use]
     pub const fn is_running(&self) -> bool {
@@ -178,6 +193,7 @@ impl Archive {
             sources: starting.added_subscriptions.into_iter().map(RequestSource::new).collect(),
             events,
             counters,
+            ends_stalled_replays: self.ends_stalled_replays,
         };
         let conductor = Conductor::new(setup, &self.ports, now);
         self.stage = Stage::Running(Box::new((client, conductor)));

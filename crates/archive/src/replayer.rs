@@ -6,6 +6,7 @@
 
 pub(crate) mod reader;
 mod session;
+mod stalls;
 
 use client::Handle;
 use runtime::agent::Work;
@@ -16,6 +17,7 @@ use crate::counters::IoTotals;
 use crate::writer::Store;
 
 pub(crate) use session::{Bound, RecordedEnd, Replay, ReplayRequest};
+use stalls::Stalls;
 
 /// Events for the conductor. It reports all of them except `Ended` to the client.
 pub(crate) enum ReplayEvent {
@@ -35,12 +37,15 @@ pub(crate) struct Replayer {
     sequence: i64,
     events: Vec<ReplayEvent>,
     read: IoTotals,
+    /// `None` if purges wait for replays without a limit.
+    stalls: Option<Stalls>,
 }
 
 impl Replayer {
-    pub(crate) fn new(store: &Store) -> Self {
+    pub(crate) fn new(store: &Store, ends_stalled_replays: bool) -> Self {
         let (replays, events, read) = (Vec::new(), Vec::new(), IoTotals::default());
-        Self { store: store.clone(), replays, sequence: 0, events, read }
+        let stalls = ends_stalled_replays.then(Stalls::default);
+        Self { store: store.clone(), replays, sequence: 0, events, read, stalls }
     }
 
     /// Number of bytes read so far, and the time that this took.
@@ -78,6 +83,21 @@ impl Replayer {
     /// Stops the replays of a recording; with `None`, those of all recordings.
     pub(crate) fn stop_all(&mut self, recording_id: Option<i64>) {
         self.stop_where(|replay| recording_id.is_none_or(|id| replay.recording_id() == id));
+    }
+
+    /// Called for each request to purge a recording before `position`. Ends the replays that have
+    /// held up such requests for too long: see [`stalls`].
+    pub(crate) fn end_stalled(&mut self, recording_id: i64, position: i64, now: Nanos) {
+        let Some(stalls) = &mut self.stalls else { return };
+        let replays = self.replays.iter().filter(|it| it.recording_id() == recording_id);
+        let obstacles: Vec<_> =
+            replays.filter(|it| it.position() < position).filter_map(Replay::obstacle).collect();
+        let stalled = stalls.find(&obstacles, now);
+        let text = "the replay was ended, because it made too little progress and held up a purge";
+        for replay in self.replays.iter().filter(|it| stalled.contains(&it.sequence())) {
+            replay.fail(Refusal::generic(text), &mut self.events);
+        }
+        self.stop_where(|replay| stalled.contains(&replay.sequence()));
     }
 
     fn stop_where(&mut self, is_selected: impl Fn(&Replay) -> bool) {

@@ -315,7 +315,10 @@ impl Conductor {
             Request::TruncateRecordingRequest(it) => {
                 self.truncate(requester, it.recording_id, it.position, now)
             }
-            Request::PurgeRecordingRequest(it) => self.purge(requester, it.recording_id),
+            Request::PurgeRecordingRequest(it) => {
+                self.replayer.end_stalled(it.recording_id, i64::MAX, now.mono);
+                self.purge(requester, it.recording_id)
+            }
             Request::DetachSegmentsRequest(it) => {
                 self.detach(it.recording_id, it.new_start_position)?;
                 Ok(Some(0))
@@ -324,6 +327,7 @@ impl Conductor {
                 self.delete_detached(requester, it.recording_id)
             }
             Request::PurgeSegmentsRequest(it) => {
+                self.replayer.end_stalled(it.recording_id, it.new_start_position, now.mono);
                 self.purge_segments(requester, it.recording_id, it.new_start_position)
             }
             Request::AttachSegmentsRequest(it) => self.attach(it.recording_id),

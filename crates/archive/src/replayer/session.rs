@@ -10,6 +10,7 @@ use wire::time::{Nanos, Now};
 
 use super::ReplayEvent;
 use super::reader::{Part, Reader};
+use super::stalls::Obstacle;
 use crate::catalog::Recording;
 use crate::checksum::Checksum;
 use crate::control::refusal::Refusal;
@@ -127,6 +128,21 @@ impl Replay {
         self.position
     }
 
+    pub(super) const fn sequence(&self) -> i64 {
+        self.sequence
+    }
+
+    /// `None` for a replay by IPC. It feeds a service of this host, which must not lose its log
+    /// however long it is busy.
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        (!self.request.channel.starts_with("aeron:ipc")).then(|| Obstacle {
+            sequence: self.sequence,
+            origin: (self.recording_id(), self.request.position),
+            position: self.position,
+            lag: self.recorded_end() - self.position,
+        })
+    }
+
     /// Number of bytes read since the last call, and the time that this took.
     pub(crate) fn take_read(&mut self) -> IoTotals {
         std::mem::take(&mut self.reader.read)
@@ -197,7 +213,7 @@ impl Replay {
         matches!(self.state, State::Ended)
     }
 
-    fn fail(&self, refusal: Refusal, events: &mut Vec<ReplayEvent>) {
+    pub(super) fn fail(&self, refusal: Refusal, events: &mut Vec<ReplayEvent>) {
         let (control_session_id, correlation_id) =
             (self.request.control_session_id, self.request.correlation_id);
         let recording_id = self.request.recording.id;
