@@ -106,6 +106,7 @@ impl Queries {
     ) -> Work {
         let QueryContext { core, peers, authenticator, warnings } = context;
         let Self { read_index, sessions, services, counters, state_differs } = self;
+        let are_running = services::are_running(core.module_state());
         let (role, mut messages) = (core.read_context(), 0);
         while let Some(message) = peers.next_read_message() {
             let send = |to, message: &_| peers.send_read_message(to, message);
@@ -125,7 +126,7 @@ impl Queries {
             counters.count(sessions.answer(if *state_differs { &refusal } else { answer }));
         };
         let mut work = Work::done(messages).due(due);
-        work = work.and(services.do_work(read_index, now, warnings, on_answer));
+        work = work.and(services.do_work((read_index, are_running), now, warnings, on_answer));
         if is_full_pass && !sessions.is_empty() {
             work = work.and(sessions.do_work(authenticator, now, warnings));
             counters.publish();

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use client::{ExclusivePublication, FragmentAssembler, Handle, ImageEvent, Subscription};
-use consensus::{ReadIndex, ReadTicket};
+use consensus::{ModuleState, ReadIndex, ReadTicket};
 use runtime::{Nanos, Now, Work};
 use wire::cluster::query::{
     AnswerStatus, PAYLOAD_LENGTH_MAX, QueryRequest, ServiceAnswer, ServiceQuery, TERM_LENGTH,
@@ -23,11 +23,16 @@ const QUERIES_MAX: usize = 16_384;
 const QUEUED_BYTES_MAX: usize = 8 << 20;
 /// A query that has not reached its service after this time fails as unavailable.
 const QUERY_TIMEOUT: Nanos = Nanos::from_secs(1);
-/// If a service container has not subscribed to its new query stream after this time, it is assumed
-/// not to support queries.
+/// If a running service container has not subscribed to its new query stream after this time, it is
+/// assumed not to support queries.
 const SUBSCRIBER_TIMEOUT: Nanos = Nanos::from_millis(200);
 /// Maximum number of fragments of answers that one duty cycle reads.
 const FRAGMENT_LIMIT: usize = 256;
+
+/// Whether the services of a module in this state are neither starting nor ending.
+pub(super) const fn are_running(state: ModuleState) -> bool {
+    matches!(state, ModuleState::Active | ModuleState::Suspended | ModuleState::Snapshot)
+}
 
 pub(super) struct QueryServices {
     handle: Handle,
@@ -43,8 +48,9 @@ pub(super) struct QueryServices {
 /// The queries that wait for a read position, or for room in the stream to their service.
 struct Queue {
     publication: Resource<ExclusivePublication>,
-    /// When the driver's answer for `publication` was first seen.
-    created_at: Option<Nanos>,
+    /// When the container counts as one without queries. `None` until the driver has created
+    /// `publication`; [`Nanos::MAX`] once a container has subscribed.
+    unsupported_at: Option<Nanos>,
     queries: VecDeque<WaitingQuery>,
     /// Principal and payload of each query, in the order of `queries`.
     bytes: VecDeque<u8>,
@@ -105,7 +111,12 @@ impl QueryServices {
             let stream_id = query_stream(*service_stream_id, service_id);
             let pending = handle.add_exclusive_publication(&channel, stream_id);
             let (queries, bytes) = (VecDeque::new(), VecDeque::new());
-            Queue { publication: Resource::Requested(pending), created_at: None, queries, bytes }
+            Queue {
+                publication: Resource::Requested(pending),
+                unsupported_at: None,
+                queries,
+                bytes,
+            }
         });
         if queue.queries.len() >= QUERIES_MAX || queue.bytes.len() >= QUEUED_BYTES_MAX {
             return Err((AnswerStatus::Unavailable, "too many queries are waiting"));
@@ -125,10 +136,10 @@ impl QueryServices {
 
     /// Passes queries with a read position to their services. Passes the services' answers, and the
     /// failures of queries, to `on_answer`. A stream that the driver has refused is requested again
-    /// for the next query.
+    /// for the next query. `are_running` is false while the services start or end.
     pub(super) fn do_work(
         &mut self,
-        read_index: &ReadIndex,
+        (read_index, are_running): (&ReadIndex, bool),
         now: Now,
         warnings: &mut Vec<String>,
         mut on_answer: impl FnMut(&ServiceAnswer<'_>),
@@ -140,7 +151,7 @@ impl QueryServices {
                 warnings.push(format!("cannot pass queries to a service: {error}"));
                 return false;
             }
-            work = work.and(queue.drain(read_index, buffer, now, &mut on_answer));
+            work = work.and(queue.drain((read_index, are_running), buffer, now, &mut on_answer));
             true
         });
         match answers.as_mut().map(Resource::poll) {
@@ -172,14 +183,17 @@ impl QueryServices {
 impl Queue {
     fn drain(
         &mut self,
-        read_index: &ReadIndex,
+        (read_index, are_running): (&ReadIndex, bool),
         buffer: &mut Vec<u8>,
         now: Now,
         on_failure: &mut impl FnMut(&ServiceAnswer<'_>),
     ) -> Work {
         let Resource::Created(publication) = &mut self.publication else { return Work::NONE };
-        let is_subscription_overdue =
-            now.mono >= *self.created_at.get_or_insert(now.mono) + SUBSCRIBER_TIMEOUT;
+        let unsupported_at = self.unsupported_at.get_or_insert(now.mono + SUBSCRIBER_TIMEOUT);
+        if publication.is_connected() {
+            *unsupported_at = Nanos::MAX;
+        }
+        let is_subscription_overdue = now.mono >= *unsupported_at;
         let mut done = 0;
         while let Some(&query) = self.queries.front() {
             let WaitingQuery { session_id, query_id, principal_length, .. } = query;
@@ -204,7 +218,7 @@ impl Queue {
             });
             if !is_sent {
                 let (status, reason) = match position {
-                    _ if is_subscription_overdue && !publication.is_connected() => (
+                    _ if is_subscription_overdue && are_running => (
                         AnswerStatus::Unsupported,
                         "the service's container does not support queries",
                     ),
@@ -212,6 +226,9 @@ impl Queue {
                         return Work::done(done).due(now.mono + POLL_INTERVAL);
                     }
                     None => (AnswerStatus::Unavailable, "no leader was confirmed by a majority"),
+                    Some(_) if !publication.is_connected() => {
+                        (AnswerStatus::Unavailable, "the service is not running")
+                    }
                     Some(_) => (AnswerStatus::Unavailable, "the service is behind"),
                 };
                 on_failure(&failure_answer(session_id, query_id, status, reason));
@@ -221,5 +238,47 @@ impl Queue {
             done += 1;
         }
         Work::done(done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sim::World;
+    use testkit::simulated::{client_config, connect_in_new_process, start_driver};
+
+    use super::*;
+    use crate::testing;
+
+    /// The status of a query that no service answers. If `had_container` is true, a container has
+    /// subscribed to queries and then ended.
+    fn status(had_container: bool, are_running: bool) -> AnswerStatus {
+        let mut world = World::new(1);
+        let host = world.add_host("node", &[[10, 0, 0, 1].into()]);
+        start_driver(&mut world, host, driver::Config::small("/dev/shm/driver"));
+        let (_, mut client) =
+            connect_in_new_process(&mut world, host, client_config("/dev/shm/driver"));
+        let (config, handle) = (testing::config(), client.handle());
+        let mut services = QueryServices::new(&handle, &config.check().unwrap(), &config.channels);
+        let stream_id = query_stream(config.channels.service_stream_id, 0);
+        let mut container = had_container.then(|| handle.add_subscription("aeron:ipc", stream_id));
+        let (mut read_index, mut status) = (ReadIndex::new(1), None);
+        let request = QueryRequest { session_id: 1, query_id: 1, service_id: 0, payload: b"" };
+        services.enqueue(&request, b"", read_index.take_ticket(), world.now(host)).unwrap();
+        for pass in 0..200 {
+            container.take_if(|_| pass == 15);
+            let (now, state) = (world.now(host), (&read_index, are_running));
+            let _ = client.do_work(now).unwrap();
+            let _ = services.do_work(state, now, &mut Vec::new(), |it| status = Some(it.status));
+            world.wake(host);
+            world.run_for(Nanos::from_millis(10));
+        }
+        status.unwrap()
+    }
+
+    #[test]
+    fn queries_are_unsupported_only_if_a_running_container_has_never_subscribed() {
+        assert_eq!(status(false, true), AnswerStatus::Unsupported);
+        assert_eq!(status(true, true), AnswerStatus::Unavailable);
+        assert_eq!(status(false, false), AnswerStatus::Unavailable);
     }
 }
