@@ -45,7 +45,9 @@ use status::{Status, Statuses};
 
 /// Time between two steps while the archive sends no answers. An answer causes a step at once.
 const STEP_INTERVAL: Nanos = Nanos::from_millis(10);
-const STATUS_INTERVAL: Nanos = Nanos::from_millis(200);
+pub(crate) const STATUS_INTERVAL: Nanos = Nanos::from_millis(200);
+/// At most this many bytes of old log are kept for members that have yet to copy them.
+const HELD_LOG_LENGTH_MAX: i64 = 4 << 30;
 const FALLBACK_WARNING: &str = "no follower could take the snapshot alone, so all members take it \
                         (docs/snapshots.md)";
 
@@ -58,6 +60,8 @@ pub(crate) struct RetentionContext<'a> {
     pub(crate) settings: &'a Settings,
     /// `None` until a service has reported a state hash.
     pub(crate) state_comparison: Option<&'a StateComparison>,
+    /// While this member joins from a snapshot: the status to send in place of the usual one.
+    pub(crate) joiner_status: Option<Status>,
     /// Messages for the error log.
     pub(crate) warnings: &'a mut Vec<String>,
 }
@@ -143,7 +147,8 @@ impl Retention {
             self.removal.clear_cached_log();
         }
         let is_requested = self.update_toggle(context.core);
-        if self.is_configured() || is_requested || self.has_other_work(now.mono) {
+        let is_joining = context.joiner_status.is_some();
+        if self.is_configured() || is_requested || is_joining || self.has_other_work(now.mono) {
             self.step(context, is_requested, now)?;
         }
         Ok(work)
@@ -188,9 +193,10 @@ impl Retention {
         }
         let own = self.own_status(context, self.is_configured() || is_requested);
         let is_wanted = own.wants_status || self.statuses.is_wanted(now.mono);
-        if is_wanted && now.mono >= self.next_status {
+        let status = context.joiner_status.as_ref().or_else(|| is_wanted.then_some(&own));
+        if let Some(status) = status.filter(|_| now.mono >= self.next_status) {
             self.next_status = now.mono + STATUS_INTERVAL;
-            match own.encode(context.settings.cluster_id) {
+            match status.encode(context.settings.cluster_id) {
                 Ok(bytes) => context.peers.send_snapshot_status(&bytes),
                 Err(error) => {
                     context.warnings.push(format!("cannot encode a snapshot status: {error}"))
@@ -233,7 +239,8 @@ impl Retention {
             wants_status,
             can_take_snapshot: core.can_snapshot_alone() && !differs_from_leader,
             is_taking_snapshot: core.module_state() == ModuleState::Snapshot || !is_durable,
-            is_copying: self.copier.is_copying(),
+            // During an election the flag would mean that this member joins from a snapshot.
+            is_copying: self.copier.is_copying() && is_active(core),
         }
     }
 
@@ -309,10 +316,11 @@ impl Retention {
             .min(limit::covered_by_quorum(newest, quorum))
             .min(context.core.commit_position());
         let log_start = Position(self.counters.get(SnapshotCounter::LogStart));
-        let needed = self.statuses.lowest_needed(log_start, now.mono).unwrap_or(limit);
+        let floor = log_start.max(Position(limit.0 - HELD_LOG_LENGTH_MAX));
+        let needed = self.statuses.needed(floor, now.mono);
+        let log = needed.iter().copied().fold(limit, Position::min);
         let may_purge_unlisted = !own.is_taking_snapshot && !own.is_copying;
-        let limits =
-            Limits { log_recording, snapshots: limit, log: limit.min(needed), may_purge_unlisted };
+        let limits = Limits { log_recording, snapshots: limit, needed, log, may_purge_unlisted };
         self.session.open(now);
         let Some(archive) = self.session.archive() else { return Ok(()) };
         match self.removal.step(archive, context.persister, &limits, now.mono)? {

@@ -1,5 +1,5 @@
 //! Three complete nodes that share a secret and purge their logs. One node is cut off for a while,
-//! and then joins from a snapshot. The tests differ in how its service starts again.
+//! and then joins from a snapshot. The tests differ in how its service starts, and in its link.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,7 +15,7 @@ use cluster_service::{
 };
 use node::{Config, Members, Settings};
 use runtime::{Halt, Nanos};
-use sim::{HostId, ProcessId, World};
+use sim::{HostId, ProcessId, Verdict, World};
 
 /// The member that is cut off.
 const JOINER: usize = 2;
@@ -27,12 +27,15 @@ struct Filler {
     /// A copy of `count` that the test reads.
     shown: Arc<AtomicI64>,
     has_new_instance: bool,
+    /// How many messages of 4000 bytes precede the count in a snapshot.
+    padding: usize,
 }
 
 impl ClusteredService for Filler {
     fn on_snapshot(&mut self, _: &mut Cluster<'_>, message: &[u8]) {
+        let Ok(count) = message.try_into() else { return };
         assert_eq!(self.count, 0, "a service that has run gets a snapshot");
-        self.count = i64::from_le_bytes(message.try_into().unwrap());
+        self.count = i64::from_le_bytes(count);
     }
 
     fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, _: &LeadershipTerm) {
@@ -50,6 +53,7 @@ impl ClusteredService for Filler {
     }
 
     fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {
+        (0..self.padding).for_each(|_| writer.write(&[7; 4_000]));
         writer.write(&self.count.to_le_bytes());
         Step::Done
     }
@@ -89,10 +93,14 @@ struct Fixture {
 impl Fixture {
     /// Starts all members but [`JOINER`].
     fn new(seed: u64, has_new_instance: bool) -> Self {
+        Self::with_service(seed, &Filler { has_new_instance, ..Filler::default() })
+    }
+
+    fn with_service(seed: u64, service: &Filler) -> Self {
         let mut world = World::new(seed);
         let member = |host| {
             let host = world.add_host(&format!("host{host}"), &[IpAddr::from([10, 0, 0, host])]);
-            (host, Filler { has_new_instance, ..Filler::default() })
+            (host, Filler { shown: Arc::default(), ..service.clone() })
         };
         let members = (1..=3).map(member).collect();
         let mut fixture = Self { world, members, sync: SyncLevel::Data };
@@ -145,6 +153,23 @@ impl Fixture {
         self.world.run_for(Nanos::from_secs(3));
         let counts = [self.count(0), self.count(JOINER)];
         assert!(counts[0] > 300 && counts[0].abs_diff(counts[1]) <= 1, "{counts:?}");
+    }
+
+    /// The bytes that the disks of the other members hold.
+    fn disk_use(&self) -> u64 {
+        (0..JOINER).map(|member| self.world.disk_faults(self.members[member].0).used()).sum()
+    }
+
+    /// Decides about each datagram of more than 1200 bytes on its way to [`JOINER`].
+    fn filter_long_datagrams(&mut self, mut verdict: impl FnMut() -> Verdict + Send + 'static) {
+        let host = self.members[JOINER].0;
+        self.world.set_filter(move |datagram| {
+            if datagram.to == host && datagram.bytes.len() > 1_200 {
+                verdict()
+            } else {
+                Verdict::Pass
+            }
+        });
     }
 
     fn assert_restart_is_needed(&self, process: ProcessId) {
@@ -222,4 +247,56 @@ fn a_power_cut_after_the_installation_is_survived_by_an_archive_that_syncs_nothi
     let node = fixture.start_node(JOINER, true);
     fixture.assert_caught_up();
     assert_eq!(fixture.world.halts(node), []);
+}
+
+#[test]
+fn a_follower_that_gets_no_long_datagrams_does_not_stop_the_purge() {
+    let mut fixture = Fixture::with_service(
+        7,
+        &Filler { has_new_instance: true, padding: 1, ..Filler::default() },
+    );
+    fixture.world.run_for(Nanos::from_secs(2));
+    fixture.start_node(JOINER, true);
+    fixture.world.run_for(Nanos::from_secs(3));
+    let before = fixture.disk_use();
+    fixture.filter_long_datagrams(|| Verdict::Drop);
+    fixture.world.run_for(Nanos::from_secs(30));
+    assert!(fixture.disk_use() < before + (2 << 20), "{before} {}", fixture.disk_use());
+    fixture.world.clear_filter();
+    fixture.world.run_for(Nanos::from_secs(8));
+    fixture.assert_caught_up();
+}
+
+/// The others take three snapshots a second and keep one, while the copy takes seconds.
+#[test]
+fn a_member_joins_although_its_copy_outlasts_several_snapshots() {
+    let mut fixture = Fixture::with_service(
+        8,
+        &Filler { has_new_instance: true, padding: 150, ..Filler::default() },
+    );
+    fixture.world.run_for(Nanos::from_secs(5));
+    fixture.filter_long_datagrams(|| Verdict::Hold(Nanos::from_millis(60)));
+    fixture.start_node(JOINER, true);
+    fixture.world.run_for(Nanos::from_secs(12));
+    assert!(fixture.count(JOINER) > 0, "the member has not joined");
+    fixture.world.clear_filter();
+    fixture.assert_caught_up();
+}
+
+#[test]
+fn members_sync_only_in_the_background_while_they_purge_and_one_fetches_a_snapshot() {
+    let mut fixture = Fixture::with_service(9, &Filler { padding: 1, ..Filler::default() });
+    fixture.world.run_for(Nanos::from_secs(2));
+    fixture.start_node(JOINER, true);
+    fixture.world.run_for(Nanos::from_secs(3));
+    let hosts = [0, 1, JOINER].map(|member| fixture.members[member].0);
+    let syncs = |fixture: &Fixture| hosts.map(|host| fixture.world.blocking_syncs(host));
+    let before = syncs(&fixture);
+    fixture.world.partition(&hosts[JOINER..]);
+    fixture.world.run_for(Nanos::from_secs(12));
+    // The member begins to fetch a snapshot, but cannot complete it and start again.
+    fixture.filter_long_datagrams(|| Verdict::Drop);
+    fixture.world.restore_links();
+    fixture.world.run_for(Nanos::from_secs(15));
+    assert_eq!(syncs(&fixture), before);
 }

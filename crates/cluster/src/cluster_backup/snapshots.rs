@@ -5,13 +5,14 @@ use std::collections::VecDeque;
 use archive_client::{
     ArchiveClient, RecordingSignal, RecordingSignalEvent, ReplicationParameters, Request,
 };
-use client::Handle;
+use client::{CorrelationId, Handle};
 use consensus::{RecordingId, SnapshotEntry};
-use wire::position::SessionId;
+use wire::position::{Position, SessionId};
 
 use super::BackupError;
 use super::plan::Snapshot;
 use super::source_archive::SourceArchive;
+use crate::log_archive::recording::RecordedPosition;
 
 /// The snapshots that a backup copies in one round.
 pub(crate) struct SnapshotCopies {
@@ -54,6 +55,16 @@ impl SnapshotCopies {
     pub(crate) fn recordings(&self) -> impl Iterator<Item = RecordingId> {
         let copied = self.copied.iter().map(|snapshot| snapshot.entry.recording_id);
         copied.chain(self.current.as_ref().and_then(|current| current.recording_id))
+    }
+
+    /// How far the recording that is being copied has grown; `None` while it is not recorded.
+    pub(crate) fn current_position(
+        &self,
+        handle: &Handle,
+        archive: &ArchiveClient,
+    ) -> Option<Position> {
+        let id = self.current.as_ref()?.recording_id?;
+        RecordedPosition::find(handle, archive.archive_id(), id, CorrelationId(0))?.get(handle)
     }
 
     /// Receives the archive's answer to the current request, which contains the id of the

@@ -202,6 +202,8 @@ impl Resources {
     /// stages of the start call this in each pass.
     pub(super) fn step(&mut self, now: Now) -> Result<Work, StartError> {
         let work = self.client.do_work(now)?;
+        let StartupContext { progress, settings, .. } = &mut self.startup;
+        progress.send_status(settings.own.id, &mut self.peers, now.mono);
         Ok(work.due(self.startup.directory.mark_file.beat(now)))
     }
 }

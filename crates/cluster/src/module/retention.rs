@@ -3,7 +3,7 @@
 //! A follower can take a snapshot while the other members take none. The code here also sends the
 //! commands for such a snapshot to the follower's services.
 
-use consensus::{Outcome, SnapshotCommand};
+use consensus::{ModuleState, Outcome, SnapshotCommand};
 use runtime::{Halt, Now, Work};
 use wire::cluster::retention::{self as wire_retention, CancelSnapshot, TakeSnapshot};
 
@@ -15,9 +15,19 @@ impl Module {
     pub(super) fn step_retention(&mut self, now: Now) -> Result<Work, Halt> {
         let Self { core, log, peers, persister, settings, state, retention, .. } = self;
         let warnings = &mut state.warnings;
+        let is_starting = core.module_state() == ModuleState::Init;
+        let joiner_status = self.snapshot_join.progress.status(settings.own.id, is_starting);
         let state_comparison = state.state_hashes.as_ref().map(StateHashes::comparison);
-        let mut context =
-            RetentionContext { core, log, peers, persister, settings, state_comparison, warnings };
+        let mut context = RetentionContext {
+            core,
+            log,
+            peers,
+            persister,
+            settings,
+            state_comparison,
+            joiner_status,
+            warnings,
+        };
         retention.do_work(&mut context, now).map_err(failed)
     }
 

@@ -22,6 +22,9 @@ const DOUBLINGS_MAX: u32 = 8;
 /// Failures are reported once there were this many in a row. A single one is normal: the source may
 /// not have stopped its recording yet.
 const FAILURES_UNTIL_REPORT: u32 = 3;
+/// A copy fails if it has not grown for this time, so that a sick source cannot keep this member
+/// from the snapshots of the others.
+const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// How long the deletion of an incomplete copy is retried while the archive refuses it.
 const DELETION_TIMEOUT: Nanos = Nanos::from_secs(10);
 
@@ -43,6 +46,31 @@ struct Current {
     source: SourceArchive,
     copies: SnapshotCopies,
     last_error: Option<String>,
+    /// The number of complete recordings and the position of the next one at the last check, and
+    /// when the next check is due.
+    progress: Option<((usize, Option<Position>), Nanos)>,
+}
+
+impl Current {
+    fn poll(
+        &mut self,
+        archive: &mut ArchiveClient,
+        handle: &Handle,
+        now: Nanos,
+    ) -> Result<(), String> {
+        let is_complete = self.copies.poll(archive, &self.source, handle);
+        let is_check_due = self.progress.is_none_or(|(_, due)| now >= due);
+        if is_complete.map_err(|error| error.to_string())? || !is_check_due {
+            return Ok(());
+        }
+        let reached = (self.copies.copied().len(), self.copies.current_position(handle, archive));
+        match self.progress.replace((reached, now + PROGRESS_TIMEOUT)) {
+            Some((earlier, _)) if earlier == reached => {
+                Err("the copy makes no progress".to_string())
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// A complete copy that recording.log does not name yet.
@@ -100,6 +128,7 @@ impl Copier {
             original,
             term_base,
             last_error: None,
+            progress: None,
         });
     }
 
@@ -122,9 +151,11 @@ impl Copier {
             self.current.iter_mut().for_each(|it| it.last_error = Some(error.to_string()));
         }
         let current = self.current.as_mut()?;
-        let error =
-            answered.and_then(|()| current.copies.poll(archive, &current.source, handle)).err()?;
-        let cause = current.last_error.take().unwrap_or_else(|| error.to_string());
+        let error = answered
+            .map_err(|it| it.to_string())
+            .and_then(|()| current.poll(archive, handle, now.mono))
+            .err()?;
+        let cause = current.last_error.take().unwrap_or(error);
         let text = format!("cannot copy the snapshot of member {}: {cause}", current.member.0);
         self.discard(archive, now);
         self.retry_at = now.mono + Nanos(FIRST_PAUSE.0 << self.failures.min(DOUBLINGS_MAX));

@@ -39,11 +39,13 @@ const SEARCH_INTERVAL: Nanos = Nanos::from_secs(5);
 const LISTING_LENGTH: usize = 32;
 
 /// What may be removed now.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Limits {
     pub(crate) log_recording: RecordingId,
     /// Snapshots before this position are removed.
     pub(crate) snapshots: Position,
+    /// Snapshots at these positions are kept nevertheless, because other members may be copying them.
+    pub(crate) needed: Vec<Position>,
     /// Segments of the log that end at this position or before are purged.
     pub(crate) log: Position,
     /// True if no snapshot is being taken or copied. Only then may a snapshot that recording.log
@@ -195,7 +197,9 @@ impl Removal {
     ) -> Result<Option<Event>, PersistError> {
         let recording_log = persister.recording_log();
         let mut old = recording_log.snapshots();
-        old.retain(|entry| entry.position < limits.snapshots);
+        old.retain(|entry| {
+            entry.position < limits.snapshots && !limits.needed.contains(&entry.position)
+        });
         if !old.is_empty() {
             let mut ids = old.iter().map(|entry| entry.recording_id);
             persister.edit_snapshots(|log| ids.try_for_each(|id| log.invalidate(id).map(drop)))?;

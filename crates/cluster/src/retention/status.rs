@@ -14,6 +14,12 @@ use wire::position::Position;
 const LIFETIME: Nanos = Nanos::from_secs(2);
 /// A member whose log has not grown for this long no longer delays purges.
 const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(10);
+/// Replaces `LIFETIME` for a member that joins from a snapshot. Its consensus module, or even its
+/// process, starts again between the copy and the installation.
+const JOINER_LIFETIME: Nanos = Nanos::from_secs(10);
+/// Replaces `PROGRESS_TIMEOUT` for such a member, whose services show no progress while they load
+/// the snapshot. The member itself gives up a copy that makes no progress.
+const JOINER_PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(300);
 /// Enough for a status with the highest number of services.
 const ENCODED_LENGTH_MAX: usize = 256;
 
@@ -35,12 +41,31 @@ pub(crate) struct Status {
 }
 
 impl Status {
+    /// The status of a member that copies or loads the snapshot at `position`, to join from it.
+    pub(crate) const fn of_joiner(member: MemberId, position: Position, bytes_copied: i64) -> Self {
+        Self {
+            member,
+            term: None,
+            applied: Position(bytes_copied),
+            recorded: position,
+            newest: None,
+            wants_status: false,
+            can_take_snapshot: false,
+            is_taking_snapshot: false,
+            is_copying: true,
+        }
+    }
+
+    const fn is_of_joiner(&self) -> bool {
+        self.term.is_none() && self.is_copying
+    }
+
     /// The position of the newest snapshot; 0 without one.
     pub(super) fn snapshot_position(&self) -> Position {
         self.newest.as_ref().map_or(Position(0), |(set, _)| set.position)
     }
 
-    pub(super) fn encode(&self, cluster_id: i32) -> Result<Vec<u8>, EncodeError> {
+    pub(crate) fn encode(&self, cluster_id: i32) -> Result<Vec<u8>, EncodeError> {
         let set = self.newest.as_ref().map(|(set, _)| set);
         let ids = set.into_iter().flat_map(|set| [&set.module].into_iter().chain(&set.services));
         let recording_ids: Vec<u8> = ids.flat_map(|id| id.0.to_le_bytes()).collect();
@@ -114,7 +139,7 @@ struct Received {
 
 impl Statuses {
     pub(super) fn insert(&mut self, status: Status, now: Nanos) {
-        let positions = |status: &Status| (status.recorded, status.applied);
+        let positions = |status: &Status| (status.recorded, status.applied, status.is_of_joiner());
         let earlier = self.members.get(&status.member);
         let unchanged = earlier.filter(|it| positions(&it.status) == positions(&status));
         let progressed_at = unchanged.map_or(now, |it| it.progressed_at);
@@ -137,11 +162,19 @@ impl Statuses {
         statuses.filter(|status| status.term == Some(term)).collect()
     }
 
-    /// The lowest position from which another member is about to copy the log. Ignores members that
-    /// make no progress, and members whose log ends before `log_start`: these need a snapshot.
-    pub(super) fn lowest_needed(&self, log_start: Position, now: Nanos) -> Option<Position> {
-        let progressing = self.recent(now).filter(|it| now < it.progressed_at + PROGRESS_TIMEOUT);
-        progressing.map(|it| it.status.recorded).filter(|&end| end >= log_start).min()
+    /// The positions from which other members are about to copy the log. A member that joins also
+    /// needs the snapshot at its position. Ignores members that make no progress, and positions
+    /// before `floor`: these members need a newer snapshot.
+    pub(super) fn needed(&self, floor: Position, now: Nanos) -> Vec<Position> {
+        let is_progressing = |it: &&Received| {
+            let (lifetime, timeout) = match it.status.is_of_joiner() {
+                true => (JOINER_LIFETIME, JOINER_PROGRESS_TIMEOUT),
+                false => (LIFETIME, PROGRESS_TIMEOUT),
+            };
+            now < it.at + lifetime && now < it.progressed_at + timeout
+        };
+        let positions = self.members.values().filter(is_progressing).map(|it| it.status.recorded);
+        positions.filter(|&position| position >= floor).collect()
     }
 }
 
@@ -189,10 +222,21 @@ pub(super) mod tests {
     fn a_member_delays_purges_only_while_it_makes_progress_and_can_use_the_log() {
         let (mut statuses, at) = (Statuses::default(), Nanos::from_secs);
         statuses.insert(status(1, 0), at(0));
-        assert_eq!(statuses.lowest_needed(Position(0), at(1)), Some(Position(1_000)));
-        assert_eq!(statuses.lowest_needed(Position(1_024), at(1)), None);
-        assert_eq!(statuses.lowest_needed(Position(0), at(3)), None, "the status has expired");
+        assert_eq!(statuses.needed(Position(0), at(1)), [Position(1_000)]);
+        assert_eq!(statuses.needed(Position(1_024), at(1)), []);
+        assert_eq!(statuses.needed(Position(0), at(3)), [], "the status has expired");
         statuses.insert(status(1, 0), at(10));
-        assert_eq!(statuses.lowest_needed(Position(0), at(10)), None, "no progress");
+        assert_eq!(statuses.needed(Position(0), at(10)), [], "no progress");
+    }
+
+    #[test]
+    fn a_joiner_delays_purges_while_it_starts_again_and_loads_its_snapshot() {
+        let (mut statuses, at) = (Statuses::default(), Nanos::from_secs);
+        for (sent, checked, is_needed) in
+            [(0, 9, true), (0, 10, false), (299, 299, true), (300, 300, false)]
+        {
+            statuses.insert(Status::of_joiner(MemberId(1), Position(64), 7), at(sent));
+            assert_eq!(statuses.needed(Position(0), at(checked)) == [Position(64)], is_needed);
+        }
     }
 }

@@ -2,7 +2,6 @@
 //! which the log continues.
 
 use archive_client::{ArchiveClient, Recording, Request};
-use client::CorrelationId;
 use consensus::{MemberId, RecordingId, SnapshotEntry, SnapshotSet};
 use runtime::{Nanos, Now};
 use wire::position::Position;
@@ -13,7 +12,6 @@ use super::{JoinContext, JoinError};
 use crate::cluster_backup::plan::Snapshot;
 use crate::cluster_backup::snapshots::SnapshotCopies;
 use crate::cluster_backup::source_archive::SourceArchive;
-use crate::log_archive::recording::RecordedPosition;
 
 /// The copy is given up if it makes no progress for this time, as when its source has died.
 const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(5);
@@ -45,7 +43,8 @@ pub(super) struct SnapshotCopy {
     copies: SnapshotCopies,
     step: Step,
     next_count: Nanos,
-    deadline: Nanos,
+    /// `None` until the first poll, before which the journal may wait long for a slow disk.
+    deadline: Option<Nanos>,
 }
 
 enum Step {
@@ -86,7 +85,7 @@ impl SnapshotCopy {
             copies: SnapshotCopies::new(entries(set).into_iter().map(snapshot).collect()),
             step: Step::Snapshot,
             next_count: now.mono,
-            deadline: now.mono + PROGRESS_TIMEOUT,
+            deadline: None,
         })
     }
 
@@ -103,7 +102,7 @@ impl SnapshotCopy {
             return Err(error.into());
         }
         self.count_bytes(context, archive, now);
-        if now.mono >= self.deadline {
+        if now.mono >= *self.deadline.get_or_insert(now.mono + PROGRESS_TIMEOUT) {
             return Err(JoinError::Stalled);
         }
         let progress = &context.progress;
@@ -116,7 +115,7 @@ impl SnapshotCopy {
                     let (handle, id) = (context.handle, context.settings.cluster_id);
                     let new_log = NewLogRecording::begin(handle, id, &self.log, progress.position);
                     self.step = Step::Log(Box::new(new_log));
-                    self.deadline = now.mono + PROGRESS_TIMEOUT;
+                    self.deadline = Some(now.mono + PROGRESS_TIMEOUT);
                 }
             }
             Step::Log(new_log) => {
@@ -158,17 +157,14 @@ impl SnapshotCopy {
         }
         self.next_count = now.mono + COUNT_INTERVAL;
         let complete = self.copies.copied().len();
-        let (handle, archive_id) = (context.handle, archive.archive_id());
-        let current = self.copies.recordings().nth(complete).zip(self.originals.get(complete));
-        let partial = current.and_then(|(id, original)| {
-            let counter = RecordedPosition::find(handle, archive_id, id, CorrelationId(0))?;
-            Some((counter.get(handle)?.0 - original.start_position.0).max(0))
-        });
+        let current = self.copies.current_position(context.handle, archive);
+        let partial = current.zip(self.originals.get(complete));
+        let partial = partial.map(|(end, original)| (end.0 - original.start_position.0).max(0));
         let bytes = self.originals.iter().take(complete).map(length).sum::<i64>();
         let bytes = bytes + partial.unwrap_or(0);
         if bytes > context.progress.bytes_copied {
             context.progress.bytes_copied = bytes;
-            self.deadline = now.mono + PROGRESS_TIMEOUT;
+            self.deadline = Some(now.mono + PROGRESS_TIMEOUT);
         }
     }
 }

@@ -3,10 +3,15 @@
 
 use client::{Counter, CounterTypeId, Handle, Pending};
 use consensus::MemberId;
+use runtime::Nanos;
 use wire::cluster::snapshot_join::{
     BYTES_COPIED_TYPE, BYTES_TOTAL_TYPE, JoinPhase, PHASE_TYPE, POSITION_TYPE, SOURCE_TYPE,
 };
 use wire::position::Position;
+
+use crate::peers::Peers;
+use crate::retention::STATUS_INTERVAL;
+use crate::retention::status::Status;
 
 /// Types and names of the counters, in the order of [`Progress::values`]. The phase is stored last,
 /// so that the other counters are already up to date when a reader sees a new phase.
@@ -28,6 +33,7 @@ pub(crate) struct Progress {
     pub(crate) position: Position,
     pub(crate) source: MemberId,
     counters: Vec<Slot>,
+    next_status: Nanos,
 }
 
 enum Slot {
@@ -47,6 +53,7 @@ impl Progress {
             position: Position(0),
             source: MemberId(-1),
             counters: Vec::new(),
+            next_status: Nanos(0),
         }
     }
 
@@ -78,6 +85,31 @@ impl Progress {
             if let Slot::Created(counter) = slot {
                 counter.set(value);
             }
+        }
+    }
+
+    /// The status with which this member asks the others to keep the snapshot that it joins from,
+    /// and the log after it. `None` before the snapshot is chosen, and once the services have loaded
+    /// it: `is_starting` is false from then on.
+    pub(crate) fn status(&self, member: MemberId, is_starting: bool) -> Option<Status> {
+        let is_joining = match self.phase {
+            JoinPhase::Idle => false,
+            JoinPhase::Installed => is_starting,
+            _ => self.position > Position(0),
+        };
+        is_joining.then(|| Status::of_joiner(member, self.position, self.bytes_copied))
+    }
+
+    /// Sends that status at intervals. For a module that is starting: a running one sends it in
+    /// place of its usual status.
+    pub(crate) fn send_status(&mut self, member: MemberId, peers: &mut Peers, now: Nanos) {
+        let Some(status) = self.status(member, true).filter(|_| now >= self.next_status) else {
+            return;
+        };
+        self.next_status = now + STATUS_INTERVAL;
+        // Encoding fails only if a status names too many recordings, and this one names none.
+        if let Ok(bytes) = status.encode(self.cluster_id) {
+            peers.send_snapshot_status(&bytes);
         }
     }
 

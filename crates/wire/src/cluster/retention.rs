@@ -35,6 +35,10 @@ messages! {
         /// The sender's newest valid snapshot, and the positions of its log. `recording_ids` has an
         /// `i64` for each recording of the snapshot: the module's first, then those of the services
         /// from 0 on. It is empty if the sender has no snapshot.
+        ///
+        /// A member that joins from a snapshot sends `is_copying` without a leadership term. Then
+        /// `append_position` is the position of that snapshot, and `log_position` the number of
+        /// bytes copied.
         SnapshotStatus = 1020 {
             /// The leadership term in which the sender leads or follows; -1 during an election.
             leadership_term_id: i64,
