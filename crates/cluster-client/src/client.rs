@@ -106,6 +106,9 @@ impl ClusterClient {
                         self.phase = Phase::Open(session);
                         Ok(Work::done(1))
                     }
+                    Ok(Progress::Refused(it)) => {
+                        self.end(SessionError::Refused { detail: it.detail })
+                    }
                     Err(error) => self.end(error),
                 }
             }

@@ -5,9 +5,12 @@
 //!   --> a publication is connected --> SessionConnectRequest --> answer
 //! answer: OK                             --> Session
 //!         REDIRECT                       --> connect to the leader, request again
+//!         none for a while               --> request at another member too
 //!         Challenge                      --> ChallengeResponse, wait for the next answer
 //!         ERROR, AUTHENTICATION_REJECTED --> SessionError
 //! ```
+//! Any member may be sick, even the leader, so the client never waits for one alone. It has at most
+//! one open request at each member, because a second one would open a second session there.
 
 use std::net::SocketAddr;
 
@@ -15,6 +18,7 @@ use client::{
     Action, AddError, CorrelationId, ErrorCode, FragmentAssembler, Handle, Pending, Subscription,
 };
 use runtime::{Nanos, Now, Work};
+use wire::bytes::SemanticVersion;
 use wire::cluster::CLIENT_PROTOCOL_VERSION;
 use wire::cluster::ingress::{ChallengeResponse, SessionConnectRequest};
 use wire::message::Message;
@@ -34,10 +38,11 @@ const FRAGMENT_LIMIT: usize = 10;
 /// Time until the next attempt if the driver could not open the egress port, or if a redirect did
 /// not contain the endpoint of the leader.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(20);
-/// After a redirect, the publication to the leader must be connected within the message timeout
-/// divided by this number. Otherwise the client asks all members again, because the leader may have
-/// failed shortly before the redirect.
-const LEADER_TIMEOUT_DIVISOR: i64 = 5;
+/// The client asks another member if it has no answer from the leader after this time.
+const ASK_INTERVAL: Nanos = Nanos::from_millis(300);
+/// A protocol version that every leader refuses. A request with it finds the leader, and opens no
+/// session.
+const INQUIRY_VERSION: SemanticVersion = SemanticVersion::new(255, 0, 0);
 
 /// Maximum length of the client's name in characters; the rest is cut off. Aeron's client refuses a
 /// longer name. The leader puts the name into the label of the session's counter, and labels have
@@ -55,15 +60,19 @@ pub(crate) struct Context<'a> {
 pub(crate) struct Connect {
     started: Nanos,
     ingress: Ingress,
-    /// The ingress publications: one for each member, or a single one to the leader.
+    /// The ingress publications: one for each known member, or a single one to the leader.
     routes: Vec<Route>,
     egress: Egress,
     egress_channel: String,
     assembler: FragmentAssembler,
-    sent_request: Option<SentRequest>,
+    /// Whether the client only wants to learn who leads: see [`Connect::inquiry`].
+    is_inquiry: bool,
+    requests: Vec<SentRequest>,
+    /// The route to the leader, and its term, from a redirect until the request is sent there.
+    leader: Option<(usize, i64)>,
+    /// When the next member in turn is asked, and the route at which the search for it begins.
     next_request_at: Nanos,
-    /// After a redirect: when to ask all members again, if the leader is not connected by then.
-    leader_deadline: Option<Nanos>,
+    next_route: usize,
 }
 
 /// State of the egress subscription.
@@ -77,6 +86,8 @@ enum Egress {
 struct SentRequest {
     /// Index of the route on which the request was sent.
     route: usize,
+    /// The term in which that member leads, if a redirect has named it.
+    leadership_term_id: Option<i64>,
     /// The id that the cluster's next answer will have.
     correlation_id: i64,
     /// The encoded response to a challenge, until it is sent.
@@ -87,6 +98,15 @@ struct SentRequest {
 pub(crate) enum Progress {
     Connecting(Box<Connect>, Work),
     Open(Box<Session>),
+    Refused(Refusal),
+}
+
+/// The answer of a leader that opens no session.
+pub(crate) struct Refusal {
+    pub(crate) leadership_term_id: i64,
+    /// The ingress endpoint at which the request has reached the leader.
+    pub(crate) endpoint: String,
+    pub(crate) detail: String,
 }
 
 impl Connect {
@@ -103,10 +123,27 @@ impl Connect {
             egress,
             egress_channel,
             assembler: FragmentAssembler::new(),
-            sent_request: None,
+            is_inquiry: false,
+            requests: Vec::new(),
+            leader: None,
             next_request_at: now.mono,
-            leader_deadline: None,
+            next_route: 0,
         })
+    }
+
+    /// Like [`Connect::new`], with requests that the leader refuses. Asks first the member that the
+    /// client knows as the leader of a term.
+    pub(crate) fn inquiry(
+        config: &Config,
+        handle: &Handle,
+        (member_id, term): (i32, i64),
+        now: Now,
+    ) -> Result<Self, SessionError> {
+        let connect = Self::new(config, handle, now)?;
+        let route = connect.routes.iter().position(|route| route.member_id == member_id);
+        let next_request_at = now.mono + route.map_or(Nanos(0), |_| ASK_INTERVAL);
+        let leader = route.map(|route| (route, term));
+        Ok(Self { is_inquiry: true, leader, next_request_at, ..connect })
     }
 
     pub(crate) fn poll(
@@ -118,11 +155,10 @@ impl Connect {
         for route in &mut self.routes {
             done += usize::from(route.poll(&self.ingress, context.handle, now));
         }
-        self.check_leader_deadline(context, now)?;
         done += self.request_session(context, now);
         done += self.answer_challenge();
-        if let Some((image, answer)) = self.poll_answers() {
-            return self.on_answer(image, answer, context, now);
+        if let Some((image, request, answer)) = self.poll_answers() {
+            return self.on_answer(image, request, answer, context, now);
         }
         let deadline = self.started + context.config.message_timeout;
         if now.mono >= deadline {
@@ -133,7 +169,6 @@ impl Connect {
             Egress::RetryAt(at) => due.min(at),
             Egress::Pending(_) | Egress::Open(_) => due,
         };
-        let due = self.leader_deadline.map_or(due, |at| due.min(at));
         let due = if now.mono < self.next_request_at { due.min(self.next_request_at) } else { due };
         Ok(Progress::Connecting(self, Work::done(done).due(due)))
     }
@@ -160,75 +195,70 @@ impl Connect {
         Ok(1)
     }
 
-    /// Requests a session on the first route that is connected, unless a request waits for its
-    /// answer. A request counts as lost once its route is disconnected. Returns the number of
-    /// requests sent.
+    /// The route on which a request is due: that to the leader, or else that to the next connected
+    /// member without an open request.
+    fn choose_route(&mut self, now: Now) -> Option<usize> {
+        let Self { routes, requests, leader, next_request_at, next_route, .. } = self;
+        // A request counts as lost once its route is disconnected.
+        let count = requests.len();
+        requests.retain(|request| routes[request.route].connected_publication().is_some());
+        if requests.len() < count {
+            *next_request_at = now.mono;
+        }
+        let length = routes.len();
+        let turns = if now.mono >= *next_request_at { length } else { 0 };
+        let in_turn = (0..turns).map(|step| (*next_route + step) % length);
+        leader.map(|(route, _)| route).into_iter().chain(in_turn).find(|&route| {
+            routes[route].connected_publication().is_some()
+                && requests.iter().all(|request| request.route != route)
+        })
+    }
+
+    /// Sends a request for a session if one is due. Returns the number of requests sent.
     fn request_session(&mut self, context: &mut Context<'_>, now: Now) -> usize {
-        if let Some(request) = &self.sent_request
-            && self.routes[request.route].connected_publication().is_none()
-        {
-            self.sent_request = None;
-        }
-        if self.sent_request.is_some() || now.mono < self.next_request_at {
-            return 0;
-        }
+        let Some(route) = self.choose_route(now) else { return 0 };
         let Egress::Open(egress) = &self.egress else { return 0 };
-        let mut routes = self.routes.iter_mut().enumerate();
-        let connected =
-            routes.find_map(|(index, route)| Some((index, route.connected_publication()?)));
-        let Some((route, publication)) = connected else { return 0 };
+        let Some(publication) = self.routes[route].connected_publication() else { return 0 };
         let Some(response_channel) = egress.resolved_channel() else { return 0 };
         let correlation_id = context.handle.next_correlation_id().0;
         let client_info = client_info(&context.config.name);
         let request = SessionConnectRequest {
             correlation_id,
             response_stream_id: context.config.egress_stream_id,
-            version: CLIENT_PROTOCOL_VERSION,
+            version: if self.is_inquiry { INQUIRY_VERSION } else { CLIENT_PROTOCOL_VERSION },
             response_channel: response_channel.as_bytes(),
             encoded_credentials: &context.credentials.encoded(),
             client_info: client_info.as_bytes(),
         };
+        self.next_route = route + 1;
         if publication.offer(&encode(&request)).is_err() {
             return 0;
         }
-        self.sent_request = Some(SentRequest { route, correlation_id, response: None });
-        // From now on only the message timeout applies. The cluster may be slow, and a second
-        // request would open a second session.
-        self.leader_deadline = None;
+        let leadership_term_id = self.leader.take_if(|it| it.0 == route).map(|(_, term)| term);
+        self.requests.push(SentRequest {
+            route,
+            leadership_term_id,
+            correlation_id,
+            response: None,
+        });
+        self.next_request_at = now.mono + ASK_INTERVAL;
         1
     }
 
-    /// After a redirect, asks all members again if the leader is not connected in time.
-    fn check_leader_deadline(
-        &mut self,
-        context: &Context<'_>,
-        now: Now,
-    ) -> Result<(), SessionError> {
-        if self.leader_deadline.is_some_and(|at| at <= now.mono) {
-            self.leader_deadline = None;
-            self.routes = self.ingress.routes(context.handle, &context.config.ingress_endpoints)?;
-        }
-        Ok(())
-    }
-
-    /// Sends the response to a challenge, if one waits to be sent. Returns the number of messages
-    /// sent.
+    /// Sends the responses to challenges that wait to be sent. Returns their number.
     fn answer_challenge(&mut self) -> usize {
-        let Some(SentRequest { route, response, .. }) = &mut self.sent_request else { return 0 };
-        let Some(message) = response else { return 0 };
-        let Some(publication) = self.routes[*route].connected_publication() else { return 0 };
-        if publication.offer(message).is_err() {
-            return 0;
+        let mut count = 0;
+        for SentRequest { route, response, .. } in &mut self.requests {
+            let Some(publication) = self.routes[*route].connected_publication() else { continue };
+            count += usize::from(response.take_if(|it| publication.offer(it).is_ok()).is_some());
         }
-        *response = None;
-        1
+        count
     }
 
-    /// Reads messages until one is the answer to the request. Returns the answer, and the
-    /// correlation id of the egress image that contained it.
-    fn poll_answers(&mut self) -> Option<(CorrelationId, Answer)> {
+    /// Reads messages until one is the answer to a request. Returns the correlation id of the
+    /// egress image that contained it, the request, and the answer.
+    fn poll_answers(&mut self) -> Option<(CorrelationId, SentRequest, Answer)> {
         let Egress::Open(egress) = &mut self.egress else { return None };
-        let expected_id = self.sent_request.as_ref().map(|request| request.correlation_id);
         let mut received = None;
         poll_images(egress, &mut self.assembler, FRAGMENT_LIMIT, |image, message| {
             if received.is_some() {
@@ -236,16 +266,18 @@ impl Connect {
                 // messages of the other images unread.
                 return Action::Abort;
             }
-            received =
-                expected_id.and_then(|id| decode_answer(message, id)).map(|answer| (image, answer));
+            received = self.requests.iter().enumerate().find_map(|(index, request)| {
+                Some((image, index, decode_answer(message, request.correlation_id)?))
+            });
             if received.is_some() { Action::Break } else { Action::Continue }
         });
-        received
+        received.map(|(image, index, answer)| (image, self.requests.swap_remove(index), answer))
     }
 
     fn on_answer(
         mut self: Box<Self>,
         image: CorrelationId,
+        request: SentRequest,
         answer: Answer,
         context: &mut Context<'_>,
         now: Now,
@@ -266,12 +298,15 @@ impl Connect {
                     longest_message,
                     image,
                 };
-                return Ok((*self).open(opened, context.config, now));
+                return Ok((*self).open(opened, request.route, context.config, now));
             }
-            Answer::Redirect { leader_member_id, endpoints } => {
-                self.redirect(leader_member_id, &endpoints, context, now)?;
+            Answer::Redirect { leadership_term_id, leader_member_id, endpoints } => {
+                self.redirect((leader_member_id, leadership_term_id), &endpoints, context, now);
             }
-            Answer::Refused { detail } => return Err(SessionError::Refused { detail }),
+            Answer::Refused { leadership_term_id, detail } => {
+                let endpoint = self.routes[request.route].endpoint.clone();
+                return Ok(Progress::Refused(Refusal { leadership_term_id, endpoint, detail }));
+            }
             Answer::AuthenticationRejected { detail } => {
                 return Err(SessionError::AuthenticationRejected { detail });
             }
@@ -282,42 +317,51 @@ impl Connect {
                     cluster_session_id: session_id,
                     encoded_credentials: &context.credentials.on_challenge(&challenge),
                 });
-                if let Some(request) = &mut self.sent_request {
-                    request.correlation_id = correlation_id;
-                    request.response = Some(response);
-                }
+                let response = Some(response);
+                self.requests.push(SentRequest { correlation_id, response, ..request });
             }
         }
         Ok(Progress::Connecting(self, Work::done(1)))
     }
 
-    /// Connects to the leader that the redirect names. If the redirect does not contain the
-    /// endpoint of the leader, asks all members again after [`RETRY_INTERVAL`].
+    /// Connects to the leader that the redirect names, unless a request is open there. If the
+    /// redirect does not contain the endpoint of the leader, asks the next member after
+    /// [`RETRY_INTERVAL`].
     fn redirect(
         &mut self,
-        leader: i32,
+        (leader, term): (i32, i64),
         endpoints: &str,
         context: &Context<'_>,
         now: Now,
-    ) -> Result<(), SessionError> {
-        self.sent_request = None;
-        let leader_timeout = Nanos(context.config.message_timeout.0 / LEADER_TIMEOUT_DIVISOR);
-        self.leader_deadline = Some(now.mono + leader_timeout);
-        let existing = std::mem::take(&mut self.routes);
-        self.routes = match self.ingress.route_to(context.handle, leader, endpoints, existing) {
-            Ok(route) => vec![route],
-            Err(_) => {
-                self.next_request_at = now.mono + RETRY_INTERVAL;
-                self.ingress.routes(context.handle, &context.config.ingress_endpoints)?
-            }
+    ) {
+        let added =
+            self.ingress.add_route_to(context.handle, (leader, endpoints), &mut self.routes);
+        let Ok(route) = added else {
+            self.next_request_at = now.mono + RETRY_INTERVAL;
+            return;
         };
-        Ok(())
+        self.next_request_at = now.mono + ASK_INTERVAL;
+        // The client may know the leader under another name or address than the cluster does, and
+        // may be unable to resolve the cluster's name for it.
+        self.next_route = self
+            .routes
+            .iter()
+            .position(|it| it.member_id == leader)
+            .filter(|it| *it != route)
+            .unwrap_or(self.next_route);
+        let is_at_leader = |request: &SentRequest| {
+            request.route == route || self.routes[request.route].member_id == leader
+        };
+        // An election has dropped a request of an earlier term, and an inquiry is safe to repeat.
+        self.requests.retain_mut(|request| {
+            !is_at_leader(request)
+                || !self.is_inquiry && *request.leadership_term_id.get_or_insert(term) >= term
+        });
+        self.leader = (!self.requests.iter().any(is_at_leader)).then_some((route, term));
     }
 
     /// Creates the session that the leader has opened, and closes the routes to other members.
-    fn open(mut self, opened: SessionOpened, config: &Config, now: Now) -> Progress {
-        // There always is a request here, because only its answer opens a session.
-        let route = self.sent_request.as_ref().map_or(0, |request| request.route);
+    fn open(mut self, opened: SessionOpened, route: usize, config: &Config, now: Now) -> Progress {
         let publication = self.routes.swap_remove(route).into_publication();
         let Egress::Open(egress) = self.egress else {
             unreachable!("the egress subscription is open");
@@ -328,7 +372,7 @@ impl Connect {
     }
 
     fn timeout_error(&self, config: &Config, now: Now) -> SessionError {
-        let step = match (&self.egress, &self.sent_request) {
+        let step = match (&self.egress, self.requests.first()) {
             (Egress::Pending(_) | Egress::RetryAt(_), _) => "waiting for the egress subscription",
             (Egress::Open(_), None) => "waiting for a member to be connected",
             (Egress::Open(_), Some(_)) if is_egress_unreachable(config) => {

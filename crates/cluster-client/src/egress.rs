@@ -128,10 +128,12 @@ pub(crate) enum Answer {
         longest_message: Option<usize>,
     },
     Redirect {
+        leadership_term_id: i64,
         leader_member_id: i32,
         endpoints: String,
     },
     Refused {
+        leadership_term_id: i64,
         detail: String,
     },
     AuthenticationRejected {
@@ -157,10 +159,13 @@ pub(crate) fn decode_answer(message: &[u8], correlation_id: i64) -> Option<Answe
                     longest_message: longest_message(&detail),
                 }),
                 EventCode::Redirect => Some(Answer::Redirect {
+                    leadership_term_id: event.leadership_term_id,
                     leader_member_id: event.leader_member_id,
                     endpoints: detail,
                 }),
-                EventCode::Error => Some(Answer::Refused { detail }),
+                EventCode::Error => {
+                    Some(Answer::Refused { leadership_term_id: event.leadership_term_id, detail })
+                }
                 EventCode::AuthenticationRejected => {
                     Some(Answer::AuthenticationRejected { detail })
                 }
@@ -298,9 +303,13 @@ mod tests {
         let with_limit = event(EventCode::Ok, b"longest-message=8160");
         assert_eq!(decode_answer(&with_limit, 9), Some(opened(Some(8_160))));
         assert_eq!(decode_answer(&event(EventCode::Ok, b""), 8), None);
-        let redirect = Answer::Redirect { leader_member_id: 1, endpoints: "1=h:1".to_string() };
+        let redirect = Answer::Redirect {
+            leadership_term_id: 3,
+            leader_member_id: 1,
+            endpoints: "1=h:1".to_string(),
+        };
         assert_eq!(decode_answer(&event(EventCode::Redirect, b"1=h:1"), 9), Some(redirect));
-        let refused = Answer::Refused { detail: "no".to_string() };
+        let refused = Answer::Refused { leadership_term_id: 3, detail: "no".to_string() };
         assert_eq!(decode_answer(&event(EventCode::Error, b"no"), 9), Some(refused));
         let challenge = encode(&Challenge {
             correlation_id: 9,

@@ -29,7 +29,7 @@ pub(crate) struct Route {
     /// the current leader.
     pub(crate) member_id: i32,
     /// Ingress endpoint of the member; empty if there are no endpoints.
-    endpoint: String,
+    pub(crate) endpoint: String,
     channel: String,
     state: PublicationState,
 }
@@ -65,28 +65,47 @@ impl Ingress {
         Ok(members.iter().map(|member| self.route(handle, Some(member))).collect())
     }
 
-    /// Returns a route to the leader `member_id`, whose endpoint is in the list `text`. Without
-    /// configured endpoints, returns the single route to the current leader. If `existing` contains
-    /// the route, it is reused.
+    /// Creates a route to the leader `member_id`, whose endpoint is in the list `text`. Without
+    /// configured endpoints, creates the single route to the current leader.
     pub(crate) fn route_to(
         &self,
         handle: &Handle,
         member_id: i32,
         text: &str,
-        existing: Vec<Route>,
     ) -> Result<Route, SessionError> {
-        let member = if self.has_endpoints {
-            let leader = read_endpoints(text)?.into_iter().find(|it| it.member_id == member_id);
-            Some(leader.ok_or_else(|| SessionError::Endpoints {
-                text: text.to_string(),
-                cause: format!("no endpoint for the leader, member {member_id}"),
-            })?)
-        } else {
-            None
-        };
+        Ok(self.route(handle, self.leader_endpoint(member_id, text)?.as_ref()))
+    }
+
+    /// Like [`Ingress::route_to`], but adds the route to `routes` unless it is there already.
+    /// Returns its index.
+    pub(crate) fn add_route_to(
+        &self,
+        handle: &Handle,
+        (member_id, text): (i32, &str),
+        routes: &mut Vec<Route>,
+    ) -> Result<usize, SessionError> {
+        let member = self.leader_endpoint(member_id, text)?;
         let endpoint = member.as_ref().map_or("", |member| member.endpoint.as_str());
-        let reused = existing.into_iter().find(|route| route.endpoint == endpoint);
-        Ok(reused.unwrap_or_else(|| self.route(handle, member.as_ref())))
+        Ok(routes.iter().position(|route| route.endpoint == endpoint).unwrap_or_else(|| {
+            routes.push(self.route(handle, member.as_ref()));
+            routes.len() - 1
+        }))
+    }
+
+    /// `None` without configured endpoints.
+    fn leader_endpoint(
+        &self,
+        member_id: i32,
+        text: &str,
+    ) -> Result<Option<MemberEndpoint>, SessionError> {
+        if !self.has_endpoints {
+            return Ok(None);
+        }
+        let leader = read_endpoints(text)?.into_iter().find(|it| it.member_id == member_id);
+        leader.map(Some).ok_or_else(|| SessionError::Endpoints {
+            text: text.to_string(),
+            cause: format!("no endpoint for the leader, member {member_id}"),
+        })
     }
 
     fn route(&self, handle: &Handle, member: Option<&MemberEndpoint>) -> Route {
@@ -131,6 +150,13 @@ impl Route {
             PublicationState::Open(_) | PublicationState::Failed { .. } => return false,
         }
         true
+    }
+
+    /// Replaces the route by one to `member`, unless it has that endpoint already.
+    pub(crate) fn redirect(&mut self, ingress: &Ingress, handle: &Handle, member: &MemberEndpoint) {
+        if self.endpoint != member.endpoint {
+            *self = ingress.route(handle, Some(member));
+        }
     }
 
     /// Closes the publication, and requests a new one.

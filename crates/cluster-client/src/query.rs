@@ -31,7 +31,8 @@ const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
 /// Answers to queries use the egress stream id plus this offset, so that they can share an endpoint
 /// with the egress of an ordinary cluster session.
 const RESPONSE_STREAM_OFFSET: i32 = 1_000;
-/// The attempt timeout of a query doubles with each attempt, at most this many times.
+/// The attempt timeout of a query doubles each time that it has had as many attempts as there are
+/// members, at most this many times. So a sick member delays no query for long.
 const TIMEOUT_DOUBLINGS_MAX: u32 = 3;
 
 /// Options of a [`QueryClient`].
@@ -406,7 +407,8 @@ impl Router {
                 if !members[index].offer(buffer) {
                     break;
                 }
-                let factor = 1 << query.attempts.min(TIMEOUT_DOUBLINGS_MAX);
+                let rounds = query.attempts / u32::try_from(members.len()).unwrap_or(u32::MAX);
+                let factor = 1 << rounds.min(TIMEOUT_DOUBLINGS_MAX);
                 let deadline = now + Nanos(options.attempt_timeout.0.saturating_mul(factor));
                 query.state = Attempt::Sent { member: index, deadline };
                 query.attempts = query.attempts.saturating_add(1);

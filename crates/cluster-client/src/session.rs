@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! Connected       --ingress or egress disconnected-----> AwaitLeader
+//! Connected       --a later leader answers an inquiry---> AwaitLeader
 //! Connected       --TransferNotice PAUSE---------------> Paused
 //! Paused          --TransferNotice RESUME--------------> Connected
 //! Paused          --ingress or egress disconnected-----> AwaitLeader
@@ -15,6 +16,7 @@
 //! stream has reached its highest possible position. If no leader is connected in time,
 //! [`Session::do_work`] returns an error, and the caller drops the session.
 
+mod inquiry;
 mod pause;
 
 use client::{
@@ -31,12 +33,17 @@ use wire::message::Message;
 use crate::config::Config;
 use crate::connect::encode;
 use crate::egress::{EgressEvent, SessionUpdate, decode_update, lossy_text, poll_images};
+use crate::endpoints::MemberEndpoint;
 use crate::error::{OfferError, SessionError};
 use crate::ingress::{Ingress, Route};
 use crate::ingress_claim::IngressClaim;
+use inquiry::Inquiry;
 
 /// Assumed leader heartbeat timeout if the cluster does not report its own: Aeron's default.
 const LEADER_HEARTBEAT_TIMEOUT: Nanos = Nanos::from_secs(10);
+/// Once a leader has answered an inquiry, a session without a leader waits only this long for the
+/// `NewLeaderEvent`. A leader that knows the session sends that event as soon as it is elected.
+const ANNOUNCEMENT_TIMEOUT: Nanos = Nanos::from_millis(1_500);
 /// How many times [`Session::close`] offers the request to close the session. If all attempts fail,
 /// the cluster closes the session after its session timeout.
 const CLOSE_ATTEMPTS: usize = 3;
@@ -93,6 +100,12 @@ pub(crate) struct Session {
     /// Whether the last notice requested a pause. Such a notice may arrive before the ingress is
     /// connected.
     is_pause_requested: bool,
+    /// `None` if the leader that opened the session runs Aeron, which logs inquiries as errors.
+    inquiry: Option<Box<Inquiry>>,
+    /// Whether a message was offered since the last pass and the last received message.
+    has_offered: bool,
+    /// When a poll last found nothing to read.
+    drained_at: Nanos,
 }
 
 enum State {
@@ -105,6 +118,8 @@ enum State {
     Disconnected,
     AwaitLeader {
         since: Nanos,
+        /// When a leader first answered an inquiry.
+        answered_at: Option<Nanos>,
     },
     AwaitConnection {
         since: Nanos,
@@ -159,6 +174,9 @@ impl Session {
             longest_message: opened.longest_message.unwrap_or(usize::MAX),
             unsent_ack: None,
             is_pause_requested: false,
+            inquiry: opened.longest_message.map(|_| Box::new(Inquiry::new(config))),
+            has_offered: false,
+            drained_at: now.mono,
         }
     }
 
@@ -203,27 +221,65 @@ impl Session {
                 if has_image && publication.is_connected() =>
             {
                 let done = self.acknowledge_notice() + self.keep_alive(now);
-                Ok(Work::done(done).due(self.next_keep_alive))
+                let expects_message = std::mem::take(&mut self.has_offered);
+                Ok(self
+                    .inquire(handle, expects_message, now)
+                    .and(Work::done(done))
+                    .due(self.next_keep_alive))
             }
             State::Connected(_) | State::Paused(_) | State::Disconnected => {
                 Ok(self.await_leader(now))
             }
             State::AwaitConnection { .. } if !has_image => Ok(self.await_leader(now)),
-            State::AwaitConnection { .. } => self.connect_to_leader(handle, now),
-            State::AwaitLeader { since } => {
-                let (waited, deadline) = (now.mono - *since, *since + self.new_leader_timeout);
-                if now.mono >= deadline {
-                    return Err(SessionError::NewLeaderTimeout { waited });
+            State::AwaitConnection { .. } => {
+                let work = self.connect_to_leader(handle, now)?;
+                Ok(work.and(self.inquire(handle, !self.is_connected(), now)))
+            }
+            &mut State::AwaitLeader { since, answered_at } => {
+                let deadline = since + self.new_leader_timeout;
+                let announced_by = answered_at.map_or(Nanos::MAX, |at| at + ANNOUNCEMENT_TIMEOUT);
+                // Until a poll has found nothing, the announcement may wait behind other messages.
+                if now.mono >= deadline || self.drained_at >= announced_by {
+                    return Err(SessionError::NewLeaderTimeout { waited: now.mono - since });
                 }
-                Ok(Work::NONE.due(deadline))
+                let due =
+                    if now.mono < announced_by { deadline.min(announced_by) } else { deadline };
+                Ok(self.inquire(handle, answered_at.is_none(), now).due(due))
             }
             State::Ended(error) => Err(error.clone()),
         }
     }
 
+    /// Asks the members who leads if an expected message does not arrive.
+    #[inline]
+    fn inquire(&mut self, handle: &Handle, expects_message: bool, now: Now) -> Work {
+        let Some(inquiry) = &mut self.inquiry else { return Work::NONE };
+        if expects_message {
+            inquiry.expect_message(now);
+        }
+        let leader = (self.leader_member_id, self.leadership_term_id);
+        let (work, refusal) = inquiry.poll(handle, leader, now);
+        let Some(refusal) = refusal else { return work };
+        let (since, answered_at) = (now.mono, Some(now.mono));
+        match &mut self.state {
+            State::AwaitLeader { answered_at: at, .. } => *at = answered_at,
+            state if refusal.leadership_term_id > leader.1 => {
+                *state = State::AwaitLeader { since, answered_at };
+            }
+            // The announced endpoint may have a name that this host cannot resolve now.
+            State::AwaitConnection { route, .. } if refusal.leadership_term_id == leader.1 => {
+                let member = MemberEndpoint { member_id: leader.0, endpoint: refusal.endpoint };
+                route.redirect(&self.ingress, handle, &member);
+            }
+            _ => {}
+        }
+        work
+    }
+
     /// Closes the publication to the lost leader, and waits until the next leader announces itself.
     fn await_leader(&mut self, now: Now) -> Work {
-        self.state = State::AwaitLeader { since: now.mono };
+        self.state = State::AwaitLeader { since: now.mono, answered_at: None };
+        self.inquiry.iter_mut().for_each(|inquiry| inquiry.reset());
         Work::done(1).due(now.mono + self.new_leader_timeout)
     }
 
@@ -248,6 +304,7 @@ impl Session {
                 let state = if self.is_pause_requested { State::Paused } else { State::Connected };
                 self.state = state(Box::new(publication));
             }
+            self.inquiry.iter_mut().for_each(|inquiry| inquiry.reset());
             self.next_keep_alive = now.mono + self.keep_alive_interval;
             return Ok(Work::done(done).due(self.next_keep_alive));
         }
@@ -338,6 +395,7 @@ impl Session {
                 return Err(OfferError::AwaitingLeader);
             }
         };
+        self.has_offered = true;
         let mut has_retried = false;
         loop {
             match offer(publication, &self.header) {
@@ -361,6 +419,7 @@ impl Session {
                 return Err(OfferError::AwaitingLeader);
             }
         };
+        self.has_offered = true;
         let claim = publication.try_claim(SESSION_HEADER_LENGTH.saturating_add(length));
         // `on_offer_error` cannot be called here, because the returned claim borrows the session.
         let claim = claim.map_err(|error| match error {
@@ -474,6 +533,14 @@ impl Session {
             }
             if deferred.is_some() { Action::Break } else { action }
         });
+        match &mut self.inquiry {
+            _ if done == 0 => self.drained_at = now.mono,
+            Some(inquiry) => {
+                inquiry.reset();
+                self.has_offered = false;
+            }
+            None => {}
+        }
         match deferred {
             None => {}
             Some((_, DeferredEvent::Closed { detail })) => {
@@ -503,7 +570,7 @@ impl Session {
         self.image = image;
         self.assembler.clear();
         (self.unsent_ack, self.is_pause_requested) = (None, false);
-        let route = self.ingress.route_to(handle, leader_member_id, &endpoints, Vec::new());
+        let route = self.ingress.route_to(handle, leader_member_id, &endpoints);
         self.state = match route {
             Ok(route) => State::AwaitConnection { since: now.mono, route: Box::new(route) },
             Err(error) => State::Ended(error),

@@ -11,7 +11,7 @@ use runtime::{Nanos, Now};
 use sim::{HostId, World};
 use testkit::simulated::{client_config, connect_in_new_process, start_driver};
 use wire::bytes::SemanticVersion;
-use wire::cluster::egress::{Challenge, EventCode, SessionEvent};
+use wire::cluster::egress::{Challenge, EventCode, NewLeaderEvent, SessionEvent};
 use wire::cluster::ingress::{Ingress, SessionMessageHeader};
 use wire::message::Message;
 use wire::position::StreamId;
@@ -32,6 +32,8 @@ enum Script {
     /// Answers that the credentials are wrong.
     Reject,
     Ignore,
+    /// Like `Accept`, as a leader of Coracle in this term, which refuses inquiries.
+    Lead(i64),
 }
 
 /// A scripted member of the cluster.
@@ -48,6 +50,8 @@ struct Member {
     /// Payloads of session messages and responses to challenges, as received.
     received: Vec<Vec<u8>>,
     keep_alives: usize,
+    /// Correlation ids of the requests that only ask who leads.
+    inquiries: Vec<i64>,
 }
 
 struct Fixture {
@@ -57,6 +61,7 @@ struct Fixture {
     driver_client: Client,
     /// The members that run. If only member 1 runs, it has the index 0.
     members: Vec<Member>,
+    new_leader_timeout: Option<Nanos>,
 }
 
 /// Answers a challenge with the bytes of the challenge in reverse order.
@@ -83,7 +88,11 @@ impl Member {
                     // Without `rejoin=false` the client could miss messages. Port 0 must be
                     // replaced by the port that the system chose.
                     assert!(channel.contains("rejoin=false") && !channel.contains(":0|"));
-                    assert_eq!(request.encoded_credentials, b"me");
+                    if request.version.major() == 0 {
+                        assert_eq!(request.encoded_credentials, b"me");
+                    } else {
+                        self.inquiries.push(request.correlation_id);
+                    }
                     let stream = StreamId(request.response_stream_id);
                     let pending = client.add_publication(channel, stream);
                     self.requests.push((request.correlation_id, pending));
@@ -134,6 +143,15 @@ impl Member {
                 publication.offer(&encode(&challenge)).unwrap();
             }
             Script::Ignore => {}
+            Script::Lead(term) if self.inquiries.contains(&correlation_id) => {
+                let event = event(correlation_id, EventCode::Error, 1, "invalid client version");
+                publication
+                    .offer(&encode(&SessionEvent { leadership_term_id: term, ..event }))
+                    .unwrap();
+            }
+            Script::Lead(_) => {
+                send_event(&publication, correlation_id, EventCode::Ok, 1, "longest-message=1000");
+            }
         }
         self.egress.push(publication);
     }
@@ -147,7 +165,11 @@ fn send_event(
     leader: i32,
     text: &str,
 ) {
-    let event = SessionEvent {
+    publication.offer(&encode(&event(correlation_id, code, leader, text))).unwrap();
+}
+
+fn event(correlation_id: i64, code: EventCode, leader: i32, text: &str) -> SessionEvent<'_> {
+    SessionEvent {
         cluster_session_id: if code == EventCode::Ok { 5 } else { -1 },
         correlation_id,
         leadership_term_id: 3,
@@ -156,8 +178,7 @@ fn send_event(
         version: SemanticVersion::new(0, 3, 0),
         leader_heartbeat_timeout_ns: Some(1_000_000_000),
         detail: text.as_bytes(),
-    };
-    publication.offer(&encode(&event)).unwrap();
+    }
 }
 
 fn encode<'a>(message: &impl Message<'a>) -> Vec<u8> {
@@ -174,7 +195,8 @@ impl Fixture {
         let host = world.add_host("host", &[IpAddr::from([10, 0, 0, 1])]);
         start_driver(&mut world, host, driver::Config::small(DIRECTORY));
         let (_, driver_client) = connect_in_new_process(&mut world, host, client_config(DIRECTORY));
-        let mut fixture = Self { world, host, driver_client, members: Vec::new() };
+        let mut fixture =
+            Self { world, host, driver_client, members: Vec::new(), new_leader_timeout: None };
         for (script, port) in scripts.into_iter().zip([20_000, 20_010]) {
             let Some(script) = script else { continue };
             let channel = format!("aeron:udp?endpoint=10.0.0.1:{port}");
@@ -189,6 +211,7 @@ impl Fixture {
                 unconnected: Vec::new(),
                 received: Vec::new(),
                 keep_alives: 0,
+                inquiries: Vec::new(),
             });
         }
         fixture
@@ -214,6 +237,7 @@ impl Fixture {
             ingress_endpoints: MEMBERS.to_string(),
             egress_channel: "aeron:udp?endpoint=10.0.0.1:0".to_string(),
             message_timeout: Nanos::from_secs(2),
+            new_leader_timeout: self.new_leader_timeout,
             ..Config::default()
         };
         let (_, transport) =
@@ -406,4 +430,96 @@ fn a_session_that_was_not_kept_alive_accepts_no_message_until_it_is_opened_again
     assert_eq!(session.offer(b"after", fixture.now()), Ok(Ok(())));
     fixture.run(100);
     assert_eq!(fixture.members[0].received, [&b"before"[..], b"after"]);
+}
+
+/// Runs a client for at most `millis`. Returns the error with which its session has ended.
+fn run_client(
+    fixture: &mut Fixture,
+    client: &mut ClusterClient,
+    millis: usize,
+) -> Option<SessionError> {
+    (0..millis).find_map(|_| {
+        fixture.run(1);
+        client.poll(10, fixture.now(), |_| {});
+        client.do_work(fixture.now()).err()
+    })
+}
+
+/// A client with a session at member 1, which leads term 3.
+fn session_at_coracle(seed: u64) -> (Fixture, ClusterClient) {
+    let mut fixture = Fixture::new(seed, [Some(Script::Redirect(1)), Some(Script::Lead(3))]);
+    fixture.new_leader_timeout = Some(Nanos::from_secs(60));
+    let client = fixture.connect().unwrap();
+    (fixture, client)
+}
+
+#[test]
+fn a_client_does_not_wait_for_a_member_that_is_connected_but_silent() {
+    for seed in 0..10 {
+        let mut fixture = Fixture::new(seed, [Some(Script::Ignore), Some(Script::Accept)]);
+        let mut client = fixture.start_client();
+        assert_eq!(run_client(&mut fixture, &mut client, 600), None);
+        assert!(client.is_connected(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_client_sends_a_silent_leader_one_request_and_finds_its_successor() {
+    let mut fixture = Fixture::new(12, [Some(Script::Redirect(1)), Some(Script::Ignore)]);
+    let mut client = fixture.start_client();
+    assert_eq!(run_client(&mut fixture, &mut client, 1_200), None);
+    fixture.members[0].script = Script::Accept;
+    assert_eq!(run_client(&mut fixture, &mut client, 500), None);
+    assert!(client.is_connected());
+    assert_eq!(fixture.members[1].egress.len(), 1);
+}
+
+#[test]
+fn a_client_without_answers_asks_only_its_leader_if_that_is_reachable() {
+    let (mut fixture, mut client) = session_at_coracle(13);
+    assert_eq!(run_client(&mut fixture, &mut client, 2_000), None);
+    assert_eq!(fixture.members[1].inquiries, [], "an idle client does not ask");
+    for _ in 0..20 {
+        client.offer(b"unanswered").unwrap();
+        assert_eq!(run_client(&mut fixture, &mut client, 500), None);
+    }
+    assert_eq!([0, 1].map(|member| fixture.members[member].inquiries.len()), [0, 3]);
+}
+
+#[test]
+fn a_client_asks_the_followers_if_its_leader_is_silent_and_leaves_it_for_a_later_one() {
+    let (mut fixture, mut client) = session_at_coracle(14);
+    fixture.members[1].script = Script::Ignore;
+    client.offer(b"unanswered").unwrap();
+    assert_eq!(run_client(&mut fixture, &mut client, 2_000), None);
+    assert!(fixture.members[0].inquiries.len() >= 3 && client.is_connected());
+    fixture.members[0].script = Script::Lead(4);
+    let error = run_client(&mut fixture, &mut client, 2_000);
+    assert!(matches!(error, Some(SessionError::NewLeaderTimeout { .. })), "{error:?}");
+}
+
+#[test]
+fn a_session_whose_connection_is_lost_ends_soon_if_the_leader_has_stayed() {
+    let (mut fixture, mut client) = session_at_coracle(15);
+    fixture.members[1].egress.drain(..).for_each(Publication::close);
+    let error = run_client(&mut fixture, &mut client, 10_000);
+    let Some(SessionError::NewLeaderTimeout { waited }) = error else { panic!("{error:?}") };
+    assert!(waited < Nanos::from_millis(2_500), "{waited:?}");
+}
+
+#[test]
+fn a_client_reaches_a_new_leader_whose_announced_name_it_cannot_resolve() {
+    let (mut fixture, mut client) = session_at_coracle(16);
+    fixture.world.slow_name("zero", Nanos::from_secs(10));
+    let announcement = NewLeaderEvent {
+        leadership_term_id: 4,
+        cluster_session_id: 5,
+        leader_member_id: 0,
+        ingress_endpoints: b"0=zero:20000",
+    };
+    fixture.members[1].egress[0].offer(&encode(&announcement)).unwrap();
+    fixture.members[0].script = Script::Lead(4);
+    assert_eq!(run_client(&mut fixture, &mut client, 1_000), None);
+    send(&mut fixture, &mut client, b"hello");
+    assert_eq!(fixture.members[0].received, [b"hello"]);
 }

@@ -23,6 +23,8 @@ const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 /// After a refusal the client waits this long before it requests a session again. After a failed
 /// query, the client prefers other members for the same time.
 const FAILURE_BACKOFF: Nanos = Nanos::from_secs(1);
+/// That time doubles, up to this limit, whenever the member fails again at its next chance.
+const FAILURE_BACKOFF_MAX: Nanos = Nanos::from_secs(8);
 /// The client replaces its publication if no session opens within this time. The member may have
 /// lost the image of the old publication, and would never rejoin it.
 const PUBLICATION_TIMEOUT: Nanos = Nanos::from_secs(3);
@@ -43,8 +45,10 @@ pub(super) struct Member {
     pub(super) is_leader: bool,
     /// The member's last response to a request for a session; `None` before the first one.
     last_status: Option<SessionStatus>,
-    /// When and why a query last failed at this member; `None` after an answer.
-    last_failure: Option<(Nanos, String)>,
+    /// Why a query last failed at this member; `None` after an answer.
+    last_failure: Option<String>,
+    /// Until when the client prefers other members, and for how long it will after the next failure.
+    backoff: (Nanos, Nanos),
 }
 
 enum State {
@@ -64,7 +68,15 @@ impl State {
 impl Member {
     pub(super) fn new(session_id: i64, route: Route, now: Nanos) -> Self {
         let state = State::connecting(now);
-        Self { session_id, route, state, is_leader: false, last_status: None, last_failure: None }
+        Self {
+            session_id,
+            route,
+            state,
+            is_leader: false,
+            last_status: None,
+            last_failure: None,
+            backoff: (now, FAILURE_BACKOFF),
+        }
     }
 
     pub(super) const fn id(&self) -> i32 {
@@ -84,7 +96,7 @@ impl Member {
     }
 
     pub(super) fn has_failed_recently(&self, now: Nanos) -> bool {
-        self.last_failure.as_ref().is_some_and(|(at, _)| now < *at + FAILURE_BACKOFF)
+        self.last_failure.is_some() && now < self.backoff.0
     }
 
     /// Requests a session unless one is open.
@@ -143,11 +155,15 @@ impl Member {
     }
 
     pub(super) fn on_success(&mut self) {
-        self.last_failure = None;
+        (self.last_failure, self.backoff) = (None, (Nanos(i64::MIN), FAILURE_BACKOFF));
     }
 
     pub(super) fn on_failure(&mut self, reason: String, now: Nanos) {
-        self.last_failure = Some((now, reason));
+        self.last_failure = Some(reason);
+        let (until, span) = self.backoff;
+        if now >= until {
+            self.backoff = (now + span, (span + span).min(FAILURE_BACKOFF_MAX));
+        }
     }
 
     /// Called when an answer is late. The member may have lost the session in a restart, so it gets
@@ -155,7 +171,7 @@ impl Member {
     pub(super) fn on_answer_timeout(&mut self, now: Nanos) {
         if self.is_open() {
             self.state = State::connecting(now);
-            let earlier = self.last_failure.take().map(|(_, reason)| reason);
+            let earlier = self.last_failure.take();
             self.on_failure(earlier.unwrap_or_else(|| "no answer in time".to_string()), now);
         }
     }
@@ -174,7 +190,7 @@ impl Member {
         let state = match (self.last_status, &self.last_failure) {
             (None, _) => "has not responded (Aeron and earlier versions of Coracle never do)",
             (Some(SessionStatus::Open), None) => "has accepted the client",
-            (Some(SessionStatus::Open), Some((_, reason))) => reason,
+            (Some(SessionStatus::Open), Some(reason)) => reason,
             (Some(SessionStatus::Full), _) => "too many clients, see aeron.cluster.max.sessions",
             (Some(_), _) => "refused the credentials",
         };

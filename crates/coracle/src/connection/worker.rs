@@ -330,7 +330,7 @@ impl Worker {
 
     fn connect_timeout_error(&mut self) -> ConnectionError {
         if self.leadership_term_id.is_some() {
-            let evidence = "it did not answer the client's opening message in time";
+            let evidence = "or the cluster is stalled: the client's opening message got no answer";
             return ConnectionError::ServiceNotNumbered { evidence };
         }
         let no_answer = || format!("no leader among {} answered", self.ingress_endpoints);

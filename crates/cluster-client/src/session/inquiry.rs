@@ -1,0 +1,109 @@
+//! Asks the members who leads, if the leader of a session is silent or disconnected.
+//!
+//! The transport notices a blocked port only after 5 to 15 s, and a session whose connection is lost
+//! would wait for a new leader even if the old one has stayed. An inquiry tells these cases from a
+//! service that is slow or has nothing to answer. Followers count the redirects with which they
+//! answer, so a leader that clients cannot reach learns that it has to give way.
+
+use client::Handle;
+use runtime::{Nanos, Now, Work};
+use wire::position::TERM_LENGTH_MIN;
+use wire::uri::{ChannelUri, key};
+
+use crate::config::Config;
+use crate::connect::{Connect, Context, Progress, Refusal};
+use crate::credentials::FixedCredentials;
+
+/// How long the leader may be silent before the client asks. The time doubles whenever the leader
+/// turns out to be reachable, until a message of a service arrives.
+const PATIENCE_MIN: Nanos = Nanos::from_millis(700);
+const PATIENCE_MAX: Nanos = Nanos::from_secs(30);
+/// Answers use the egress stream id plus this offset, so that they do not depend on the session's
+/// image, which may be lost.
+const RESPONSE_STREAM_OFFSET: i32 = 2_000;
+
+/// The inquiries of one session.
+pub(super) struct Inquiry {
+    config: Config,
+    patience: Nanos,
+    state: State,
+}
+
+enum State {
+    Idle,
+    /// The client asks at this time, unless it hears from the leader before.
+    Due(Nanos),
+    Asking(Box<Connect>),
+}
+
+impl Inquiry {
+    /// `session` has the options of the session.
+    pub(super) fn new(session: &Config) -> Self {
+        // Short terms take little memory, of which a sick member may have none to spare.
+        let shorten = |channel: &String| match ChannelUri::parse(channel) {
+            Ok(uri) => uri.with(key::TERM_LENGTH, TERM_LENGTH_MIN).to_string(),
+            Err(_) => channel.clone(),
+        };
+        let config = Config {
+            ingress_channel: shorten(&session.ingress_channel),
+            egress_channel: shorten(&session.egress_channel),
+            egress_stream_id: session.egress_stream_id.wrapping_add(RESPONSE_STREAM_OFFSET),
+            ..session.clone()
+        };
+        Self { config, patience: PATIENCE_MIN, state: State::Idle }
+    }
+
+    /// Called when the client has heard from a leader, or has just lost its leader.
+    #[inline]
+    pub(super) fn reset(&mut self) {
+        (self.state, self.patience) = (State::Idle, PATIENCE_MIN);
+    }
+
+    /// Called when the client expects to hear from a leader.
+    #[inline]
+    pub(super) fn expect_message(&mut self, now: Now) {
+        if matches!(self.state, State::Idle) {
+            self.state = State::Due(now.mono + self.patience);
+        }
+    }
+
+    /// `leader` has the member id and the term that the session knows. Also returns the answer
+    /// of a leader, if one has arrived in this pass.
+    #[inline]
+    pub(super) fn poll(
+        &mut self,
+        handle: &Handle,
+        leader: (i32, i64),
+        now: Now,
+    ) -> (Work, Option<Refusal>) {
+        match self.state {
+            State::Idle => (Work::NONE, None),
+            State::Due(at) if now.mono < at => (Work::NONE.due(at), None),
+            State::Due(_) | State::Asking(_) => self.ask(handle, leader, now),
+        }
+    }
+
+    #[cold]
+    fn ask(&mut self, handle: &Handle, leader: (i32, i64), now: Now) -> (Work, Option<Refusal>) {
+        // After a failure, such as a timeout, the client asks anew.
+        let connect = match std::mem::replace(&mut self.state, State::Due(now.mono + PATIENCE_MIN))
+        {
+            State::Asking(connect) => Ok(connect),
+            _ => Connect::inquiry(&self.config, handle, leader, now).map(Box::new),
+        };
+        let credentials = &mut FixedCredentials(Vec::new());
+        let context = &mut Context { config: &self.config, handle, credentials };
+        match connect.and_then(|connect| connect.poll(context, now)) {
+            Ok(Progress::Connecting(connect, work)) => {
+                self.state = State::Asking(connect);
+                (work, None)
+            }
+            Ok(Progress::Refused(refusal)) => {
+                self.state = State::Idle;
+                self.patience = (self.patience + self.patience).min(PATIENCE_MAX);
+                (Work::done(1), Some(refusal))
+            }
+            Ok(Progress::Open(_)) | Err(_) => (Work::done(1), None),
+        }
+    }
+}
