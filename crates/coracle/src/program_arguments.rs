@@ -110,7 +110,7 @@ pub(crate) fn exit_code(
 ) -> ExitCode {
     match program() {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) if error.to_string().ends_with(RESTART_NEEDED) => {
+        Err(error) if is_restart(&*error) => {
             print_to_stderr("restarting from the snapshot of another member");
             print_to_stderr(&format!("{error}: {}", execute_again()));
             ExitCode::FAILURE
@@ -120,6 +120,11 @@ pub(crate) fn exit_code(
             ExitCode::FAILURE
         }
     }
+}
+
+/// Whether a program has ended only because its service has to start again from a snapshot.
+pub(crate) fn is_restart(error: &dyn std::error::Error) -> bool {
+    error.to_string().ends_with(RESTART_NEEDED)
 }
 
 /// Executes the program of this process again. Returns only if that fails.

@@ -13,7 +13,7 @@ use runtime::event_log::printable;
 use runtime::utc::utc;
 
 use crate::monitor::EventFormat;
-use crate::program_arguments::exit_code;
+use crate::program_arguments::{exit_code, is_restart};
 
 const ARGUMENTS_HELP: &str = "\
 Arguments:
@@ -126,6 +126,10 @@ impl ServiceProgram {
         let result = run();
         match &result {
             Ok(()) => write_event((format, file), "info", "ENDED", &title),
+            Err(error) if is_restart(&**error) => {
+                let text = format!("{title}: starts again from the snapshot of another member");
+                write_event((format, file), "info", "RESTARTING", &text);
+            }
             Err(error) => {
                 write_event((format, file), "warning", "FAILED", &format!("{title}: {error}"))
             }
@@ -153,4 +157,20 @@ fn write_event((format, file): (EventFormat, Option<&Path>), level: &str, name: 
             file.and_then(|mut file| file.write_all(line.as_bytes()))
         }
     };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restart_after_a_join_is_not_logged_as_a_failure() {
+        let path = std::env::temp_dir().join(format!("coracle-restart-{}", std::process::id()));
+        let run = || Err(format!("service: {}", cluster_service::RESTART_NEEDED).into());
+        let program = ServiceProgram::new("orders", "1");
+        assert!(program.log_run("member 0", (EventFormat::Text, Some(&path)), run).is_err());
+        let events = std::fs::read_to_string(&path).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        assert!(events.contains("program RESTARTING") && !events.contains("FAILED"), "{events}");
+    }
 }
