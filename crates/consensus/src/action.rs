@@ -355,17 +355,34 @@ pub(crate) struct ActionQueues {
     persist_queued: u64,
     /// Number of these actions whose record is durable.
     persist_done: u64,
+    /// The value of `persist_queued` after the last record that is not that of a snapshot.
+    consensus_queued: u64,
 }
 
 impl ActionQueues {
     pub(crate) fn send(&mut self, to: MemberId, message: PeerMessage) {
-        if self.peers.len() < QUEUE_MAX {
-            self.peers.push_back(PeerAction::Send { to, message });
+        if self.peers.len() >= QUEUE_MAX {
+            return;
+        }
+        // Positions of the log do not depend on the record of a snapshot. They are also the
+        // heartbeats, so a slow sync of that record would otherwise cause an election.
+        let overtakes = !self.is_persisted()
+            && self.is_consensus_persisted()
+            && matches!(message, PeerMessage::AppendPosition(_) | PeerMessage::CommitPosition(_));
+        let action = PeerAction::Send { to, message };
+        if overtakes {
+            let is_sent = |action: &&PeerAction| matches!(action, PeerAction::Send { .. });
+            self.peers.insert(self.peers.iter().take_while(is_sent).count(), action);
+        } else {
+            self.peers.push_back(action);
         }
     }
 
     pub(crate) fn persist(&mut self, record: Persist) {
         self.persist_queued += 1;
+        if !matches!(record, Persist::Snapshot { .. }) {
+            self.consensus_queued = self.persist_queued;
+        }
         self.peers.push_back(PeerAction::Persist(record));
     }
 
@@ -383,6 +400,17 @@ impl ActionQueues {
     /// Whether every requested record is durable.
     pub(crate) fn is_persisted(&self) -> bool {
         self.persist_done == self.persist_queued
+    }
+
+    /// Whether every requested record is durable, except perhaps those of snapshots. The log and
+    /// the clients need not wait for these.
+    pub(crate) fn is_consensus_persisted(&self) -> bool {
+        self.persist_done >= self.consensus_queued
+    }
+
+    /// The number of the record that is being made durable.
+    pub(crate) fn pending_record(&self) -> Option<u64> {
+        (!self.is_persisted()).then_some(self.persist_done)
     }
 
     pub(crate) fn archive(&mut self, action: ArchiveAction) {
@@ -454,6 +482,28 @@ fn drain<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn heartbeats_overtake_the_record_of_a_snapshot_but_no_other() {
+        let (term, position, module) = (LeadershipTermId(0), Position(0), RecordingId(0));
+        let (term_base, timestamp, services) = (position, 0, Vec::new());
+        let snapshot = Persist::Snapshot { term, term_base, position, timestamp, module, services };
+        let heartbeat = PeerMessage::CommitPosition(crate::CommitPosition {
+            leadership_term_id: term,
+            log_position: position,
+            leader_member_id: MemberId(0),
+        });
+        let mut queues = ActionQueues::default();
+        for (record, sent) in [(snapshot, 1), (Persist::Regained, 0)] {
+            queues.persist(record);
+            queues.send(MemberId(1), heartbeat.clone());
+            let count = queues.drain_peers(|action| match action {
+                PeerAction::Persist(_) => Outcome::BackPressured,
+                PeerAction::Send { .. } => Outcome::Done,
+            });
+            assert_eq!(count, sent);
+        }
+    }
 
     #[test]
     fn later_actions_wait_until_a_record_is_durable() {

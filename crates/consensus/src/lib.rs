@@ -20,7 +20,8 @@
 //! either direction.
 //!
 //! **Durability.** Answer `BackPressured` to a [`Persist`] action while the agent writes it, and
-//! `Done` once it is durable. Later actions of all queues wait for that.
+//! `Done` once it is durable. Later actions of all queues wait for that. Only the record of a
+//! snapshot holds up neither heartbeats, nor clients, nor the log.
 //!
 //! **Start.** Call [`Consensus::new`] with the state in the directory, and [`Consensus::restore`]
 //! for each item of the newest snapshot. Each service acknowledges its start with ack id 0, at the
@@ -522,7 +523,7 @@ impl Consensus {
         &mut self,
         perform: impl FnMut(ClusterSessionId, &ClientAction) -> Outcome,
     ) -> usize {
-        if !self.ctx.out.is_persisted() {
+        if !self.ctx.out.is_consensus_persisted() {
             return 0;
         }
         self.ctx.state.sessions.drain(perform)
@@ -538,7 +539,7 @@ impl Consensus {
     ) -> usize {
         self.ctx.now = now;
         let Election::Leader(leader) = &mut self.election else { return 0 };
-        if !self.ctx.out.is_persisted() {
+        if !self.ctx.out.is_consensus_persisted() {
             return 0;
         }
         if self.transfers.blocks_events() {

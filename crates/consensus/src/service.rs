@@ -100,9 +100,11 @@ impl Services {
         self.acknowledged_position
     }
 
-    /// How many actions all services have acknowledged, and how many were requested.
-    pub(crate) fn action_counts(&self) -> (i64, i64) {
-        (self.expected.front().map_or(self.next_ack_id, |first| first.ack_id), self.next_ack_id)
+    /// How many actions all services have acknowledged, and how many they could have if they
+    /// may read the log up to `position`.
+    pub(crate) fn action_counts(&self, position: Position) -> (i64, i64) {
+        let id = |action: Option<&ExpectedAck>| action.map_or(self.next_ack_id, |it| it.ack_id);
+        (id(self.expected.front()), id(self.expected.iter().find(|it| it.position > position)))
     }
 
     /// Marks the last join as obsolete. If `was_sent`, the services will still acknowledge it.

@@ -17,6 +17,8 @@ use crate::waits::Wait;
 /// Redirects that are further apart than this are not attempts of one client. Aeron's clients try
 /// again after 5 s.
 const REDIRECT_GAP_MAX: Nanos = Nanos::from_secs(15);
+/// The record of a snapshot may take this much longer than other writes.
+const SNAPSHOT_RECORD_MARGIN: Nanos = Nanos::from_secs(10);
 
 /// How long each kind of work of this member has waited.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +28,8 @@ pub(super) struct Measures {
     recording: Lag,
     /// The wait for a durable record, or for the archive in a step of the election.
     storage: Standstill,
+    /// How much of that wait does not count.
+    storage_margin: Nanos,
     pub(super) disk_deficit: Deficit,
     /// Up to where all services have executed the log.
     pub(super) service_position: Position,
@@ -94,7 +98,7 @@ impl Ingress {
 impl Measures {
     /// How long the disk has kept this member waiting.
     pub(super) fn disk_wait(&self) -> Nanos {
-        self.recording.duration().max(self.storage.duration)
+        self.recording.duration().max(self.storage.duration - self.storage_margin)
     }
 }
 
@@ -128,9 +132,12 @@ impl Context {
             Election::Leader(leader) => leader.awaits_recording(),
             _ => false,
         };
-        let step = self.votes.candidate().0.wrapping_add(log.terms.last().0);
-        let is_waiting = awaits_archive || !self.out.is_persisted();
-        measures.storage.observe(is_waiting.then_some(step), span);
+        let record = self.out.pending_record().map(u64::cast_signed);
+        measures.storage.observe(record.or_else(|| awaits_archive.then_some(-1)), span);
+        // Only later snapshots wait for the record of a snapshot, and the other members may have
+        // written theirs just before all disks became slow.
+        let is_urgent = awaits_archive || !self.out.is_consensus_persisted();
+        measures.storage_margin = if is_urgent { Nanos(0) } else { SNAPSHOT_RECORD_MARGIN };
         measures.disk_deficit.observe(measures.disk_wait(), usual, others, span);
     }
 
@@ -157,7 +164,7 @@ impl Context {
         let executable = executable.unwrap_or_default().max(self.log.committed());
         let measures = &mut self.progress.measures;
         // Each acknowledgement counts like a byte of the log. Services may take any time to start.
-        let (acknowledged, requested) = services.action_counts();
+        let (acknowledged, requested) = services.action_counts(executable);
         let done = measures.service_position.0 + acknowledged;
         let due = match election {
             Election::Starting => done,
