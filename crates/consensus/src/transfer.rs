@@ -440,10 +440,13 @@ impl Consensus {
         }
     }
 
-    /// The result of the election after the hand-over; `None` until this member has completed that
-    /// election.
+    /// The result of the election after the hand-over; `None` until this member and the new leader
+    /// have completed that election. A follower completes it first. The leader completes it by
+    /// appending the first entry of its term, and accepts requests only from then on.
     fn election_result(&self, attempt: &Attempt) -> Option<Result<MemberId, TransferError>> {
-        let is_election_complete = self.election.state() == ElectionState::Closed;
+        let base = self.ctx.log.terms.base_of(self.ctx.leadership.term);
+        let is_election_complete = self.election.state() == ElectionState::Closed
+            && base.is_some_and(|base| self.ctx.log.committed() > base);
         let Some(leader) = self.ctx.leadership.leader.filter(|_| is_election_complete) else {
             let is_late = attempt.step_began + ELECTION_TIMEOUT <= self.ctx.mono();
             return is_late.then_some(Err(TransferError::NoNewLeader));

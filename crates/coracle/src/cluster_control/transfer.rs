@@ -36,8 +36,9 @@ pub enum TransferRequestError {
 
 impl ClusterControl {
     /// Asks this member, which must be the leader, to hand over to the member `to`, or to any
-    /// follower that has caught up. Blocks until this member follows the new leader, and returns
-    /// the id of that leader. If `to` names this member and it leads, nothing changes.
+    /// follower that has caught up. Blocks until this member follows the new leader and that leader
+    /// accepts requests, and returns its id. If `to` names this member and it leads, nothing
+    /// changes.
     ///
     /// docs/upgrade.md describes what clients see of a transfer.
     ///
