@@ -36,6 +36,11 @@ const CLOSE_INTERVAL: Nanos = Nanos::from_millis(1);
 /// Longest time for which a closing node waits for its consensus module, whose thread may be
 /// blocked.
 const CLOSE_TIMEOUT: Nanos = Nanos(Consensus::CLOSING_TIMEOUT.0 + Nanos::from_secs(1).0);
+/// Time from the request to end until a node or a service container no longer waits for a blocked
+/// thread. Supervisors commonly send SIGKILL 10 s after SIGTERM.
+pub(crate) const END_TIMEOUT: Nanos = Nanos::from_secs(9);
+/// Each thread gets at least this time to end, also after [`END_TIMEOUT`].
+const THREAD_END_TIME_MIN: Nanos = Nanos::from_millis(200);
 
 /// Why a node could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +75,7 @@ pub struct Node {
     /// In the order in which they are stopped.
     threads: Vec<(NodePart, AgentThread)>,
     /// Steps the other parts while a service keeps the node's thread busy.
-    _relief: ReliefThread,
+    relief: ReliefThread,
     /// Prepares the consensus module for the shutdown. `None` for a standby, which is not a member
     /// and so can end at any time.
     close_handle: Option<CloseHandle>,
@@ -135,8 +140,7 @@ impl Node {
         let (strategy, network) = (idle.strategy(true), &ports.network);
         let relief =
             ReliefThread::spawn(relief, Arc::clone(&clock), strategy, Arc::clone(network))?;
-        let mut node =
-            Self { directory, threads: Vec::new(), _relief: relief, close_handle, monitor: None };
+        let mut node = Self { directory, threads: Vec::new(), relief, close_handle, monitor: None };
         for (part, agent, strategy) in agents {
             let agent = Box::new(ActiveClockAgent::new(agent, Arc::clone(&clock)));
             let thread = AgentThread::spawn(agent, strategy, Arc::clone(network))?;
@@ -191,8 +195,11 @@ impl Node {
     /// role, it also waits until the other members form a quorum without it. These steps usually
     /// take up to 300 ms, and at most 8 s: see docs/upgrade.md.
     ///
+    /// If a service has not returned from a call 9 s after the start of this method, the node
+    /// closes its other parts, and leaves the thread of that service running.
+    ///
     /// # Errors
-    /// The cause, if the node had failed before.
+    /// The cause, if the node had failed before, or if a thread has not ended.
     pub fn close(mut self) -> Result<(), Halt> {
         self.end()
     }
@@ -213,14 +220,19 @@ impl Node {
     }
 
     fn end(&mut self) -> Result<(), Halt> {
+        let deadline = os::clock::now_mono() + END_TIMEOUT;
         self.prepare_to_close();
         let mut result = Ok(());
         for (part, thread) in self.threads.drain(..) {
             let has_ended_by_itself = thread.is_finished();
             thread.stop();
+            let halt = thread.join_until(deadline.max(os::clock::now_mono() + THREAD_END_TIME_MIN));
+            if halt.is_none() {
+                self.relief.end();
+            }
             // When a part fails, the parts that depend on it fail too. They come earlier in this
             // loop, so the last failure is the cause.
-            match (part, thread.join()) {
+            match (part, halt.unwrap_or_else(blocked_at_end)) {
                 (NodePart::Cluster, failed @ Halt::Failed(_)) => result = Err(failed),
                 (_, Halt::Terminated) if part == NodePart::Cluster || !has_ended_by_itself => {}
                 (_, halt) => {
@@ -235,6 +247,15 @@ impl Node {
         }
         result
     }
+}
+
+/// The result for a thread that has not ended within [`END_TIMEOUT`].
+pub(crate) fn blocked_at_end() -> Halt {
+    Halt::Failed(format!(
+        "still blocked {} s after the request to end, in a call of a service or on a disk: ending \
+         without this thread",
+        END_TIMEOUT.as_millis() / 1000
+    ))
 }
 
 /// A thread that will be started: its part of the node, its agent, and its idle strategy.

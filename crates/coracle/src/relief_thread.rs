@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use node::Relief;
-use os::thread::{perform, sleep};
+use os::thread::{perform, sleep, wait_for_end};
 use runtime::Nanos;
 use runtime::active_clock::ActiveClock;
 use runtime::idle::{Idle, IdleStrategy};
@@ -27,6 +27,8 @@ use runtime::network::Network;
 /// accept that, because their heartbeat timeout is 400 ms or more with each
 /// [`Profile`](node::Profile).
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(60);
+/// How long [`ReliefThread::end`] waits for the thread, which may be blocked by a disk that hangs.
+const END_TIMEOUT: Nanos = Nanos::from_millis(500);
 
 /// A second thread for a node. It steps the node while a service keeps the node's own thread busy.
 pub(crate) struct ReliefThread {
@@ -44,33 +46,46 @@ impl ReliefThread {
         let stop = Arc::new(AtomicBool::new(false));
         let stop_flag = Arc::clone(&stop);
         let handle = thread::Builder::new().name("relief".to_string()).spawn(move || {
-            // Acquire: pairs with the store in `drop`.
+            // Acquire: pairs with the store in `end`.
             while let Some(passes) = relief.passes()
                 && !stop_flag.load(Ordering::Acquire)
             {
                 sleep(CHECK_INTERVAL);
                 // Before its first pass, the node's own thread has not started the parts yet.
                 if passes > 0 && relief.passes() == Some(passes) {
-                    take_over(&relief, passes, &clock, strategy, network.as_ref());
+                    take_over(&relief, (passes, &stop_flag), &clock, strategy, network.as_ref());
                 }
             }
+            // Does nothing if the node's own thread has ended.
+            relief.close(clock.read(os::clock::now()).0);
         })?;
         Ok(Self { stop, handle: Some(handle) })
     }
+
+    /// Ends the thread. If a service still blocks the node's own thread, this thread first closes
+    /// the parts that it has stepped.
+    pub(crate) fn end(&mut self) {
+        // Release: pairs with the loads in the thread.
+        self.stop.store(true, Ordering::Release);
+        if let Some(handle) = self.handle.take() {
+            wait_for_end(&handle, os::clock::now_mono() + END_TIMEOUT);
+        }
+    }
 }
 
-/// Steps the node, except for its services, until the node's own thread begins a new pass, or the
-/// node or one of its parts has ended. `passes` is the number of passes that the node's own thread
-/// has begun so far.
+/// Steps the node, except for its services, until the node's own thread begins a new pass, the
+/// node or one of its parts has ended, or `stop` is set. `passes` is the number of passes that the
+/// node's own thread has begun so far.
 fn take_over(
     relief: &Relief,
-    passes: u64,
+    (passes, stop): (u64, &AtomicBool),
     clock: &ActiveClock,
     strategy: IdleStrategy,
     network: &dyn Network,
 ) {
     let mut idle = Idle::new(strategy);
-    loop {
+    // Acquire: pairs with the store in `ReliefThread::end`.
+    while !stop.load(Ordering::Acquire) {
         let (now, _) = clock.read(os::clock::now());
         let Some(work) = relief.step(passes, now) else { return };
         let until_deadline = (work.next_deadline - now.mono).max(Nanos(0));
@@ -80,10 +95,6 @@ fn take_over(
 
 impl Drop for ReliefThread {
     fn drop(&mut self) {
-        // Release: pairs with the load in the thread.
-        self.stop.store(true, Ordering::Release);
-        if let Some(handle) = self.handle.take() {
-            let _ = handle.join();
-        }
+        self.end();
     }
 }

@@ -18,6 +18,7 @@ use crate::monitor::EventFormat;
 use crate::node_configuration::merged::MergedOptions;
 use crate::node_configuration::run_options::RunOptions;
 use crate::node_options::{MEMBER_ID, MEMBERS, NodeOptions, NodeOptionsError};
+use crate::node_threads::{END_TIMEOUT, blocked_at_end};
 use crate::program_arguments::ProgramArguments;
 use crate::properties::{
     DerivedValues, GivenOptions, OptionsError, Origin, aeron, options_of_all, set_in_all,
@@ -107,10 +108,11 @@ impl ServiceContainer {
         self.close()
     }
 
-    /// Stops the service and waits for its thread.
+    /// Stops the service and waits for its thread, at most for 9 s. If the service has not
+    /// returned from a call by then, its thread is left running.
     ///
     /// # Errors
-    /// The cause, if the service had failed before.
+    /// The cause, if the service had failed before, or if its thread has not ended.
     pub fn close(mut self) -> Result<(), Halt> {
         self.end()
     }
@@ -118,7 +120,8 @@ impl ServiceContainer {
     fn end(&mut self) -> Result<(), Halt> {
         let Some(thread) = self.thread.take() else { return Ok(()) };
         thread.stop();
-        match thread.join() {
+        match thread.join_until(os::clock::now_mono() + END_TIMEOUT).unwrap_or_else(blocked_at_end)
+        {
             Halt::Terminated => Ok(()),
             failed @ Halt::Failed(_) => Err(failed),
         }

@@ -360,7 +360,7 @@ impl Node {
     /// pass.
     fn step_sender_again(&self, now: Now) -> Result<Work, Halt> {
         match self.shared.lock().parts.first_mut() {
-            Some(sender) if sender.kind == PartKind::Driver => {
+            Some(sender) if sender.kind == PartKind::Driver && !sender.is_closed => {
                 sender.agent.do_work(now).map_err(|halt| node_halt(sender, halt))
             }
             _ => Ok(Work::NONE),
@@ -456,20 +456,24 @@ impl Agent for Node {
     fn on_close(&mut self, now: Now) {
         self.services.iter_mut().rev().for_each(|part| part.close(now));
         // Begins a new pass, because `Relief` then stops stepping the parts.
-        let mut vital = self.shared.begin_pass();
-        let (mut driver, others): (Vec<_>, Vec<_>) =
-            vital.parts.iter_mut().partition(|part| part.kind == PartKind::Driver);
-        others.into_iter().rev().for_each(|part| part.close(now));
-        // The driver still has to send the last messages of the other parts.
-        for _ in 0..FINAL_PASSES_MAX {
-            let running = driver.iter_mut().filter(|part| !part.is_closed);
-            let results = running.map(|part| part.agent.do_work(now));
-            if results.fold(0, |done, work| done + work.map_or(0, |work| work.done)) == 0 {
-                break;
-            }
-        }
-        driver.into_iter().rev().for_each(|part| part.close(now));
+        close_vital_parts(&mut self.shared.begin_pass().parts, now);
     }
+}
+
+/// Closes the consensus module, the archive and the driver, in this order.
+pub(crate) fn close_vital_parts(parts: &mut [Part], now: Now) {
+    let (mut driver, others): (Vec<_>, Vec<_>) =
+        parts.iter_mut().partition(|part| part.kind == PartKind::Driver);
+    others.into_iter().rev().for_each(|part| part.close(now));
+    // The driver still has to send the last messages of the other parts.
+    for _ in 0..FINAL_PASSES_MAX {
+        let running = driver.iter_mut().filter(|part| !part.is_closed);
+        let results = running.map(|part| part.agent.do_work(now));
+        if results.fold(0, |done, work| done + work.map_or(0, |work| work.done)) == 0 {
+            break;
+        }
+    }
+    driver.into_iter().rev().for_each(|part| part.close(now));
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use cluster_service::ServiceClient;
 use runtime::{Halt, Now, Work};
 
-use crate::node::Part;
+use crate::node::{Part, close_vital_parts};
 
 /// The parts that must not wait for a service: driver, archive and consensus module. If the driver
 /// and the archive have threads of their own, `parts` contains only the consensus module.
@@ -104,5 +104,14 @@ impl Relief {
         // If a client has ended, the service's container halts in its next pass.
         let results = shared.clients.iter().map(|client| client.do_work(now));
         Some(results.flatten().fold(work, Work::and))
+    }
+
+    /// Closes the parts that [`Relief::step`] steps, for a node that must end although a service
+    /// does not return. If the service returns later, the node halts.
+    pub fn close(&self, now: Now) {
+        let Some(shared) = self.shared.upgrade() else { return };
+        let mut vital = shared.lock();
+        close_vital_parts(&mut vital.parts, now);
+        vital.halted.get_or_insert((0, Halt::Terminated));
     }
 }

@@ -61,6 +61,13 @@ impl AgentThread {
         self.handle.is_finished()
     }
 
+    /// Like [`AgentThread::join`], but waits only until `deadline` of the monotonic clock. Returns
+    /// `None`, and leaves the thread running, if it has not ended by then.
+    #[must_use]
+    pub fn join_until(self, deadline: Nanos) -> Option<Halt> {
+        wait_for_end(&self.handle, deadline).then(|| self.join())
+    }
+
     /// Waits until the thread ends; returns why the agent halted.
     #[must_use]
     pub fn join(self) -> Halt {
@@ -70,6 +77,15 @@ impl AgentThread {
             Halt::Failed(format!("panicked: {}", text.unwrap_or("without a message")))
         })
     }
+}
+
+/// Waits until a thread has ended, or until `deadline` of the monotonic clock. Returns whether the
+/// thread has ended.
+pub fn wait_for_end<T>(thread: &JoinHandle<T>, deadline: Nanos) -> bool {
+    while !thread.is_finished() && now_mono() < deadline {
+        sleep(Nanos::from_millis(1));
+    }
+    thread.is_finished()
 }
 
 /// Runs an agent on the calling thread until the agent halts or `stop` is set, and closes the
