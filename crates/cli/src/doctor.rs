@@ -2,6 +2,7 @@
 
 mod host;
 mod network;
+mod path_mtu;
 mod storage;
 
 use std::path::PathBuf;
@@ -19,7 +20,8 @@ use crate::output::{NegativeResult, Report, printable};
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     /// The node's configuration file (.toml) and property files. If you give the node's directory
-    /// instead, default options are assumed, and ports and host names are not checked.
+    /// instead, default options are assumed, and ports, host names and the paths to other members
+    /// are not checked.
     #[arg(value_name = "FILE", default_value = ".")]
     paths: Vec<PathBuf>,
     /// Print one JSON object instead of text.
@@ -73,10 +75,11 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
     let mut checks = Vec::new();
     if has_files {
         let mut observer = Observer::at_path(&config.cluster.member.directory, None);
-        let is_running = observer.status(os::clock::now()).is_healthy;
+        let is_running = observer.status(os::clock::now()).driver.is_running;
         checks.push(("configuration", Verdict::Ok("all options are valid".to_string())));
         checks.push(("names", network::check_names(&config)));
         checks.push(("ports", network::check_ports(&config, is_running)));
+        checks.extend(path_mtu::check(&config).into_iter().map(|verdict| ("path MTU", verdict)));
     }
     let archive = &config.archive.storage.directory;
     let threshold = u64::try_from(config.archive.storage.low_storage_space_threshold).unwrap_or(0);
