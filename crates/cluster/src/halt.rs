@@ -1,7 +1,12 @@
 //! Texts for the error log and for operators: why a member ended, why no leader can be elected, and
 //! what is wrong with the wall clock.
 
-use consensus::{ClockNotice, Halt, MemberId, Obstacle};
+mod obstacle;
+
+use consensus::{ClockNotice, Halt};
+
+pub use obstacle::describe_obstacle;
+pub(crate) use obstacle::{Absence, Evidence, explain};
 
 /// Describes why a member ended, in one sentence without a full stop.
 #[must_use]
@@ -64,29 +69,6 @@ pub fn describe_clock(notice: &ClockNotice) -> String {
             "the wall clock of this host is {} s behind the time of the log: until it has caught \
              up, the time that services see runs slower by an eighth (docs/node.md, \"Clocks\")",
             seconds(behind.0)
-        ),
-    }
-}
-
-/// Describes why no leader can be elected, and what an operator can do.
-#[must_use]
-pub fn describe_obstacle(obstacle: &Obstacle) -> String {
-    let list = |members: &[MemberId]| {
-        members.iter().map(|member| member.0.to_string()).collect::<Vec<_>>().join(", ")
-    };
-    match obstacle {
-        Obstacle::NewCluster { unheard } => format!(
-            "waiting for members {} before a leader is elected: this member has no log, and they \
-             may have one. If the cluster is new, set coracle.cluster.is.new=true to begin without \
-             them",
-            list(unheard)
-        ),
-        Obstacle::Majority { members, missing } => format!(
-            "waiting for members {} of {}: they may have acknowledged messages that no other \
-             member has. If their disks are lost for good, run `coracle keep-log` on the member \
-             with the longest log",
-            list(missing),
-            list(members)
         ),
     }
 }

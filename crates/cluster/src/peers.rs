@@ -12,6 +12,7 @@
 //! of the message, with the secret as its key.
 
 pub mod codec;
+mod contact;
 mod introduction;
 mod machines;
 mod progress;

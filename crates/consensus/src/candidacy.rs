@@ -23,7 +23,8 @@ use crate::waits::Wait;
 /// Why no leader can be elected, as far as this member knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// This member has no log. Some members have not sent a message yet, and they may have a log.
+    /// This member knows no membership: it has no log, or one from a backup. Some members have not
+    /// sent a message yet, and they may have a log.
     NewCluster {
         /// The members that have not sent a message yet.
         unheard: Vec<MemberId>,
@@ -296,7 +297,14 @@ impl Context {
             constraints.iter().find(|constraint| !constraint.allows(&reported))
         {
             let members = constraint.seats.iter().map(|seat| seat.member).collect();
-            let missing = constraint.seats.iter().filter(|seat| !reported.contains(seat));
+            let has_reported = |seat: &Seat| {
+                let is_same = |other: &Seat| other.incarnation.may_be(seat.incarnation);
+                reported.iter().any(|other| other.member == seat.member && is_same(other))
+            };
+            // A member whose directory the membership does not name has acknowledged nothing.
+            let is_missing =
+                |seat: &&Seat| seat.incarnation != Incarnation::UNKNOWN && !has_reported(seat);
+            let missing = constraint.seats.iter().filter(is_missing);
             return Some(Obstacle::Majority {
                 members,
                 missing: missing.map(|seat| seat.member).collect(),

@@ -24,6 +24,11 @@ pub(super) struct HeartbeatWatch {
 }
 
 impl HeartbeatWatch {
+    /// The sender of the last heartbeat, if that arrived at `since` or later.
+    pub(super) fn leader_since(&self, since: Nanos) -> Option<MemberId> {
+        self.last.filter(|&(_, at)| at >= since).map(|(leader, _)| leader)
+    }
+
     /// Returns a text for the error log, once for each leader whose heartbeats are too rare.
     pub(super) fn on_heartbeat(
         &mut self,

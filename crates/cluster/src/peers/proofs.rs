@@ -74,6 +74,11 @@ impl Proofs {
         !self.needs_proof(Some(member)) || self.authenticated.contains(&member)
     }
 
+    /// Whether a message of `member` lacked a valid proof, and none has had one since.
+    pub(super) fn has_refused(&self, member: MemberId) -> bool {
+        self.reported.contains_key(&Some(member)) && !self.authenticated.contains(&member)
+    }
+
     /// The proof for an encoded message; `None` if this member has no secret.
     pub(super) fn create(&self, to: MemberId, bytes: &[u8]) -> Option<Proof> {
         let flags = if self.needs_proof(Some(to)) { DEMANDS_PROOF } else { 0 };
