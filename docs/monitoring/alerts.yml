@@ -8,13 +8,42 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not run, or cannot be reached"
+          summary: "{{ $labels.instance }} does not run, needs a restart, or cannot be reached"
       - alert: CoracleNoLeader
         expr: max by (job, cluster_id) (coracle_member_is_leader) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "Cluster {{ $labels.cluster_id }} has no leader"
+      - alert: CoracleNothingCommitted
+        expr: max by (job, cluster_id) (coracle_member_commit_wait_seconds) > 10
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} commits nothing, although messages wait"
+      - alert: CoracleMemberStalled
+        expr: coracle_member_stall_seconds > 0
+        for: 20s
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.member_id }} is stalled, with the cause {{ $labels.cause }}"
+      - alert: CoracleServiceStuck
+        expr: coracle_service_wait_seconds > 60
+        labels: {severity: critical}
+        annotations:
+          summary: "Service {{ $labels.service_id }} of member {{ $labels.member_id }} does not advance"
+      - alert: CoracleTooFewSoundMembers
+        expr: >-
+          max by (job, cluster_id) (coracle_cluster_sound_members)
+          < max by (job, cluster_id) (coracle_cluster_members)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Only {{ $value }} members of cluster {{ $labels.cluster_id }} are sound"
+      - alert: CoracleLeaderGaveWay
+        expr: increase(coracle_member_give_ways_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.member_id }} was stalled, and has given up its leadership"
       - alert: CoracleMemberNotInService
         expr: coracle_member_has_leader == 0
         for: 5m

@@ -12,7 +12,7 @@ use coracle::cluster::recording_log::FILE_NAME;
 use coracle::cluster_control::{ClusterControl, election_name, role_name, state_name, toggle_name};
 use coracle::memory::error_log::ErrorRecord;
 pub(crate) use coracle::monitor::errors_in_mark_file as errors_in;
-use coracle::monitor::{ConsensusStatus, Observer, Place, Status};
+use coracle::monitor::{Condition, ConsensusStatus, Observer, Place, Status};
 use coracle::os;
 use coracle::os::files::OsFiles;
 use coracle::os::read_only;
@@ -37,8 +37,9 @@ pub(crate) struct Arguments {
     #[arg(long)]
     json: bool,
     /// Exit with 1 if PLACE is not ready. Without this flag, the exit code is 1 for a member that
-    /// is stopped or in an election. With this flag, it is also 1 for a suspended cluster, and for
-    /// a standalone driver or archive that is not running.
+    /// is stopped or in an election. With this flag, it is also 1 for a stalled member, for a
+    /// cluster that is suspended or commits nothing, and for a standalone driver or archive that is
+    /// not running.
     #[arg(long)]
     check: bool,
     /// Like --check, but first wait up to SECONDS for the check to pass.
@@ -118,7 +119,9 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
         Ok(control) => {
             text += &counters(&control);
             text.extend(snapshot_join::describe(|type_id| control.value_of_type(type_id)));
-            text.extend(Observer::new(member.place()).status(now).consensus().map(leadership));
+            let status = Observer::new(member.place()).status(now);
+            text.extend(status.consensus().map(leadership));
+            text += &health(&status);
         }
     }
     if let Some(settings) = &member.settings {
@@ -236,6 +239,29 @@ fn leadership(consensus: &ConsensusStatus) -> String {
     for follower in &consensus.followers {
         let (id, position) = (follower.member_id, follower.log_position);
         text += &format!("           member {id} has last reported log position {position}\n");
+    }
+    text
+}
+
+/// The state of the cluster and of each member, and the stalls. Empty for a member of Aeron.
+fn health(status: &Status) -> String {
+    let Some(progress) = status.consensus().and_then(|it| it.progress.as_ref()) else {
+        return String::new();
+    };
+    let summary = status.summary.as_ref().map_or("not reported", |summary| &summary.text);
+    let mut text = format!("health     {summary}\n");
+    for peer in &progress.members {
+        let host = peer.host.as_ref().map(|host| format!(" at {}", output::printable(host)));
+        let is_stalled = status.stalls.iter().any(|it| it.member_id == Some(peer.member_id));
+        let condition = if is_stalled { Condition::Stalled } else { peer.condition }.name();
+        text += &format!(
+            "           member {}{}: {condition}\n",
+            peer.member_id,
+            host.unwrap_or_default()
+        );
+    }
+    for stall in status.stalls.iter().filter(|stall| !summary.contains(&stall.text)) {
+        text += &format!("stall      {}\n", stall.text);
     }
     text
 }

@@ -40,7 +40,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         output::report(format_args!("monitor of {} at http://{address}", arguments.path.display()));
     }
     let status = observer.status(os::clock::now());
-    if let Some(problem) = status.problem.filter(|_| !status.is_healthy) {
+    if let Some(problem) = status.problem.filter(|_| !status.is_healthy && !status.needs_restart) {
         output::report(format_args!(
             "waiting for the monitored process: {}",
             output::printable(&problem)

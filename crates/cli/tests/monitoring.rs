@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output};
 use std::time::{Duration, Instant};
 
+use coracle::cluster::counters::Gauge;
+use coracle::cluster_control::ClusterControl;
+use coracle::consensus::Toggle;
 use coracle::memory::buffer::AtomicBuffer;
 use coracle::memory::loss_report::LossReport;
 use coracle::os::files::OsFiles;
@@ -172,6 +175,10 @@ fn a_member_without_a_quorum_is_healthy_but_not_ready() {
         host.output_of("monitor")
     });
     assert!(get(&address, "/ready").starts_with("HTTP/1.1 200"));
+    let text =
+        wait_for("health     2 of 3 members sound", || host.text(&format!("describe {follower}")));
+    assert!(text.contains(&format!("member {other} at 127.0.0.1: unheard\n")), "{text}");
+    assert!(host.text(&format!("top {follower} --count 1")).contains("cluster 0: 2 of 3 members"));
     host.kill(&follower.to_string());
     wait_for("NO_QUORUM", || host.output_of("monitor"));
     assert!(get(&address, "/health").starts_with("HTTP/1.1 200"));
@@ -181,10 +188,93 @@ fn a_member_without_a_quorum_is_healthy_but_not_ready() {
         assert!(!host.text_of_failure(&format!("{command} {leader}")).is_empty());
     }
     assert!(host.text_of_failure(&format!("errors {leader}")).contains("\n consensus module: "));
-    wait_for("ERROR: consensus module: ", || host.output_of("monitor"));
+    let output = wait_for("may be down or cut off", || host.output_of("monitor"));
+    assert!(
+        output.contains("ERROR: consensus module: ") && !output.contains("keep-log"),
+        "{output}"
+    );
+    assert!(get(&address, "/errors").contains("may be down or cut off"));
     host.start(&follower.to_string(), &format!("node --config {follower}.toml"));
     wait_for("HTTP/1.1 200", || get(&address, "/ready"));
     wait_for("ELECTION_ENDED", || get(&address, "/events"));
+}
+
+#[test]
+fn a_member_whose_list_lacks_the_leader_asks_for_a_transfer_and_then_follows() {
+    let mut host = Host::new("shrink");
+    let [leader, ..] = start_cluster(&mut host, 28_000);
+    host.text(&format!("cluster transfer-leadership {leader} --to 2"));
+    host.kill("0");
+    host.start("0", "node --config 0.toml --hosts 127.0.0.1,127.0.0.1");
+    let output = wait_for("transfer the leadership", || host.output_of("0"));
+    assert!(!output.contains("keep-log"), "{output}");
+    host.text("cluster transfer-leadership 2 --to 1");
+    host.text("describe 0 --wait 30");
+}
+
+#[test]
+fn a_member_with_another_secret_names_that_cause_for_the_missing_members() {
+    let mut host = Host::new("secret");
+    host.configure_cluster(2, 28_400);
+    for id in ["0", "1"] {
+        fs::write(host.directory.join(format!("secret-{id}")), id).unwrap();
+        host.start(id, &format!("node --config {id}.toml --secret-file secret-{id}"));
+    }
+    let output = wait_for("Member 1 runs, but is refused", || host.output_of("0"));
+    assert!(!output.contains("is.new"), "{output}");
+}
+
+#[test]
+fn the_new_leader_accepts_a_request_as_soon_as_a_transfer_has_returned() {
+    let mut host = Host::new("transfers");
+    let [mut leader, ..] = start_cluster(&mut host, 28_800);
+    let open = |id| ClusterControl::open(&host.directory.join(format!("driver-{id}")), 0).unwrap();
+    for _ in 0..100 {
+        match open(leader).transfer_leadership(None) {
+            Ok(next) => leader = next.into(),
+            // On a busy machine a transfer can fail, and any member can lead afterwards.
+            Err(_) => {
+                let text = wait_for("is_leader\":true", || {
+                    (0..3)
+                        .map(|id| host.run(&format!("describe {id} --json")).stdout)
+                        .map(|bytes| String::from_utf8(bytes).unwrap())
+                        .find(|text| text.contains("is_leader\":true"))
+                        .unwrap_or_default()
+                });
+                leader = serde_json::from_str::<Value>(&text).unwrap()["member"]["member_id"]
+                    .as_i64()
+                    .unwrap();
+                continue;
+            }
+        }
+        assert_eq!(open(leader).value(Gauge::ControlToggle), Some(Toggle::Neutral as i64));
+    }
+}
+
+#[test]
+fn the_doctor_tries_long_datagrams_on_members_that_run_that_are_down_and_that_drop_them() {
+    let mut host = Host::new("mtu");
+    let base_port = host.configure_cluster(5, 29_200);
+    host.start("1", "node --config 1.toml");
+    wait_for("ELECTION_STARTED", || host.output_of("1"));
+    let [narrow, _silent] =
+        [303, 403].map(|it| UdpSocket::bind(("127.0.0.1", base_port + it)).unwrap());
+    std::thread::spawn(move || {
+        while let Ok((length, source)) = narrow.recv_from(&mut [0; 2048]) {
+            if length <= 1392 {
+                narrow.send_to(b"here", source).unwrap();
+            }
+        }
+    });
+    let text = host.text("doctor 0.toml");
+    for expected in [
+        "1408 bytes reach member 1",
+        "1408 bytes reach member 2",
+        "aeron.mtu.length=1376 and aeron.ipc.mtu.length=1376",
+        "not checked: member 4",
+    ] {
+        assert!(text.contains(expected), "expected {expected} in {text}");
+    }
 }
 
 #[test]
@@ -344,8 +434,9 @@ fn the_status_page_shows_the_member_its_plots_and_its_events_in_a_browser() {
     browser.arg(format!("--user-data-dir={}", host.directory.join("browser").display()));
     browser.args(["--headless", "--no-sandbox", "--virtual-time-budget=3000", "--dump-dom"]);
     browser.arg(format!("http://{address}"));
-    let page =
-        wait_for("\u{25cf} Ready", || String::from_utf8(browser.output().unwrap().stdout).unwrap());
+    let page = wait_for("\u{25cf} 1 of 1 members sound", || {
+        String::from_utf8(browser.output().unwrap().stdout).unwrap()
+    });
     let (content, _script) = page.split_once("<script>").unwrap();
     for expected in [">Member 0 of cluster 0<", ">leader<", "<canvas", ">SNAPSHOT<"] {
         assert!(content.contains(expected), "expected {expected} in {content}");

@@ -13,6 +13,7 @@
 mod counters;
 mod event_writer;
 mod events;
+mod health;
 mod http;
 mod marks;
 mod member;
@@ -38,8 +39,8 @@ pub use observer::Observer;
 pub use options::{EventFormat, ListenAddress, MonitorOptions};
 pub use place::Place;
 pub use status::{
-    ArchiveStatus, CommitLatency, ConsensusStatus, DriverStatus, Follower, Join, MemberStatus,
-    Phase, ServiceStatus, Status,
+    ArchiveStatus, ClusterState, CommitLatency, Condition, ConsensusStatus, DriverStatus, Follower,
+    Join, MemberStatus, Peer, Phase, Progress, ServiceState, ServiceStatus, Stall, Status, Summary,
 };
 pub use streams::{Stream, StreamKind, Subscriber, streams};
 

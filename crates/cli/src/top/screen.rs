@@ -68,8 +68,34 @@ pub(super) fn render(readings: &[Reading], now_ms: i64) -> String {
         let problem = reading.current.problem.as_ref()?;
         Some(printable(&format!("{}: {problem}", reading.place)) + "\n")
     });
+    let title = title + &cluster_lines(readings);
     let parts = [title, members_table(readings), places_table(readings), problems.collect()];
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
+}
+
+/// For each cluster its state, and the stalls of members that are not among the places. The leader
+/// knows these best.
+fn cluster_lines(readings: &[Reading]) -> String {
+    let mut statuses: Vec<&Status> = readings.iter().map(|reading| &reading.current).collect();
+    statuses
+        .sort_by_key(|it| it.consensus().map(|it| (it.is_leader, it.phase == Phase::InService)));
+    let ids = |status: &Status| status.member.as_ref().map(|it| (it.cluster_id, it.member_id));
+    let mut clusters = BTreeMap::new();
+    for status in &statuses {
+        let (Some(summary), Some((cluster_id, _))) = (&status.summary, ids(status)) else {
+            continue;
+        };
+        let is_among_places = |id| {
+            statuses.iter().any(|it| it.consensus().is_some() && ids(it) == Some((cluster_id, id)))
+        };
+        let stalls = status.stalls.iter().filter(|stall| {
+            !is_among_places(stall.member_id) && !summary.text.contains(&stall.text)
+        });
+        let lines = [&summary.text].into_iter().chain(stalls.map(|stall| &stall.text));
+        let text = lines.map(|line| printable(&format!("cluster {cluster_id}: {line}")) + "\n");
+        clusters.insert(cluster_id, text.collect::<String>());
+    }
+    clusters.into_values().collect()
 }
 
 fn cell<T>(value: Option<T>, format: impl FnOnce(T) -> String) -> String {

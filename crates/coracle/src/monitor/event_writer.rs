@@ -37,7 +37,7 @@ const ERROR_REPEAT_INTERVAL_MS: i64 = 60_000;
 /// them.
 const ERROR_COUNT_MAX: usize = 20;
 /// The text of an error is cut after this many characters.
-const ERROR_LENGTH_MAX: usize = 500;
+pub(super) const ERROR_LENGTH_MAX: usize = 1000;
 const RECENT_COUNT_MAX: usize = 100;
 
 /// The last events, which the HTTP server shows. All clones share them.

@@ -1,6 +1,7 @@
 //! [`EventDetector`]: compares one [`Status`] with the next, and describes what has happened.
 
 mod maintenance;
+mod stalls;
 
 use std::collections::BTreeSet;
 
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 use super::status::{ConsensusStatus, Phase, Status};
 use crate::cluster_control::state_name;
 use maintenance::JoinReporter;
+use stalls::StallReporter;
 
 /// The monitor reports a missing quorum if the member knows no leader for this many milliseconds.
 const NO_QUORUM_MS: i64 = 3_000;
@@ -73,7 +75,8 @@ type Change = (Level, &'static str, String);
 
 #[derive(Default)]
 pub(super) struct EventDetector {
-    was_healthy: bool,
+    was_running: bool,
+    needed_restart: bool,
     /// The process id and start time of the member, by which a quick restart is noticed.
     process: (Option<i64>, Option<i64>),
     /// `None` while no member runs.
@@ -95,6 +98,7 @@ struct MemberHistory {
     silent_followers: BTreeSet<i32>,
     /// How many clients over the session limit were reported, and the time of the last report.
     reported_over_limit: Option<(i64, i64)>,
+    stalls: StallReporter,
 }
 
 impl EventDetector {
@@ -104,12 +108,17 @@ impl EventDetector {
         let process = status.member.as_ref().map(|it| (it.process_id, it.start_time_ms));
         let process = process.unwrap_or_default();
         let is_restarted = std::mem::replace(&mut self.process, process) != process;
-        if status.is_healthy && (!self.was_healthy || is_restarted) {
+        let is_running = status.is_healthy || status.needs_restart;
+        let problem = || status.problem.clone().unwrap_or_default();
+        if is_running && (!self.was_running || is_restarted) {
             changes.push((Level::Info, "RUNNING", describe_running(status)));
-        } else if self.was_healthy && !status.is_healthy {
-            changes.push((Level::Warning, "STOPPED", status.problem.clone().unwrap_or_default()));
+        } else if self.was_running && !is_running {
+            changes.push((Level::Warning, "STOPPED", problem()));
         }
-        self.was_healthy = status.is_healthy;
+        if status.needs_restart && !self.needed_restart {
+            changes.push((Level::Warning, "RESTART_NEEDED", problem()));
+        }
+        (self.was_running, self.needed_restart) = (is_running, status.needs_restart);
         if is_restarted || status.consensus().is_none() {
             self.member = None;
         }
@@ -117,7 +126,10 @@ impl EventDetector {
             if let Some(join) = &current.join {
                 self.joins.on_join(join, status.time_ms, &mut changes);
             }
-            self.member.get_or_insert_default().advance(current, status.time_ms, &mut changes);
+            let history = self.member.get_or_insert_default();
+            // A stall comes before the election that it causes.
+            history.stalls.on_status(status, &mut changes);
+            history.advance(current, status.time_ms, &mut changes);
         }
         changes
             .into_iter()
@@ -212,7 +224,10 @@ impl MemberHistory {
             }
             changes.push((Level::Info, "ELECTION_ENDED", text));
         }
-        let is_overdue = new == Phase::Voting && now_ms - self.phase_start_ms >= NO_QUORUM_MS;
+        // A stalled member may find no leader although the others have one.
+        let is_stalled = current.progress.as_ref().is_some_and(|it| it.stall_code != 0);
+        let is_overdue =
+            new == Phase::Voting && !is_stalled && now_ms - self.phase_start_ms >= NO_QUORUM_MS;
         if is_overdue && !std::mem::replace(&mut self.has_reported_no_quorum, true) {
             let text = format!(
                 "no leader for {} s: check that the other members run and can be reached",

@@ -11,13 +11,16 @@ use memory::counters::CounterRecord;
 use runtime::Now;
 use wire::bytes::Reader;
 use wire::cluster::Role;
+use wire::cluster::progress::{self, MemberCondition};
 use wire::cluster::recording_log::{Entry, EntryKind};
 use wire::cluster::snapshot_join::{self, JoinPhase};
 use wire::counters::CounterTypeId;
 
 use super::counters::{Counters, key_i32};
 use super::peers::Peers;
-use super::status::{CommitLatency, ConsensusStatus, Join, Phase, ServiceStatus};
+use super::status::{
+    CommitLatency, Condition, ConsensusStatus, Join, Peer, Phase, Progress, ServiceStatus,
+};
 use crate::cluster_control::{election_name, role_name, state_name};
 
 /// Type of the counter with the errors of a service. Each service has one.
@@ -81,6 +84,34 @@ impl<'a> MemberCounters<'a> {
         })
     }
 
+    /// The counters of this type that this run of the module has created.
+    fn own_records(&self, type_id: CounterTypeId) -> impl Iterator<Item = &CounterRecord> {
+        self.counters.of_type(type_id).filter(|record| record.owner_id == self.client_id())
+    }
+
+    fn progress(&self) -> Option<Progress> {
+        let record = |type_id| self.own_records(type_id).next();
+        let value = |type_id| record(type_id).map(|record| record.value);
+        let code = |type_id| i32::try_from(value(type_id)?).ok();
+        let millis = |type_id| Some(value(type_id)? / 1_000_000);
+        let mut members: Vec<Peer> =
+            self.own_records(progress::MEMBER_CONDITION_TYPE).map(peer).collect();
+        members.sort_by_key(|peer| peer.member_id);
+        Some(Progress {
+            version: label_value(record(progress::STALL_CAUSE_TYPE)?, "version=").map(Into::into),
+            stall_code: code(progress::STALL_CAUSE_TYPE)?,
+            stall_ms: millis(progress::STALL_DURATION_TYPE)?,
+            commit_wait_ms: millis(progress::COMMIT_WAIT_TYPE)?,
+            service_wait_ms: millis(progress::SERVICE_WAIT_TYPE)?,
+            service_behind_others_ms: millis(progress::SERVICE_BEHIND_OTHERS_TYPE)?,
+            leader_member_id: Some(code(progress::LEADER_ID_TYPE)?).filter(|&id| id >= 0),
+            sound_member_count: usize::try_from(value(progress::SOUND_MEMBERS_TYPE)?).ok(),
+            give_way_count: value(progress::GIVE_WAY_COUNT_TYPE)?,
+            give_way_code: code(progress::GIVE_WAY_CAUSE_TYPE)?,
+            members,
+        })
+    }
+
     /// The state of this member, whose id is `member_id`. Does not set `snapshot_position`.
     pub(super) fn status(
         &self,
@@ -97,13 +128,16 @@ impl<'a> MemberCounters<'a> {
             (value(Gauge::CommitPosition), self.recorded_position());
         let log_end = recorded_position.unwrap_or(commit_position);
         let count = |type_id| self.value_of_type(type_id).unwrap_or(0);
+        let progress = self.progress();
         let sessions = self.counters.of_type(SESSION_TYPE);
         ConsensusStatus {
             role: role_name(role),
             is_leader,
             leader_member_id: match phase {
-                _ if is_leader => member_id,
-                Phase::InService => peers.leader(leadership_term_id),
+                _ if is_leader && member_id.is_some() => member_id,
+                Phase::InService => progress
+                    .as_ref()
+                    .map_or_else(|| peers.leader(leadership_term_id), |it| it.leader_member_id),
                 _ => None,
             },
             phase,
@@ -131,6 +165,7 @@ impl<'a> MemberCounters<'a> {
             error_count: value(Gauge::Errors),
             services: self.services(commit_position),
             followers: if is_leader { peers.followers(log_end, now) } else { Vec::new() },
+            progress,
         }
     }
 
@@ -161,7 +196,8 @@ impl<'a> MemberCounters<'a> {
         let services = self.service_errors().map(|(service_id, errors)| {
             let position = self.log_position(service_id, errors).map(|record| record.value);
             let lag_bytes = position.map(|it| commit_position.saturating_sub(it).max(0));
-            ServiceStatus { service_id, position, lag_bytes, error_count: errors.value }
+            let error_count = errors.value;
+            ServiceStatus { service_id, position, lag_bytes, error_count, ..Default::default() }
         });
         services.collect()
     }
@@ -176,6 +212,24 @@ impl<'a> MemberCounters<'a> {
         let mut recordings = self.counters.of_type(RECORDING_POSITION_TYPE);
         recordings.find(|&record| session_id(record) == session_id(log)).map(|record| record.value)
     }
+}
+
+/// The rest of the word in a counter's label that begins with `prefix`.
+fn label_value<'a>(record: &'a CounterRecord, prefix: &str) -> Option<&'a str> {
+    record.label.split(' ').find_map(|word| word.strip_prefix(prefix))
+}
+
+/// Reads a counter of the type [`progress::MEMBER_CONDITION_TYPE`].
+fn peer(record: &CounterRecord) -> Peer {
+    let (condition, stall_code) = match MemberCondition::from_code(record.value) {
+        MemberCondition::Sound => (Condition::Sound, 0),
+        MemberCondition::Stalled(cause) => (Condition::Stalled, cause.code()),
+        MemberCondition::Unheard => (Condition::Unheard, 0),
+        MemberCondition::Electing => (Condition::Electing, 0),
+        _ => (Condition::Unknown, 0),
+    };
+    let host = label_value(record, "endpoint=").and_then(|it| Some(it.rsplit_once(':')?.0.into()));
+    Peer { member_id: key_i32(record, 4), host, condition, stall_code }
 }
 
 fn phase_of(election_state: i64) -> Phase {

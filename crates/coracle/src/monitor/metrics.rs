@@ -12,7 +12,7 @@ use memory::loss_report::LossRecord;
 
 use super::counters::Counters;
 use super::observer::Sample;
-use super::status::{ArchiveStatus, ConsensusStatus, MemberStatus, Status};
+use super::status::{ArchiveStatus, ConsensusStatus, MemberStatus, Progress, Stall, Status};
 use super::streams::streams_of;
 use tables::Row;
 
@@ -34,8 +34,10 @@ type Labels<'a> = &'a [(&'a str, &'a dyn Display)];
 /// the metric for its free space.
 pub(super) fn render(sample: &Sample, losses: &[LossRecord]) -> String {
     let (Sample { status, counters }, mut metrics) = (sample, Metrics::default());
-    metrics.add("healthy", "1 if all parts run.", &[], u8::from(status.is_healthy));
-    let help = "1 if all parts run, and the member, if there is one, leads or follows.";
+    let help = "1 if all parts run, and the member, if there is one, needs no restart.";
+    metrics.add("healthy", help, &[], u8::from(status.is_healthy));
+    let help =
+        "1 if all parts run, and the member, if there is one, is in service and not stalled.";
     metrics.add("ready", help, &[], u8::from(status.is_ready));
     metrics.add("driver_up", "1 if the driver runs.", &[], u8::from(status.driver.is_running));
     if status.driver.is_running {
@@ -48,7 +50,7 @@ pub(super) fn render(sample: &Sample, losses: &[LossRecord]) -> String {
         add_archive(&mut metrics, archive, counters);
     }
     if let Some(member) = &status.member {
-        add_member(&mut metrics, member, counters);
+        add_member(&mut metrics, member, &status.stalls, counters);
     }
     metrics.families.into_values().collect()
 }
@@ -130,7 +132,7 @@ fn add_archive(metrics: &mut Metrics, archive: &ArchiveStatus, counters: &Counte
     metrics.add("archive_corrupt_recordings", help, &[], archive.corrupt_recording_count);
 }
 
-fn add_member(metrics: &mut Metrics, member: &MemberStatus, counters: &Counters) {
+fn add_member(metrics: &mut Metrics, member: &MemberStatus, stalls: &[Stall], counters: &Counters) {
     // For Prometheus, an empty label is the same as none.
     let member_id = member.member_id.map(|id| id.to_string()).unwrap_or_default();
     let labels: Labels<'_> = &[("cluster_id", &member.cluster_id), ("member_id", &member_id)];
@@ -145,6 +147,9 @@ fn add_member(metrics: &mut Metrics, member: &MemberStatus, counters: &Counters)
     metrics.add_rows(tables::MEMBER, labels, |gauge| counters.value(gauge.type_id(), &key));
     metrics.add_rows(tables::CORACLE_MEMBER, labels, |type_id| counters.value(type_id, &key));
     add_consensus(metrics, consensus, labels);
+    if let Some(progress) = &consensus.progress {
+        add_progress(metrics, progress, stalls, labels);
+    }
     for service in &consensus.services {
         let labels = &[labels, &[("service_id", &service.service_id)]].concat();
         let key = [member.cluster_id, service.service_id].map(i32::to_le_bytes).concat();
@@ -153,6 +158,29 @@ fn add_member(metrics: &mut Metrics, member: &MemberStatus, counters: &Counters)
             let help = "Committed log that the service has not executed yet.";
             metrics.add("service_lag_bytes", help, labels, lag);
         }
+        if let Some(wait_ms) = service.wait_ms {
+            let help = "Time for which the service has not advanced although it has work.";
+            metrics.add("service_wait_seconds", help, labels, wait_ms as f64 / 1e3);
+        }
+    }
+}
+
+fn add_progress(metrics: &mut Metrics, progress: &Progress, stalls: &[Stall], labels: Labels<'_>) {
+    let own = stalls.iter().find(|stall| stall.is_own);
+    metrics.add("member_stalled", "1 if this member is stalled.", labels, u8::from(own.is_some()));
+    if let Some(Stall { cause, duration_ms: Some(duration_ms), .. }) = own {
+        let labels = &[labels, &[("cause", cause)]].concat();
+        let help = "Time for which this member has been stalled; absent while it is not.";
+        metrics.add("member_stall_seconds", help, labels, *duration_ms as f64 / 1e3);
+    }
+    let help = "Time for which the commit position has stood still while messages wait.";
+    metrics.add("member_commit_wait_seconds", help, labels, progress.commit_wait_ms as f64 / 1e3);
+    let help = "Times that this member gave up its leadership because it was stalled.";
+    metrics.add("member_give_ways_total", help, labels, progress.give_way_count);
+    metrics.add("cluster_members", "Members in the configuration.", labels, progress.members.len());
+    if let Some(count) = progress.sound_member_count {
+        let help = "Members that lead or follow and are not stalled, as far as this member knows.";
+        metrics.add("cluster_sound_members", help, labels, count);
     }
 }
 
@@ -262,7 +290,12 @@ mod tests {
         let consensus = ConsensusStatus {
             leader_member_id: Some(0),
             recorded_position: Some(0),
-            services: vec![ServiceStatus { lag_bytes: Some(0), ..ServiceStatus::default() }],
+            services: vec![ServiceStatus {
+                lag_bytes: Some(0),
+                wait_ms: Some(0),
+                ..Default::default()
+            }],
+            progress: Some(Progress { sound_member_count: Some(0), ..Progress::default() }),
             followers: vec![Follower::default()],
             ..ConsensusStatus::default()
         };
@@ -275,6 +308,7 @@ mod tests {
                 ..Default::default()
             }),
             member: Some(MemberStatus { consensus: Some(consensus), ..MemberStatus::default() }),
+            stalls: vec![Stall { is_own: true, duration_ms: Some(0), ..Stall::default() }],
             ..Status::default()
         };
         (status.driver.is_running, status.driver.free_bytes) = (true, free_bytes);

@@ -18,7 +18,8 @@ pub(super) fn assignments(status: &Status) -> String {
         // A member that knows its leader reports readiness even in a suspended cluster, where
         // `Status::is_ready` is false. Otherwise the restart of a member would not complete until
         // the cluster is resumed.
-        if status.is_ready || consensus.is_some_and(|it| it.leader_member_id.is_some()) {
+        let knows_leader = consensus.is_some_and(|it| it.leader_member_id.is_some());
+        if status.is_ready || knows_leader && !status.stalls.iter().any(|stall| stall.is_own) {
             text += "READY=1\n";
         }
     }
@@ -27,6 +28,9 @@ pub(super) fn assignments(status: &Status) -> String {
 
 #[cfg(test)]
 mod tests {
+    use wire::cluster::progress::StallCause;
+
+    use super::super::health::tests::{judged, stall};
     use super::*;
 
     #[test]
@@ -34,6 +38,13 @@ mod tests {
         let problem = Some("the member knows no leader".to_string());
         let status = Status { is_healthy: true, problem, ..Status::default() };
         assert_eq!(assignments(&status), "STATUS=the member knows no leader\nWATCHDOG=1\n");
+    }
+
+    #[test]
+    fn a_member_whose_disk_hangs_is_not_ready_and_after_a_minute_stops_feeding_the_watchdog() {
+        let after = |ms| assignments(&judged(|_, it| stall(it, 0, StallCause::Recording, ms)));
+        assert!(after(59_000).ends_with("repair.md)\nWATCHDOG=1\n"));
+        assert!(after(60_000).ends_with("repair.md)\n"));
     }
 
     #[test]

@@ -7,20 +7,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::counters::Gauge;
-use consensus::ModuleState;
 use os::files::OsFiles;
 use runtime::Now;
 use runtime::files::Files as _;
-use wire::cluster::snapshot_join::JoinPhase;
+use wire::cluster::progress;
 use wire::counters::{CounterTypeId, SystemCounter};
 
 use super::counters::{Counters, key_i64};
-use super::marks::{LIVENESS_TIMEOUT_MS, MarkFile, Owner};
+use super::health::{History, judge};
+use super::marks::{LIVENESS_TIMEOUT_MS, MarkFile, Owner, errors_in_mark_file};
 use super::member::{MemberCounters, snapshot_position};
 use super::peers::Peers;
 use super::place::Place;
-use super::status::{ArchiveStatus, DriverStatus, MemberStatus, Phase, Status};
-use crate::cluster_control::state_name;
+use super::status::{ArchiveStatus, DriverStatus, MemberStatus, Status};
 use crate::directory::DriverDirectory;
 
 // Types of an archive's counters. Their keys begin with the archive id.
@@ -46,6 +45,7 @@ pub struct Observer {
     /// removing a mapping interrupts the other threads of the process.
     driver: Option<(Arc<DriverDirectory>, u64)>,
     peers: Peers,
+    history: History,
 }
 
 /// A [`Status`], and the counters from which it was computed.
@@ -60,7 +60,13 @@ impl Observer {
     /// Observes the directories of `place`.
     #[must_use]
     pub fn new(place: Place) -> Self {
-        Self { path: None, place, driver: None, peers: Peers::default() }
+        Self {
+            path: None,
+            place,
+            driver: None,
+            peers: Peers::default(),
+            history: History::default(),
+        }
     }
 
     /// Observes the place that [`Place::find`] finds at `path`. The path need not exist yet, and
@@ -96,20 +102,20 @@ impl Observer {
                         archive's own directory";
             problems.push(text.to_string());
         }
-        let is_healthy = problems.is_empty();
-        let problem = problems.into_iter().next().or_else(|| why_not_ready(member.as_ref()?));
-        let (time_ms, is_ready) = (now.epoch_millis(), problem.is_none());
-        let status = Status { time_ms, is_healthy, is_ready, problem, driver, archive, member };
+        let time_ms = now.epoch_millis();
+        let mut status = Status { time_ms, driver, archive, member, ..Status::default() };
+        judge(&mut status, problems.into_iter().next(), &self.history);
         Sample { status, counters }
     }
 
-    /// The values of the counters that change at elections, snapshots and suspensions. This is much
-    /// cheaper than [`Observer::status`], and makes no system call.
+    /// The values of the counters that change at elections, snapshots, suspensions and stalls. This
+    /// is much cheaper than [`Observer::status`], and makes no system call.
     pub(super) fn member_state_values(&self) -> Vec<i64> {
         let Some((driver, _)) = &self.driver else { return Vec::new() };
         let gauges =
             [Gauge::ModuleState, Gauge::ElectionState, Gauge::ElectionCount, Gauge::SnapshotCount];
-        let types = [&gauges.map(Gauge::type_id)[..], &[cluster::transfer::COUNT_TYPE]].concat();
+        let others = [cluster::transfer::COUNT_TYPE, progress::STALL_CAUSE_TYPE];
+        let types = [&gauges.map(Gauge::type_id)[..], &others].concat();
         let counters = driver.counters();
         let ids =
             counters.ids().filter(|&id| counters.type_id(id).is_some_and(|it| types.contains(&it)));
@@ -143,7 +149,7 @@ impl Observer {
         let driver = match self.driver.take() {
             Some((driver, open_inode)) if open_inode == inode => driver,
             _ => {
-                self.peers = Peers::default();
+                (self.peers, self.history) = Default::default();
                 Arc::new(DriverDirectory::open(directory).map_err(io::Error::other)?)
             }
         };
@@ -256,10 +262,14 @@ impl Observer {
             self.peers.update(&self.place.aeron_directory, counters, module.client_id(), now);
             let mut consensus = module.status(member_id, &self.peers, now);
             consensus.snapshot_position = directory.and_then(snapshot_position);
+            self.history.observe(module.client_id(), &consensus, now.mono);
             consensus
         });
         if consensus.is_none() {
-            problems.push("the consensus module is not running".to_string());
+            // A node whose disk hangs cannot end its other parts, and so cannot print the cause.
+            let cause = mark.as_ref().filter(|_| problems.is_empty()).and_then(last_error);
+            let cause = cause.map(|text| format!("; its last error: {text}")).unwrap_or_default();
+            problems.push(format!("the consensus module is not running{cause}"));
         }
         Some(MemberStatus {
             is_running: consensus.is_some(),
@@ -273,31 +283,9 @@ impl Observer {
     }
 }
 
-/// Why a running member is not ready; `None` if it is.
-fn why_not_ready(member: &MemberStatus) -> Option<String> {
-    let consensus = member.consensus.as_ref()?;
-    let is_in_state = |state: ModuleState| consensus.module_state == state_name(state as i64);
-    if let Some(join) = consensus.join.as_ref().filter(|it| it.phase == JoinPhase::Copying.name()) {
-        let (source, copied, total) = (join.source_member_id, join.copied_bytes, join.total_bytes);
-        return Some(format!(
-            "the member is copying a snapshot from member {source}: {copied} of {total} bytes"
-        ));
-    }
-    let text = match consensus.phase {
-        _ if is_in_state(ModuleState::Init) => {
-            "the member is starting, or waiting for its services"
-        }
-        Phase::Voting => "the member knows no leader",
-        Phase::Replay => "the member is replaying its log",
-        Phase::CatchUp => "the member is catching up with the leader",
-        Phase::Joining => "the member is joining a new leadership term",
-        Phase::InService
-            if is_in_state(ModuleState::Active) || is_in_state(ModuleState::Snapshot) =>
-        {
-            return None;
-        }
-        Phase::InService if is_in_state(ModuleState::Suspended) => "the cluster is suspended",
-        Phase::InService => "the member is shutting down",
-    };
-    Some(text.to_string())
+/// The first line of the error that the owner of a mark file has recorded last.
+fn last_error(mark: &MarkFile) -> Option<String> {
+    let errors = errors_in_mark_file(&mark.path).ok()?;
+    let last = errors.iter().max_by_key(|error| error.last_seen_ms)?;
+    Some(last.text.lines().next()?.to_string())
 }

@@ -1,8 +1,9 @@
 //! [`Peers`]: finds out which member leads, and which positions the other members have reported.
 //!
-//! No counter has these values. But the leader regularly sends `CommitPosition` to its followers,
-//! and each follower sends `AppendPosition` to the leader. These messages stay in the log buffers
-//! of the receiving driver, so this module reads the newest one from the file of each image.
+//! No counter has the positions, and members of Aeron have none for the leader either. But the
+//! leader regularly sends `CommitPosition` to its followers, and each follower sends
+//! `AppendPosition` to the leader. These messages stay in the log buffers of the receiving driver,
+//! so this module reads the newest one from the file of each image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

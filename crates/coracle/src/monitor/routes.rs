@@ -6,10 +6,11 @@ use runtime::{Nanos, Now};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::event_writer::RecentEvents;
+use super::event_writer::{ERROR_LENGTH_MAX, RecentEvents};
 use super::http::{Handler, Response};
 use super::metrics;
 use super::observer::{Observer, Sample};
+use super::place::Place;
 use super::status::Status;
 
 const STATUS_PAGE: &str = include_str!("status_page.html");
@@ -18,6 +19,7 @@ const SAMPLE_LIFETIME: Nanos = Nanos::from_millis(50);
 /// Time between two points of the plots on the status page.
 const POINT_INTERVAL: Nanos = Nanos::from_secs(1);
 const POINT_COUNT_MAX: usize = 300;
+const ERROR_COUNT_MAX: usize = 50;
 
 pub(super) struct Routes {
     observer: Observer,
@@ -90,9 +92,10 @@ impl Handler for Routes {
             }
             "/status" => json(json!(status)),
             "/events" => json(json!({"events": self.events.to_json()})),
+            "/errors" => json(json!({"errors": newest_errors(self.observer.place())})),
             "/history" => json(json!({"points": self.history})),
             _ => {
-                let text = "expected /, /metrics, /health, /ready, /status or /events";
+                let text = "expected /, /metrics, /health, /ready, /status, /events or /errors";
                 Response::text("404 Not Found", text)
             }
         }
@@ -109,6 +112,19 @@ impl Handler for Routes {
         }
         self.history.push_back(Point::of(&self.sample.status));
     }
+}
+
+/// The distinct errors of all parts that occurred last, the newest first.
+fn newest_errors(place: &Place) -> Vec<Value> {
+    let mut errors = place.errors().unwrap_or_default();
+    errors.sort_by_key(|(_, error)| std::cmp::Reverse(error.last_seen_ms));
+    let errors = errors.iter().take(ERROR_COUNT_MAX).map(|(part, error)| {
+        // In Aeron's errors a stack trace follows the first line.
+        let line = error.text.lines().next().unwrap_or_default();
+        let text: String = line.chars().take(ERROR_LENGTH_MAX).collect();
+        json!({"part": part, "count": error.count, "last_ms": error.last_seen_ms, "text": text})
+    });
+    errors.collect()
 }
 
 fn health_response(has_passed: bool, status: &Status) -> Response {

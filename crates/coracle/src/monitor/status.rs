@@ -14,13 +14,24 @@ use serde::{Deserialize, Serialize};
 pub struct Status {
     /// When the state was read, in milliseconds since 1970.
     pub time_ms: i64,
-    /// Whether all parts run.
+    /// Whether all parts run, and `needs_restart` is false.
     pub is_healthy: bool,
-    /// Whether all parts run and are ready. A member is ready if it is the leader or follows one,
-    /// and its cluster is not suspended. A driver or an archive is ready as soon as it runs.
+    /// Whether all parts run and are ready. A member is ready if it is the leader or follows one
+    /// and is not stalled, and its cluster commits and is not suspended. A driver or an archive is
+    /// ready as soon as it runs.
     pub is_ready: bool,
     /// Why `is_ready` is false; `None` if it is true.
     pub problem: Option<String>,
+    /// Whether all parts run, but the member's disk or service has hung for so long that the member
+    /// should be restarted.
+    #[serde(default)]
+    pub needs_restart: bool,
+    /// The state of the cluster, as far as the member knows. `None` if the member or its leader
+    /// reports no [`Progress`].
+    pub summary: Option<Summary>,
+    /// The stalls of this member, of the cluster and of other members, in this order.
+    #[serde(default)]
+    pub stalls: Vec<Stall>,
     pub driver: DriverStatus,
     pub archive: Option<ArchiveStatus>,
     pub member: Option<MemberStatus>,
@@ -42,6 +53,45 @@ impl Status {
         });
         archive.chain(member).fold(self.driver.error_count, i64::saturating_add)
     }
+}
+
+/// The state of a cluster in one line.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Summary {
+    pub state: ClusterState,
+    /// Such as `2 of 3 members sound`, or `no answers: ` and the reason.
+    pub text: String,
+}
+
+/// Whether a cluster answers, and whether all its members help.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ClusterState {
+    /// All members are sound.
+    Sound,
+    /// Some members are not sound.
+    Degraded,
+    /// Clients get no answers, as far as this member can tell.
+    NoAnswers,
+}
+
+/// A member, or the whole cluster, that runs and makes no progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Stall {
+    /// `None` for the cluster, and for this member if its id is not known.
+    pub member_id: Option<i32>,
+    /// Whether this member is the stalled one.
+    pub is_own: bool,
+    /// The [name](wire::cluster::progress::StallCause::name) of the cause. It is `commit` for the
+    /// cluster.
+    pub cause: String,
+    /// `None` for another member.
+    pub duration_ms: Option<i64>,
+    /// Names the cause, and what to do.
+    pub text: String,
 }
 
 /// The state of a media driver. Its counts are 0 if it does not run.
@@ -158,6 +208,76 @@ pub struct ConsensusStatus {
     pub services: Vec<ServiceStatus>,
     /// On the leader, the other members from which it has received messages. Empty elsewhere.
     pub followers: Vec<Follower>,
+    /// `None` for a member of Aeron, or of an earlier version of Coracle.
+    pub progress: Option<Progress>,
+}
+
+/// What a member knows about its own progress and that of the others: the counters of
+/// [`wire::cluster::progress`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Progress {
+    /// The version of Coracle that the member runs.
+    pub version: Option<String>,
+    /// The code of this member's [`StallCause`](wire::cluster::progress::StallCause); 0 for none.
+    pub stall_code: i32,
+    pub stall_ms: i64,
+    /// Time for which the leader's commit position has stood still while messages wait.
+    pub commit_wait_ms: i64,
+    /// Time for which the slowest service has stood still although it has work.
+    pub service_wait_ms: i64,
+    /// Time for which the services have been behind while those of another member kept up.
+    pub service_behind_others_ms: i64,
+    /// Unlike [`ConsensusStatus::leader_member_id`], this is known before the election is complete.
+    pub leader_member_id: Option<i32>,
+    /// `None` if the leader does not report it.
+    pub sound_member_count: Option<usize>,
+    /// How often this member has given up its leadership because it was stalled.
+    pub give_way_count: i64,
+    /// The code of the cause for which it did so last.
+    pub give_way_code: i32,
+    /// All members, this one included, ordered by id.
+    pub members: Vec<Peer>,
+}
+
+/// A member of the cluster, as this member sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Peer {
+    pub member_id: i32,
+    /// The host of its consensus endpoint.
+    pub host: Option<String>,
+    pub condition: Condition,
+    /// As [`Progress::stall_code`].
+    pub stall_code: i32,
+}
+
+/// See [`wire::cluster::progress::MemberCondition`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Condition {
+    Sound,
+    Stalled,
+    Unheard,
+    Electing,
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+impl Condition {
+    /// The name in JSON and in the output of commands.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Sound => "sound",
+            Self::Stalled => "stalled",
+            Self::Unheard => "unheard",
+            Self::Electing => "electing",
+            Self::Unknown => "unknown",
+        }
+    }
 }
 
 /// The progress of a member that joins from the snapshot of another member.
@@ -213,6 +333,29 @@ pub struct ServiceStatus {
     /// How far `position` is behind the commit position.
     pub lag_bytes: Option<i64>,
     pub error_count: i64,
+    #[serde(default)]
+    pub state: ServiceState,
+    /// Time for which the service has stood still although it has work. The member measures only
+    /// its slowest service, so this is 0 for the others. `None` without [`Progress`].
+    pub wait_ms: Option<i64>,
+}
+
+/// What a service is doing. Only a member with [`Progress`] finds a service behind or stalled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ServiceState {
+    /// The service reads no log: it starts, or its member is in an election.
+    Waiting,
+    /// The member takes a snapshot.
+    Snapshot,
+    /// The service advances, but is far behind the log.
+    Behind,
+    /// The service has work, and does not advance.
+    Stalled,
+    #[default]
+    #[serde(other)]
+    Running,
 }
 
 /// Another member, as the leader sees it.

@@ -1,0 +1,254 @@
+//! [`judge`]: decides from the facts in a [`Status`] whether a place is healthy and ready, what is
+//! stalled, and what state the cluster is in. Health checks, `describe`, `top`, the watchdog,
+//! events, metrics and the status page only show this result. docs/monitoring.md has the rules.
+
+use consensus::ModuleState;
+use runtime::Nanos;
+use wire::cluster::progress::StallCause;
+use wire::cluster::snapshot_join::JoinPhase;
+
+use super::status::{
+    ClusterState, Condition, ConsensusStatus, Phase, Progress, ServiceState, Stall, Status, Summary,
+};
+use crate::cluster_control::state_name;
+
+/// The cluster counts as stalled if its commit position stands still for this long while messages
+/// wait. A stalled leader that can be replaced is replaced sooner.
+const COMMIT_WAIT_MS: i64 = 3_000;
+/// A snapshot during which the service stands still for this long counts as a stall. The consensus
+/// module finds such a stall only if another member has completed the snapshot.
+const SNAPSHOT_WAIT_MS: i64 = 60_000;
+/// A member needs a restart if its disk has hung for this long, or its service while that of
+/// another member has gone on.
+const RESTART_MS: i64 = 60_000;
+/// Replaces [`RESTART_MS`] for a service if no other member shows that the step can be completed.
+const LONG_STEP_RESTART_MS: i64 = 600_000;
+/// The cause of a stall of the whole cluster.
+pub(super) const COMMIT_CAUSE: &str = "commit";
+
+/// What an observer has seen of one run of a consensus module, and no counter shows.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct History {
+    /// Id of the module's driver client, which identifies the run.
+    client_id: Option<i64>,
+    has_served: bool,
+    /// The recorded position, and when it was first seen.
+    recorded: (Option<i64>, Nanos),
+    /// Time since the recorded position last changed. It tells a disk that hangs from a slow one.
+    recording_wait_ms: i64,
+}
+
+impl History {
+    pub(super) fn observe(&mut self, client_id: i64, consensus: &ConsensusStatus, now: Nanos) {
+        let recorded = (consensus.recorded_position, now);
+        if self.client_id != Some(client_id) {
+            *self = Self { client_id: Some(client_id), recorded, ..Self::default() };
+        } else if self.recorded.0 != recorded.0 {
+            self.recorded = recorded;
+        }
+        self.has_served |= consensus.phase == Phase::InService;
+        self.recording_wait_ms = (now - self.recorded.1).as_millis();
+    }
+}
+
+/// Sets the fields of `status` that are conclusions. `failure` says which part does not run.
+pub(super) fn judge(status: &mut Status, failure: Option<String>, history: &History) {
+    let member_id = status.member.as_ref().and_then(|member| member.member_id);
+    let (mut problem, mut needs_restart) = (None, false);
+    if let Some(consensus) = status.member.as_mut().and_then(|it| it.consensus.as_mut()) {
+        set_service_states(consensus);
+        if let Some(progress) = &consensus.progress {
+            status.stalls = find_stalls(consensus, progress, member_id);
+            status.summary = summarize(consensus, progress, &status.stalls);
+            needs_restart = failure.is_none() && can_restart_help(consensus, progress, history);
+        }
+        let stall = status.stalls.iter().find(|it| it.is_own || it.cause == COMMIT_CAUSE);
+        problem = stall.map(|stall| stall.text.clone()).or_else(|| why_not_in_service(consensus));
+    }
+    status.needs_restart = needs_restart;
+    status.is_healthy = failure.is_none() && !needs_restart;
+    status.problem = failure.or(problem);
+    status.is_ready = status.problem.is_none();
+}
+
+fn is_in_state(consensus: &ConsensusStatus, state: ModuleState) -> bool {
+    consensus.module_state == state_name(state as i64)
+}
+
+fn set_service_states(consensus: &mut ConsensusStatus) {
+    let progress = consensus.progress.as_ref();
+    let cause = progress.and_then(|progress| own_stall(consensus, progress)).map(|stall| stall.0);
+    let is_in_snapshot = is_in_state(consensus, ModuleState::Snapshot);
+    let wait_ms = progress.map(|progress| progress.service_wait_ms);
+    // A service that hangs keeps its position in the log of an old term, while others have none.
+    let slowest = consensus.services.iter().filter_map(|service| service.position).min();
+    for service in &mut consensus.services {
+        let is_slowest = service.position == slowest;
+        service.wait_ms = wait_ms.map(|wait_ms| if is_slowest { wait_ms } else { 0 });
+        service.state = match service.position {
+            _ if is_slowest && cause == Some(StallCause::Service) => ServiceState::Stalled,
+            _ if is_in_snapshot => ServiceState::Snapshot,
+            _ if is_slowest && cause == Some(StallCause::SlowService) => ServiceState::Behind,
+            Some(_) => ServiceState::Running,
+            None => ServiceState::Waiting,
+        };
+    }
+}
+
+/// Why this member is stalled, and for how many milliseconds.
+fn own_stall(consensus: &ConsensusStatus, progress: &Progress) -> Option<(StallCause, i64)> {
+    let is_snapshot_late = is_in_state(consensus, ModuleState::Snapshot)
+        && progress.service_wait_ms >= SNAPSHOT_WAIT_MS;
+    match StallCause::from_code(progress.stall_code) {
+        StallCause::None => {
+            is_snapshot_late.then_some((StallCause::Service, progress.service_wait_ms))
+        }
+        cause => Some((cause, progress.stall_ms)),
+    }
+}
+
+/// The stall of this member first, then that of the cluster, then those of other members.
+fn find_stalls(
+    consensus: &ConsensusStatus,
+    progress: &Progress,
+    own_id: Option<i32>,
+) -> Vec<Stall> {
+    let own =
+        own_stall(consensus, progress).map(|(cause, ms)| member_stall(own_id, cause, Some(ms)));
+    let others = progress.members.iter().filter(|peer| {
+        // Without the cluster directory, this member is recognised only by its stall.
+        let is_own =
+            own_id.map_or(peer.stall_code == progress.stall_code, |id| id == peer.member_id);
+        peer.condition == Condition::Stalled && !is_own
+    });
+    let others: Vec<Stall> = others
+        .map(|it| member_stall(Some(it.member_id), StallCause::from_code(it.stall_code), None))
+        .collect();
+    let commit = (progress.commit_wait_ms >= COMMIT_WAIT_MS).then(|| {
+        let reason = own.iter().chain(&others).next().map_or(
+            "check the disks of a majority, and the MTU of the paths between the members with \
+             `coracle doctor` (docs/repair.md, \"Nothing is committed\")",
+            |stall| &stall.text,
+        );
+        let seconds = progress.commit_wait_ms / 1000;
+        Stall {
+            member_id: None,
+            is_own: false,
+            cause: COMMIT_CAUSE.to_string(),
+            duration_ms: Some(progress.commit_wait_ms),
+            text: format!(
+                "messages wait, but nothing has been committed for {seconds} s: {reason}"
+            ),
+        }
+    });
+    own.into_iter().chain(commit).chain(others).collect()
+}
+
+/// Only this member's own stall has a known duration.
+fn member_stall(member_id: Option<i32>, cause: StallCause, duration_ms: Option<i64>) -> Stall {
+    let name = member_id.map_or_else(|| "this member".to_string(), |id| format!("member {id}"));
+    let time = duration_ms.map(|ms| format!(" for {} s", ms / 1000)).unwrap_or_default();
+    Stall {
+        member_id,
+        is_own: duration_ms.is_some(),
+        cause: cause.name().to_string(),
+        duration_ms,
+        text: format!("{name} is stalled{time}: {}", describe_cause(cause)),
+    }
+}
+
+/// What is wrong, what to do, and where the manual has more.
+pub(super) fn describe_cause(cause: StallCause) -> String {
+    let (description, advice, name) = (cause.description(), cause.advice(), cause.name());
+    format!("{description}; {advice} (section \"{name}\" of docs/repair.md)")
+}
+
+/// Whether this member has been stalled for long, by a cause that a restart may remove.
+///
+/// A restart repeats a snapshot and the replay at the start from their beginning, so neither is
+/// ever interrupted. This also ends a series of restarts for a step that only takes long: after
+/// the restart, that step is a part of the replay.
+fn can_restart_help(consensus: &ConsensusStatus, progress: &Progress, history: &History) -> bool {
+    let may_interrupt = history.has_served && !is_in_state(consensus, ModuleState::Snapshot);
+    match StallCause::from_code(progress.stall_code) {
+        StallCause::Recording => progress.stall_ms.min(history.recording_wait_ms) >= RESTART_MS,
+        StallCause::Service if may_interrupt => {
+            progress.service_wait_ms.min(progress.service_behind_others_ms) >= RESTART_MS
+                || progress.service_wait_ms >= LONG_STEP_RESTART_MS
+        }
+        _ => false,
+    }
+}
+
+/// `None` if the leader does not report how many members are sound.
+fn summarize(
+    consensus: &ConsensusStatus,
+    progress: &Progress,
+    stalls: &[Stall],
+) -> Option<Summary> {
+    let no_answers = |reason: &str| {
+        Some(Summary { state: ClusterState::NoAnswers, text: format!("no answers: {reason}") })
+    };
+    let is_of_leader = |stall: &&Stall| {
+        if stall.is_own {
+            consensus.role == "leader"
+        } else {
+            stall.member_id.is_some() && stall.member_id == consensus.leader_member_id
+        }
+    };
+    // With the other causes, a leader still answers some clients, or answers late.
+    let blocking =
+        [StallCause::Recording, StallCause::Replication, StallCause::Service, StallCause::Ingress];
+    let blocks = |stall: &&Stall| {
+        stall.cause == COMMIT_CAUSE
+            || is_of_leader(stall) && blocking.iter().any(|cause| cause.name() == stall.cause)
+    };
+    if let Some(stall) = stalls.iter().find(blocks) {
+        return no_answers(&stall.text);
+    }
+    if is_in_state(consensus, ModuleState::Suspended) {
+        return no_answers("the cluster is suspended");
+    }
+    let count = |conditions: &[Condition]| {
+        progress.members.iter().filter(|peer| conditions.contains(&peer.condition)).count()
+    };
+    let total = progress.members.len();
+    if consensus.phase != Phase::InService && count(&[Condition::Sound]) == 0 {
+        let heard = total - count(&[Condition::Unheard, Condition::Unknown]);
+        return no_answers(&format!("no leader is known, {heard} of {total} members heard"));
+    }
+    let sound = progress.sound_member_count?;
+    let state = if sound >= total { ClusterState::Sound } else { ClusterState::Degraded };
+    Some(Summary { state, text: format!("{sound} of {total} members sound") })
+}
+
+/// Why a running member that is not stalled is not ready; `None` if it is ready.
+fn why_not_in_service(consensus: &ConsensusStatus) -> Option<String> {
+    let is_in_state = |state| is_in_state(consensus, state);
+    if let Some(join) = consensus.join.as_ref().filter(|it| it.phase == JoinPhase::Copying.name()) {
+        let (source, copied, total) = (join.source_member_id, join.copied_bytes, join.total_bytes);
+        return Some(format!(
+            "the member is copying a snapshot from member {source}: {copied} of {total} bytes"
+        ));
+    }
+    let text = match consensus.phase {
+        _ if is_in_state(ModuleState::Init) => {
+            "the member is starting, or waiting for its services"
+        }
+        Phase::Voting => "the member knows no leader",
+        Phase::Replay => "the member is replaying its log",
+        Phase::CatchUp => "the member is catching up with the leader",
+        Phase::Joining => "the member is joining a new leadership term",
+        Phase::InService
+            if is_in_state(ModuleState::Active) || is_in_state(ModuleState::Snapshot) =>
+        {
+            return None;
+        }
+        Phase::InService if is_in_state(ModuleState::Suspended) => "the cluster is suspended",
+        Phase::InService => "the member is shutting down",
+    };
+    Some(text.to_string())
+}
+
+#[cfg(test)]
+pub(super) mod tests;

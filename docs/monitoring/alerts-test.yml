@@ -1,0 +1,54 @@
+# Tests of the alerts about progress: promtool test rules docs/monitoring/alerts-test.yml
+rule_files: [alerts.yml]
+evaluation_interval: 10s
+tests:
+  - name: a leader whose service hangs gives way
+    interval: 10s
+    input_series:
+      - series: coracle_member_stall_seconds{cluster_id="0", member_id="0", cause="service"}
+        values: _ 10+10x20
+      - series: coracle_service_wait_seconds{cluster_id="0", member_id="0", service_id="0"}
+        values: 0+10x20
+      - series: coracle_member_give_ways_total{cluster_id="0", member_id="0"}
+        values: 0 1x20
+      - series: coracle_cluster_members{cluster_id="0", member_id="1"}
+        values: 3x20
+      - series: coracle_cluster_sound_members{cluster_id="0", member_id="1"}
+        values: 3 2x20
+      - series: coracle_member_commit_wait_seconds{cluster_id="0", member_id="1"}
+        values: 0x20
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="CoracleMemberStalled"}', value: 1}
+          - {labels: '{alertname="CoracleServiceStuck"}', value: 1}
+          - {labels: '{alertname="CoracleLeaderGaveWay"}', value: 1}
+          - {labels: '{alertname="CoracleTooFewSoundMembers"}', value: 1}
+  - name: a commit position that stands still raises one alert for the cluster
+    interval: 10s
+    input_series:
+      - series: coracle_member_commit_wait_seconds{cluster_id="0", member_id="0"}
+        values: 0+10x5
+      - series: coracle_member_commit_wait_seconds{cluster_id="0", member_id="1"}
+        values: 0+10x5
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20s
+        exp_samples:
+          - {labels: '{alertname="CoracleNothingCommitted"}', value: 1}
+  - name: a step of 20 s on all members raises no alert
+    interval: 10s
+    input_series:
+      - series: coracle_member_stall_seconds{cluster_id="0", member_id="0", cause="service"}
+        values: _ 10 20 stale
+      - series: coracle_service_wait_seconds{cluster_id="0", member_id="0", service_id="0"}
+        values: 0 10 20 0x20
+      - series: coracle_cluster_members{cluster_id="0", member_id="0"}
+        values: 3x20
+      - series: coracle_cluster_sound_members{cluster_id="0", member_id="0"}
+        values: 3 0 0 3x20
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[3m])
+        eval_time: 3m
+        exp_samples: []
