@@ -33,7 +33,6 @@ use wire::message::Message;
 use crate::config::Config;
 use crate::connect::encode;
 use crate::egress::{EgressEvent, SessionUpdate, decode_update, lossy_text, poll_images};
-use crate::endpoints::MemberEndpoint;
 use crate::error::{OfferError, SessionError};
 use crate::ingress::{Ingress, Route};
 use crate::ingress_claim::IngressClaim;
@@ -248,32 +247,6 @@ impl Session {
             }
             State::Ended(error) => Err(error.clone()),
         }
-    }
-
-    /// Asks the members who leads if an expected message does not arrive.
-    #[inline]
-    fn inquire(&mut self, handle: &Handle, expects_message: bool, now: Now) -> Work {
-        let Some(inquiry) = &mut self.inquiry else { return Work::NONE };
-        if expects_message {
-            inquiry.expect_message(now);
-        }
-        let leader = (self.leader_member_id, self.leadership_term_id);
-        let (work, refusal) = inquiry.poll(handle, leader, now);
-        let Some(refusal) = refusal else { return work };
-        let (since, answered_at) = (now.mono, Some(now.mono));
-        match &mut self.state {
-            State::AwaitLeader { answered_at: at, .. } => *at = answered_at,
-            state if refusal.leadership_term_id > leader.1 => {
-                *state = State::AwaitLeader { since, answered_at };
-            }
-            // The announced endpoint may have a name that this host cannot resolve now.
-            State::AwaitConnection { route, .. } if refusal.leadership_term_id == leader.1 => {
-                let member = MemberEndpoint { member_id: leader.0, endpoint: refusal.endpoint };
-                route.redirect(&self.ingress, handle, &member);
-            }
-            _ => {}
-        }
-        work
     }
 
     /// Closes the publication to the lost leader, and waits until the next leader announces itself.

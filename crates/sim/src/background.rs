@@ -206,7 +206,7 @@ impl BackgroundCore {
         self.jobs.retain(|_, job| job.context.process != process);
     }
 
-    /// How much longer a job takes because of a slow disk or name, and the earliest time of its end.
+    /// How much longer a job takes because of a slow disk or name, and its earliest end.
     fn slowness(&self, host: HostId, job: &Job) -> (Nanos, Nanos) {
         let slowness = match job {
             Job::Resolve(name) => self.slow_names.get(name).map(|&span| (span, Nanos(0))),

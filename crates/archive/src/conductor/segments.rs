@@ -186,7 +186,7 @@ impl Conductor {
         }
     }
 
-    /// Starts the next sync of a deletion whose files are removed. Returns the stage that awaits it.
+    /// Starts the next sync of a deletion whose files are removed. Returns the next stage.
     fn begin_sync(&mut self, index: usize) -> std::io::Result<Stage> {
         let Deletion { recording_id: id, tail, .. } = &self.deletions[index];
         let (files, directory, sync) = (&*self.store.files, &self.store.directory, SyncKind::All);

@@ -47,7 +47,7 @@ pub(super) struct Member {
     last_status: Option<SessionStatus>,
     /// Why a query last failed at this member; `None` after an answer.
     last_failure: Option<String>,
-    /// Until when the client prefers other members, and for how long it will after the next failure.
+    /// Until when the client prefers other members, and the length of the next such pause.
     backoff: (Nanos, Nanos),
 }
 

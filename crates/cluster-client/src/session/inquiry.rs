@@ -1,6 +1,6 @@
 //! Asks the members who leads, if the leader of a session is silent or disconnected.
 //!
-//! The transport notices a blocked port only after 5 to 15 s, and a session whose connection is lost
+//! The transport notices a blocked port only after 5 to 15 s, and a session that is disconnected
 //! would wait for a new leader even if the old one has stayed. An inquiry tells these cases from a
 //! service that is slow or has nothing to answer. Followers count the redirects with which they
 //! answer, so a leader that clients cannot reach learns that it has to give way.
@@ -10,9 +10,11 @@ use runtime::{Nanos, Now, Work};
 use wire::position::TERM_LENGTH_MIN;
 use wire::uri::{ChannelUri, key};
 
+use super::{Session, State};
 use crate::config::Config;
 use crate::connect::{Connect, Context, Progress, Refusal};
 use crate::credentials::FixedCredentials;
+use crate::endpoints::MemberEndpoint;
 
 /// How long the leader may be silent before the client asks. The time doubles whenever the leader
 /// turns out to be reachable, until a message of a service arrives.
@@ -26,14 +28,42 @@ const RESPONSE_STREAM_OFFSET: i32 = 2_000;
 pub(super) struct Inquiry {
     config: Config,
     patience: Nanos,
-    state: State,
+    phase: Phase,
 }
 
-enum State {
+enum Phase {
     Idle,
     /// The client asks at this time, unless it hears from the leader before.
     Due(Nanos),
     Asking(Box<Connect>),
+}
+
+impl Session {
+    /// Asks the members who leads if an expected message does not arrive.
+    #[inline]
+    pub(super) fn inquire(&mut self, handle: &Handle, expects_message: bool, now: Now) -> Work {
+        let Some(inquiry) = &mut self.inquiry else { return Work::NONE };
+        if expects_message {
+            inquiry.expect_message(now);
+        }
+        let leader = (self.leader_member_id, self.leadership_term_id);
+        let (work, refusal) = inquiry.poll(handle, leader, now);
+        let Some(refusal) = refusal else { return work };
+        let (since, answered_at) = (now.mono, Some(now.mono));
+        match &mut self.state {
+            State::AwaitLeader { answered_at: at, .. } => *at = answered_at,
+            state if refusal.leadership_term_id > leader.1 => {
+                *state = State::AwaitLeader { since, answered_at };
+            }
+            // The announced endpoint may have a name that this host cannot resolve now.
+            State::AwaitConnection { route, .. } if refusal.leadership_term_id == leader.1 => {
+                let member = MemberEndpoint { member_id: leader.0, endpoint: refusal.endpoint };
+                route.redirect(&self.ingress, handle, &member);
+            }
+            _ => {}
+        }
+        work
+    }
 }
 
 impl Inquiry {
@@ -50,56 +80,51 @@ impl Inquiry {
             egress_stream_id: session.egress_stream_id.wrapping_add(RESPONSE_STREAM_OFFSET),
             ..session.clone()
         };
-        Self { config, patience: PATIENCE_MIN, state: State::Idle }
+        Self { config, patience: PATIENCE_MIN, phase: Phase::Idle }
     }
 
     /// Called when the client has heard from a leader, or has just lost its leader.
     #[inline]
     pub(super) fn reset(&mut self) {
-        (self.state, self.patience) = (State::Idle, PATIENCE_MIN);
+        (self.phase, self.patience) = (Phase::Idle, PATIENCE_MIN);
     }
 
     /// Called when the client expects to hear from a leader.
     #[inline]
-    pub(super) fn expect_message(&mut self, now: Now) {
-        if matches!(self.state, State::Idle) {
-            self.state = State::Due(now.mono + self.patience);
+    fn expect_message(&mut self, now: Now) {
+        if matches!(self.phase, Phase::Idle) {
+            self.phase = Phase::Due(now.mono + self.patience);
         }
     }
 
     /// `leader` has the member id and the term that the session knows. Also returns the answer
     /// of a leader, if one has arrived in this pass.
     #[inline]
-    pub(super) fn poll(
-        &mut self,
-        handle: &Handle,
-        leader: (i32, i64),
-        now: Now,
-    ) -> (Work, Option<Refusal>) {
-        match self.state {
-            State::Idle => (Work::NONE, None),
-            State::Due(at) if now.mono < at => (Work::NONE.due(at), None),
-            State::Due(_) | State::Asking(_) => self.ask(handle, leader, now),
+    fn poll(&mut self, handle: &Handle, leader: (i32, i64), now: Now) -> (Work, Option<Refusal>) {
+        match self.phase {
+            Phase::Idle => (Work::NONE, None),
+            Phase::Due(at) if now.mono < at => (Work::NONE.due(at), None),
+            Phase::Due(_) | Phase::Asking(_) => self.ask(handle, leader, now),
         }
     }
 
     #[cold]
     fn ask(&mut self, handle: &Handle, leader: (i32, i64), now: Now) -> (Work, Option<Refusal>) {
         // After a failure, such as a timeout, the client asks anew.
-        let connect = match std::mem::replace(&mut self.state, State::Due(now.mono + PATIENCE_MIN))
+        let connect = match std::mem::replace(&mut self.phase, Phase::Due(now.mono + PATIENCE_MIN))
         {
-            State::Asking(connect) => Ok(connect),
+            Phase::Asking(connect) => Ok(connect),
             _ => Connect::inquiry(&self.config, handle, leader, now).map(Box::new),
         };
         let credentials = &mut FixedCredentials(Vec::new());
         let context = &mut Context { config: &self.config, handle, credentials };
         match connect.and_then(|connect| connect.poll(context, now)) {
             Ok(Progress::Connecting(connect, work)) => {
-                self.state = State::Asking(connect);
+                self.phase = Phase::Asking(connect);
                 (work, None)
             }
             Ok(Progress::Refused(refusal)) => {
-                self.state = State::Idle;
+                self.phase = Phase::Idle;
                 self.patience = (self.patience + self.patience).min(PATIENCE_MAX);
                 (Work::done(1), Some(refusal))
             }

@@ -44,7 +44,7 @@ pub(crate) struct Limits {
     pub(crate) log_recording: RecordingId,
     /// Snapshots before this position are removed.
     pub(crate) snapshots: Position,
-    /// Snapshots at these positions are kept nevertheless, because other members may be copying them.
+    /// Snapshots at these positions are kept nevertheless, as other members may be copying them.
     pub(crate) needed: Vec<Position>,
     /// Segments of the log that end at this position or before are purged.
     pub(crate) log: Position,

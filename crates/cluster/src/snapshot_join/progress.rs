@@ -89,8 +89,8 @@ impl Progress {
     }
 
     /// The status with which this member asks the others to keep the snapshot that it joins from,
-    /// and the log after it. `None` before the snapshot is chosen, and once the services have loaded
-    /// it: `is_starting` is false from then on.
+    /// and the log after it. `None` before the snapshot is chosen, and once the services have
+    /// loaded it: `is_starting` is false from then on.
     pub(crate) fn status(&self, member: MemberId, is_starting: bool) -> Option<Status> {
         let is_joining = match self.phase {
             JoinPhase::Idle => false,

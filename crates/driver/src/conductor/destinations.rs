@@ -80,7 +80,7 @@ impl Conductor {
             Err(ResolveError::UnknownName(host)) => {
                 match self.look_up_for_command(&host, may_defer) {
                     Some(progress) => return Ok(ControlFlow::Break(progress)),
-                    // Brackets enclose an IPv6 address, never a host name, so no lookup can succeed.
+                    // Brackets enclose an IPv6 address, not a name, so no lookup can succeed.
                     None if endpoint.starts_with('[') => return Err(unknown_host(&host)),
                     None => Target { address: None, name: Some(endpoint) },
                 }
