@@ -140,8 +140,8 @@ fn explain_leader(MemberId(leader): MemberId, absence: Absence) -> String {
              that each has the other's address"
         }
         Absence::NotCanvassing | Absence::NewDirectory => {
-            "has not admitted this member. It admits a new directory by an election, which needs \
-             the other members: start those that are down"
+            "has not admitted this member: check that this member's messages reach it. A new \
+             directory is admitted by an election, so also start the members that are down"
         }
         other => other.text(),
     };
