@@ -49,7 +49,8 @@ pub(crate) fn inject(
             rng.shuffle(&mut kinds);
             continue;
         };
-        let fault = Fault::draw(kind, rng.chance(0.6), &cluster.world, &mut rng);
+        let mut fault = Fault::draw(kind, rng.chance(0.6), &cluster.world, &mut rng);
+        fault.has_new_clients = rng.chance(0.75);
         // Most faults end early, so that a short run has many.
         let hold_max_ms = if rng.chance(0.25) { HOLD_MAX_MS } else { HOLD_MAX_MS / 4 };
         let hold = Nanos::from_millis(rng.below(hold_max_ms).cast_signed());

@@ -37,6 +37,9 @@ struct MemberRecord {
     hindered_without_cause: Option<Nanos>,
     sound_but_not_ready: Option<Nanos>,
     sound_but_silent: Option<Nanos>,
+    /// The sum of the earlier periods of `hindered_without_cause`. So a member that is ready most
+    /// of the time does not pass by failing now and then.
+    earlier_time_without_cause: Nanos,
 }
 
 /// Checks the observations during one fault, or during a time without faults.
@@ -46,14 +49,14 @@ pub(super) struct Checker {
     members: Vec<MemberRecord>,
     /// The longest wait of each of [`CLIENTS`].
     pub(super) longest_waits: [Nanos; 2],
-    /// When a hindered member first named a cause, and its text.
-    pub(super) first_cause: Option<(Nanos, String)>,
+    /// The last text with which a hindered member has named a cause.
+    pub(super) last_cause: Option<String>,
 }
 
 impl Checker {
     pub(super) fn new(limit: Nanos, member_count: usize) -> Self {
         let members = vec![MemberRecord::default(); member_count];
-        Self { limit, members, longest_waits: [Nanos(0); 2], first_cause: None }
+        Self { limit, members, longest_waits: [Nanos(0); 2], last_cause: None }
     }
 
     /// Whether all health checks were right in the last observation.
@@ -61,6 +64,11 @@ impl Checker {
         self.members.iter().all(|it| {
             it.hindered_without_cause.or(it.sound_but_not_ready).or(it.sound_but_silent).is_none()
         })
+    }
+
+    /// The longest time for which a hindered member has not named a cause, in completed periods.
+    pub(super) fn time_without_cause(&self) -> Nanos {
+        self.members.iter().map(|it| it.earlier_time_without_cause).max().unwrap_or(Nanos(0))
     }
 
     /// Returns the rules that are violated now.
@@ -103,15 +111,19 @@ impl Checker {
             (Condition::Hindered(words), Answer::Failed(text))
                 if words.iter().any(|word| text.contains(word)) =>
             {
-                self.first_cause.get_or_insert_with(|| (now, text.clone()));
+                self.last_cause = Some(text.clone());
                 false
             }
             (Condition::Hindered(_), _) => true,
             _ => false,
         };
-        let time = lasts(&mut record.hindered_without_cause, is_broken, limit);
-        let text =
-            time.map(|time| format!("has not named its fault for {time}: /ready is {ready}"));
+        if let Some(since) = record.hindered_without_cause.filter(|_| !is_broken) {
+            record.earlier_time_without_cause = record.earlier_time_without_cause + (now - since);
+        }
+        let remaining = limit - record.earlier_time_without_cause;
+        let time = lasts(&mut record.hindered_without_cause, is_broken, remaining);
+        let text = time.map(|_| format!("has not named its fault for {}", seconds(limit)));
+        let text = text.map(|text| format!("{text}: /ready is {ready}"));
         report(Rule::HinderedWithoutCause, text);
 
         let is_broken = is_sound && is_serving && *ready != Answer::Ok;
@@ -197,6 +209,17 @@ mod tests {
             let violation = first_violation(&[member(DISK, text)], None, |_| 0);
             assert_eq!(violation, Some((11, Rule::HinderedWithoutCause, 0)), "{text}");
         }
+    }
+
+    #[test]
+    fn a_hindered_member_that_is_ready_most_of_the_time_fails() {
+        let mut checker = Checker::new(Nanos::from_secs(10), 1);
+        let failing_second = (0..30).find(|second| {
+            let members = vec![member(DISK, if second % 4 == 3 { "disk" } else { "ok" })];
+            let (now, waits) = (Nanos::from_secs(*second), [Nanos(0); 2]);
+            !checker.check(&Observation { now, waits, leader: None, members }).is_empty()
+        });
+        assert_eq!(failing_second, Some(14));
     }
 
     #[test]

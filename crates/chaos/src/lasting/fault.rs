@@ -121,6 +121,9 @@ pub(super) struct Fault {
     /// Whether the target was the leader when the fault began.
     is_on_leader: bool,
     member_count: usize,
+    /// Whether new clients connect during the fault. They may show the members a fault that
+    /// connected clients do not show.
+    pub(super) has_new_clients: bool,
 }
 
 impl Fault {
@@ -131,7 +134,8 @@ impl Fault {
         rng.shuffle(&mut followers);
         let target = if is_on_leader { leader } else { followers[0] };
         let other = if kind == Kind::OneLink && !is_on_leader { leader } else { followers[1] };
-        Self { kind, target, other, is_on_leader, member_count: followers.len() + 1 }
+        let member_count = followers.len() + 1;
+        Self { kind, target, other, is_on_leader, member_count, has_new_clients: true }
     }
 
     /// Begins the fault. When this returns, a majority of sound members reach each other.
@@ -263,6 +267,9 @@ impl fmt::Display for Fault {
         let Self { kind, target, other, member_count, .. } = self;
         let role = if self.is_on_leader { "leader" } else { "follower" };
         write!(formatter, "{kind} on {role} {target} of {member_count} members")?;
+        if !self.has_new_clients {
+            formatter.write_str(" without new clients")?;
+        }
         match kind {
             Kind::OneLink => write!(formatter, ", cut off from {other}"),
             Kind::Bridge => write!(formatter, ", which reaches only {other}"),
@@ -275,8 +282,13 @@ impl fmt::Display for Fault {
 mod tests {
     use super::*;
 
+    fn fault(kind: Kind) -> Fault {
+        let (target, other) = (0, 1);
+        Fault { kind, target, other, is_on_leader: true, member_count: 5, has_new_clients: true }
+    }
+
     fn hindered(kind: Kind, leader: usize) -> Vec<usize> {
-        let fault = Fault { kind, target: 0, other: 1, is_on_leader: true, member_count: 5 };
+        let fault = fault(kind);
         let is_hindered =
             |id: &usize| matches!(fault.condition(*id, Some(leader)), Condition::Hindered(_));
         (0..5).filter(is_hindered).collect()
@@ -295,7 +307,7 @@ mod tests {
     #[test]
     fn every_kind_injects_something() {
         for &kind in Kind::all() {
-            let fault = Fault { kind, target: 0, other: 1, is_on_leader: false, member_count: 3 };
+            let fault = fault(kind);
             let drops = !fault.dropped_datagrams().is_empty();
             assert!(drops || kind.delay().is_some() || kind == Kind::FullMemory, "{kind}");
         }

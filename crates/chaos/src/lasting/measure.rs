@@ -26,6 +26,9 @@ pub(crate) struct MeasureOptions {
     /// Inject the faults into a follower instead of the leader.
     #[arg(long)]
     follower: bool,
+    /// Let no new clients connect during a fault.
+    #[arg(long)]
+    no_new_clients: bool,
     /// Keep each fault for at least this many seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 0)]
     hold: u32,
@@ -86,7 +89,8 @@ fn fill_rows(
         for _ in 0..options.times {
             let start = || WatchedCluster::start(Rc::clone(network), setup);
             let mut cluster = running.take().map_or_else(start, Ok)?;
-            let fault = Fault::draw(row.kind, !options.follower, &cluster.world, rng);
+            let mut fault = Fault::draw(row.kind, !options.follower, &cluster.world, rng);
+            fault.has_new_clients = !options.no_new_clients;
             let outcome = cluster.try_fault(&fault, Nanos::from_secs(options.hold.into()))?;
             match &outcome.failure {
                 Some(failure) => println!("{failure}"),

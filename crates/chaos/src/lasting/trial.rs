@@ -90,6 +90,7 @@ impl WatchedCluster {
     pub(super) fn try_fault(&mut self, fault: &Fault, hold: Nanos) -> Result<Outcome, String> {
         let mut checker = Checker::new(fault.kind.wait_limit(), self.readers.len());
         let (mut violations, term) = (Vec::new(), self.world.term());
+        self.probes[1].is_sending = fault.has_new_clients;
         let injected = fault.inject(&mut self.world);
         let start = clock::now().mono;
         let held = injected.and_then(|()| self.hold(fault, hold, &mut checker, &mut violations));
@@ -99,6 +100,7 @@ impl WatchedCluster {
             .then(|| format!("{fault}: {}{}", causes.join("; "), self.describe()));
         let (end, terms) = (clock::now().mono, self.world.term() - term);
         fault.heal(&mut self.world)?;
+        self.probes[1].is_sending = true;
         if failure.is_none() {
             let cause = self.recover().err();
             failure = cause.map(|cause| format!("after {fault}: {cause}{}", self.describe()));
@@ -116,8 +118,11 @@ impl WatchedCluster {
                 Some(_) => "FAILED".to_string(),
             }
         );
-        if let Some((time, text)) = &checker.first_cause {
-            println!("    not ready after {}: {text}", seconds(*time - start));
+        if let Some(text) = &checker.last_cause {
+            println!(
+                "    cause named in all but {}: {text}",
+                seconds(checker.time_without_cause())
+            );
         }
         Ok(Outcome { longest_waits: checker.longest_waits, is_outage, failure })
     }
@@ -133,7 +138,8 @@ impl WatchedCluster {
     ) -> Result<(), String> {
         let (start, limit) = (clock::now().mono, fault.kind.wait_limit());
         let earliest_end = start + hold.max(fault.kind.duration_min());
-        self.probes.iter_mut().for_each(|probe| probe.restart_wait(start));
+        let probes = self.probes.iter_mut().filter(|probe| probe.is_sending);
+        probes.for_each(|probe| probe.restart_wait(start));
         let mut last_long_wait = start;
         loop {
             let observation = self.step(Some(fault))?;
