@@ -18,7 +18,7 @@ use coracle::runtime::random::Rng;
 
 use crate::network::Network;
 use crate::nodes::Setup;
-use fault::{Fault, Kind};
+use fault::Kind;
 pub(crate) use measure::{MeasureOptions, measure};
 pub(crate) use steady::{SteadyOptions, steady};
 use trial::WatchedCluster;
@@ -49,7 +49,7 @@ pub(crate) fn inject(
             rng.shuffle(&mut kinds);
             continue;
         };
-        let mut fault = Fault::draw(kind, rng.chance(0.6), &cluster.world, &mut rng);
+        let mut fault = cluster.draw_fault(kind, rng.chance(0.6), &mut rng)?;
         fault.has_new_clients = rng.chance(0.75);
         // Most faults end early, so that a short run has many.
         let hold_max_ms = if rng.chance(0.25) { HOLD_MAX_MS } else { HOLD_MAX_MS / 4 };

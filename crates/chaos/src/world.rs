@@ -41,6 +41,8 @@ pub(crate) struct World {
     idle_sleep: Nanos,
     next_status_read: Nanos,
     leader: Option<usize>,
+    /// When `leader` last changed.
+    pub(crate) leader_since: Nanos,
     /// How many times the leader changed.
     pub(crate) failovers: u64,
     /// The longest time that [`World::wait_for_answer`] took.
@@ -111,6 +113,7 @@ impl World {
             idle_sleep,
             next_status_read: clock::now().mono,
             leader: None,
+            leader_since: clock::now().mono,
             failovers: 0,
             longest_recovery: Nanos(0),
         };
@@ -159,7 +162,7 @@ impl World {
             let leader = self.current_leader();
             if leader.is_some() && leader != self.leader {
                 self.failovers += u64::from(self.leader.is_some());
-                self.leader = leader;
+                (self.leader, self.leader_since) = (leader, now.mono);
             }
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use coracle::runtime::Nanos;
 use coracle::runtime::random::Rng;
 
-use super::fault::{Fault, Kind};
+use super::fault::Kind;
 use super::seconds;
 use super::trial::{Outcome, WatchedCluster};
 use crate::network::Network;
@@ -89,7 +89,7 @@ fn fill_rows(
         for _ in 0..options.times {
             let start = || WatchedCluster::start(Rc::clone(network), setup);
             let mut cluster = running.take().map_or_else(start, Ok)?;
-            let mut fault = Fault::draw(row.kind, !options.follower, &cluster.world, rng);
+            let mut fault = cluster.draw_fault(row.kind, !options.follower, rng)?;
             fault.has_new_clients = !options.no_new_clients;
             let outcome = cluster.try_fault(&fault, Nanos::from_secs(options.hold.into()))?;
             match &outcome.failure {

@@ -5,9 +5,10 @@ use std::rc::Rc;
 
 use coracle::os::clock;
 use coracle::runtime::Nanos;
+use coracle::runtime::random::Rng;
 
 use super::checker::{CLIENTS, Checker, Condition, Observation, Rule, Violation};
-use super::fault::Fault;
+use super::fault::{Fault, Kind};
 use super::health::{Answer, HealthReader};
 use super::probe::Probe;
 use super::seconds;
@@ -80,6 +81,24 @@ impl WatchedCluster {
         };
         let members = self.readers.iter().enumerate().map(member).collect();
         Ok(Observation { now, waits, leader, members })
+    }
+
+    /// Waits until a fault of this kind may begin, and draws its target.
+    ///
+    /// # Errors
+    /// The cluster keeps no leader, or an error of [`WatchedCluster::step`].
+    pub(super) fn draw_fault(
+        &mut self,
+        kind: Kind,
+        is_on_leader: bool,
+        rng: &mut Rng,
+    ) -> Result<Fault, String> {
+        let waited = self.wait_for("a leader that stays", |Self { world, .. }| {
+            world.are_all_active()
+                && clock::now().mono >= world.leader_since + kind.leader_age_min()
+        });
+        waited.map_err(|cause| format!("before {kind}: {cause}{}", self.describe()))?;
+        Ok(Fault::draw(kind, is_on_leader, &self.world, rng))
     }
 
     /// Injects a fault, and keeps it for at least `hold` and until the cluster has dealt with it.
