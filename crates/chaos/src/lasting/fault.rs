@@ -22,9 +22,9 @@ const TOO_LONG: &str = "meta length > 1200";
 
 /// Words of which the answer of `/ready` must contain one, if a member is hindered by its disk, its
 /// service or the network.
-const DISK_WORDS: &[&str] = &["disk", "sync", "record", "storage"];
-const SERVICE_WORDS: &[&str] = &["service"];
-const NETWORK_WORDS: &[&str] = &["leader", "log", "network", "datagram", "election", "member"];
+const DISK_WORDS: &[&str] = &["its disk"];
+const SERVICE_WORDS: &[&str] = &["its service"];
+const NETWORK_WORDS: &[&str] = &["leader", "its log"];
 
 /// The kinds of lasting faults. Each has one member as its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
