@@ -113,6 +113,7 @@ impl WatchedCluster {
         let injected = fault.inject(&mut self.world);
         let start = clock::now().mono;
         let held = injected.and_then(|()| self.hold(fault, hold, &mut checker, &mut violations));
+        let held = held.and_then(|()| self.check_advice());
         let is_outage = violations.iter().any(|it| it.rule == Rule::Liveness);
         let causes: Vec<_> = violations.into_iter().map(|it| it.text).chain(held.err()).collect();
         let mut failure = (!causes.is_empty())
@@ -181,6 +182,19 @@ impl WatchedCluster {
                 return Ok(());
             }
         }
+    }
+
+    /// No lasting fault loses a member's files, so no member may advise a repair that can lose
+    /// messages.
+    fn check_advice(&self) -> Result<(), String> {
+        for id in self.world.nodes.ids() {
+            let output = self.world.nodes.output(id);
+            let is_risky = |line: &&str| line.contains("keep-log") || line.contains("is.new");
+            if let Some(line) = output.lines().find(is_risky) {
+                return Err(format!("member {id} advises a repair that can lose messages: {line}"));
+            }
+        }
+        Ok(())
     }
 
     /// Starts members that have ended. Waits until all members are ready, and each client has got
