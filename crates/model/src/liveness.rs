@@ -26,7 +26,7 @@ const TIMEOUTS_MAX: u64 = 60;
 const SCHEDULES: u64 = 4;
 /// Clients wait for answers, so a leader appends only this many entries beyond its commit position.
 const UNCOMMITTED_MAX: usize = 4;
-/// Steps between two entries of a leader. A member records one entry in a step, and has to catch up.
+/// Steps between two entries of a leader. A member that catches up records one in each step.
 const APPEND_INTERVAL: u64 = 4;
 
 /// Result of the liveness checks.
@@ -130,9 +130,9 @@ impl Cluster {
         Ok(None)
     }
 
-    /// Whether a sound member leads, and all sound members have completed the election, have no lost
-    /// log data to recover, and have committed more than `before` entries. A member that reaches
-    /// only one other member may lead too, if the two are a quorum.
+    /// Whether a sound member leads, and all sound members have completed the election, have no
+    /// lost log data to recover, and have committed more than `before` entries. A member that
+    /// reaches only one other member may lead too, if the two are a quorum.
     fn is_serving(&self, before: usize) -> bool {
         let has_served = |node: &Node| {
             node.core.election_state() == ElectionState::Closed

@@ -1,0 +1,29 @@
+//! Decodes the messages in `data/state_hash.txt` and `data/progress.txt`, so that their layouts
+//! stay as they are: members of different versions exchange them.
+
+#![allow(clippy::unwrap_used)] // Helpers of tests.
+
+use coracle_wire::cluster::progress::MemberProgress;
+use coracle_wire::cluster::state_hash::StateHashMessage;
+
+fn assert_fields(file: &str, decode: impl Fn(&[u8]) -> String) {
+    for line in file.lines().skip(1) {
+        let (digits, fields) = line.split_once(' ').unwrap();
+        let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
+        let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect();
+        let decoded = decode(&bytes);
+        assert!(decoded.contains(fields), "{decoded}");
+    }
+}
+
+#[test]
+fn a_state_hash_is_decoded_to_its_fields() {
+    let file = include_str!("data/state_hash.txt");
+    assert_fields(file, |bytes| format!("{:?}", StateHashMessage::decode(bytes)));
+}
+
+#[test]
+fn a_progress_report_is_decoded_to_its_fields() {
+    let file = include_str!("data/progress.txt");
+    assert_fields(file, |bytes| format!("{:?}", MemberProgress::decode(bytes)));
+}
