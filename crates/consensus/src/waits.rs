@@ -95,6 +95,10 @@ pub(crate) enum Wait {
     /// election, so this wait doubles with each of the last terms that committed nothing. Otherwise
     /// every leader would give way before a slow follower has joined.
     Replication { futile_terms: u32 },
+    /// Is added to [`Wait::Replication`] until a leader has committed an entry of its term. To copy
+    /// and join the log, a follower makes many syncs in a row. Each may be short enough for the
+    /// follower to count as able, and its disk may be as slow as this member's.
+    JoinSyncs,
     /// How long a member lets others stand first. They may need a heartbeat timeout to find that
     /// there is no leader, and another one for their nomination.
     StandAside,
@@ -162,6 +166,7 @@ impl Waits {
             Wait::Replication { futile_terms } => {
                 doubled(times(self.pauses.heartbeat_timeout(), 3), futile_terms)
             }
+            Wait::JoinSyncs => times(self.vote_sync_time.min(Nanos::from_secs(3)), 20),
             Wait::StandAside => times(self.pauses.heartbeat_timeout(), 3),
             Wait::UsualLag => Nanos(self.length(Wait::Stall).0 / 2),
         }

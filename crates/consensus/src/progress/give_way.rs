@@ -145,7 +145,8 @@ impl Context {
         let is_futile = |record: &&TermRecord| served < record.term;
         let count = self.log.terms.records().iter().rev().skip(1).take_while(is_futile).count();
         let futile_terms = u32::try_from(count).unwrap_or(u32::MAX);
-        self.wait(Wait::Replication { futile_terms })
+        let timeout = self.wait(Wait::Replication { futile_terms });
+        if served == self.leadership.term { timeout } else { timeout + self.wait(Wait::JoinSyncs) }
     }
 
     /// Whether a member keeps up with the work at which this one fails for `cause`. `None` if that
