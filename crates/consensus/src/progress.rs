@@ -164,7 +164,7 @@ impl Consensus {
         ctx.progress.observation = *observation;
         ctx.progress.span = (now.mono - last).min(span_max);
         ctx.measure(&self.election);
-        ctx.progress.stall = ctx.find_stall(&self.election);
+        ctx.progress.stall = ctx.find_stall();
         self.give_way_if_stalled();
         self.ctx.update_rank(&self.election);
         self.ctx.prepare_report(&self.election);

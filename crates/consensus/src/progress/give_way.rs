@@ -106,7 +106,8 @@ impl Context {
         }
         let (timeout, service_timeout) = (self.wait(Wait::Stall), self.wait(Wait::ServiceStall));
         let is_hung = measures.service_standstill.duration >= service_timeout;
-        let service = if is_hung { StallCause::Service } else { StallCause::SlowService };
+        let is_slow = !is_hung && self.control.snapshot.is_none();
+        let service = if is_slow { StallCause::SlowService } else { self.standstill_cause() };
         let is_allowed = progress.client_causes.allow_giving_way(self.mono());
         // A service that lags on all members holds up the log too.
         let is_unreplicated =

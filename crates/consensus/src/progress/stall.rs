@@ -165,6 +165,9 @@ impl Context {
         let measures = &mut self.progress.measures;
         // Each acknowledgement counts like a byte of the log. Services may take any time to start.
         let (acknowledged, requested) = services.action_counts(executable);
+        // So does the module's own part of a snapshot, for which the log waits as well.
+        let snapshot = self.control.snapshot.as_ref().filter(|it| it.position <= executable);
+        let requested = requested + i64::from(snapshot.is_some());
         let done = measures.service_position.0 + acknowledged;
         let due = match election {
             Election::Starting => done,
@@ -259,9 +262,18 @@ impl Context {
         if deficit > self.wait(Wait::UsualLag) { deficit } else { Nanos(0) }
     }
 
+    /// What holds up a member whose services do not advance. Once these have written their parts of
+    /// a snapshot, only the archive can.
+    pub(super) fn standstill_cause(&self) -> StallCause {
+        match &self.control.snapshot {
+            Some(snapshot) if snapshot.services.is_some() => StallCause::Recording,
+            _ => StallCause::Service,
+        }
+    }
+
     /// Why this member is stalled, and for how long. Of several causes it names the one from which
     /// the others follow.
-    pub(super) fn find_stall(&self, election: &Election) -> (StallCause, Nanos) {
+    pub(super) fn find_stall(&self) -> (StallCause, Nanos) {
         let (timeout, service_timeout) = (self.wait(Wait::Stall), self.wait(Wait::ServiceStall));
         let measures = &self.progress.measures;
         let (standstill, lag) = (measures.service_standstill.duration, measures.service.duration());
@@ -279,8 +291,8 @@ impl Context {
         } else if disk >= timeout {
             (StallCause::Recording, disk)
         } else if standstill >= service_timeout && is_service_late {
-            (StallCause::Service, standstill)
-        } else if lag >= service_timeout && is_service_late && is_in_service(election) {
+            (self.standstill_cause(), standstill)
+        } else if lag >= service_timeout && is_service_late && !self.history.is_node_start {
             (StallCause::SlowService, lag)
         } else if measures.memory.duration >= timeout {
             (StallCause::SharedMemory, measures.memory.duration)
