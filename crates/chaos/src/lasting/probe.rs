@@ -1,5 +1,5 @@
-//! Clients as users have them: each is a `ClusterConnection` with the default options. They send one
-//! request at a time, and measure how long they wait for its answer.
+//! Clients as users have them: each is a `ClusterConnection` with the default options. They send
+//! one request at a time, and measure how long they wait for its answer.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
