@@ -155,6 +155,15 @@ fn after_a_long_step_of_all_services_the_leader_has_as_long_again() {
 }
 
 #[test]
+fn the_time_for_which_slow_followers_held_up_the_log_does_not_count_against_the_link() {
+    let mut leader = Leader::new().append(true, false);
+    leader.set_able(false);
+    assert_eq!(leader.run(20_000), None);
+    leader.set_able(true);
+    assert_eq!(leader.run(10_000), Some((1_250, StallCause::Replication)));
+}
+
+#[test]
 fn a_stalled_leader_stays_until_a_follower_hears_a_quorum_without_it() {
     let mut leader = Leader::new().append(true, false);
     leader.followers.pop();

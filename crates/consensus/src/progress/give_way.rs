@@ -18,7 +18,7 @@ use crate::waits::Wait;
 /// In the long run, a member gives way for a cause that clients can bring about once in this time.
 const CLIENT_CAUSE_INTERVAL: Nanos = Nanos::from_secs(30);
 /// It may do so this many times in a row.
-const CLIENT_CAUSE_BURST: i64 = 3;
+const CLIENT_CAUSE_BURST: i64 = 5;
 
 /// Limits how often a member gives way for a lack of shared memory or for failed ingress. Clients
 /// can cause these on every leader in turn, and must not keep the cluster in elections.
@@ -109,9 +109,7 @@ impl Context {
         let is_slow = !is_hung && self.control.snapshot.is_none();
         let service = if is_slow { StallCause::SlowService } else { self.standstill_cause() };
         let is_allowed = progress.client_causes.allow_giving_way(self.mono());
-        // A service that lags on all members holds up the log too.
-        let is_unreplicated =
-            measures.replication.duration >= self.replication_timeout() && self.keeps_up();
+        let is_unreplicated = measures.replication.duration >= self.replication_timeout();
         let reasons = [
             (
                 StallCause::Recording,
@@ -212,7 +210,7 @@ mod tests {
     const TIMEOUT: Nanos = Nanos::from_secs(1);
 
     #[test]
-    fn a_member_gives_way_for_clients_three_times_in_a_row_and_then_twice_a_minute() {
+    fn a_member_gives_way_for_clients_five_times_in_a_row_and_then_twice_a_minute() {
         let mut causes = ClientCauses::default();
         let times = (100..190).map(Nanos::from_secs).filter(|&now| {
             let is_allowed = causes.allow_giving_way(now);
@@ -221,7 +219,7 @@ mod tests {
             }
             is_allowed
         });
-        assert!(times.eq([100, 101, 102, 130, 160].map(Nanos::from_secs)));
+        assert!(times.eq([100, 101, 102, 103, 104, 130, 160].map(Nanos::from_secs)));
     }
 
     #[test]

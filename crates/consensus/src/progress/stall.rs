@@ -210,6 +210,8 @@ impl Context {
             Election::Leader(leader) if leader.awaits_followers() => (None, Some(followers)),
             _ => (None, None),
         };
+        // Services that lag hold up the log too, and it moves again only a moment after they do.
+        let replication = replication.filter(|_| self.keeps_up() && self.could_followers_record());
         let is_serving = matches!(election, Election::Leader(_))
             && is_in_service(election)
             && self.control.state == ModuleState::Active
@@ -296,7 +298,7 @@ impl Context {
             (StallCause::SlowService, lag)
         } else if measures.memory.duration >= timeout {
             (StallCause::SharedMemory, measures.memory.duration)
-        } else if replication >= timeout && self.could_followers_record() {
+        } else if replication >= timeout {
             (StallCause::Replication, replication)
         } else if is_unreceived {
             (StallCause::Reception, measures.reception.duration)
