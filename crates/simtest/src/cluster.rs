@@ -17,6 +17,7 @@
 //! - clients get answers only after the commit (I-9), and each message is executed once, in order
 //!   (I-10);
 //! - each member votes for one candidate per term (I-12);
+//! - queries are linearizable (I-31), and reports arrive once and in order (I-32);
 //! - snapshots (I-15) and states of services (I-19) at equal positions are equal.
 //!
 //! After faults have ended, a leader must appear, all messages of living clients must be answered,
@@ -27,6 +28,7 @@
 //! be answered within a bound (I-36). If all members are equally slow, the leader must stay (I-37).
 //! A stuck member must not stop the purges of the others (I-38).
 
+mod backup;
 mod checker;
 mod client_process;
 mod clients;
@@ -41,6 +43,7 @@ mod joins;
 mod lasting_faults;
 mod leaks;
 mod liveness;
+mod machines;
 mod memory_faults;
 mod minimise;
 mod named;
@@ -50,14 +53,17 @@ mod operator;
 mod oracle;
 mod plan;
 mod processes;
+mod queries;
 mod records;
 mod recovery;
+mod reports;
 mod retention;
 mod scenario;
 mod second_service;
 mod service;
 mod service_faults;
 mod simulation;
+mod state_hashes;
 mod totals;
 mod transfers;
 mod user_events;

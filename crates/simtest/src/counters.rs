@@ -6,6 +6,7 @@ use memory::buffer::AtomicBuffer;
 use memory::counters::CountersReader;
 use runtime::Ports;
 use wire::cnc::{self, Header};
+use wire::counters::CounterTypeId;
 
 /// Opens the counters of the driver in `directory`.
 ///
@@ -21,4 +22,10 @@ pub(crate) fn open(ports: &Ports, directory: &str) -> Result<CountersReader, Str
     let sections = header.sections(whole.length()).map_err(|error| error.to_string())?;
     let part = |section: cnc::Section| whole.slice(section.offset, section.length);
     Ok(CountersReader::new(part(sections.counters_metadata), part(sections.counters_values)))
+}
+
+/// The value of the first counter of this type in the driver in `directory`.
+pub(crate) fn read(ports: &Ports, directory: &str, type_id: CounterTypeId) -> Option<i64> {
+    let counters = open(ports, directory).ok()?;
+    counters.records().find(|record| record.type_id == type_id).map(|record| record.value)
 }

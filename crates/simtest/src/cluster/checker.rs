@@ -162,6 +162,7 @@ impl MemberChecker {
         // an earlier process.
         if self.members[member].last.is_recovered {
             retention::add_counts(self.members[member].disk.ports(), &mut oracle.totals);
+            oracle.add_state_comparisons(member, self.members[member].disk.ports());
         }
         oracle.reset(member);
         drop(oracle);
@@ -317,6 +318,12 @@ impl MemberChecker {
             }
         }
         let mut oracle = lock(&self.oracle);
+        if let Some(at) = oracle.standby.map(|standby| oracle.members[standby].position)
+            && at > oracle.committed
+        {
+            oracle
+                .fail(format!("I-7: the service of the standby is at {at}, which is uncommitted"));
+        }
         let mut votes = lock(&self.votes);
         oracle.violations.append(&mut votes.violations);
         oracle.violations.is_empty()
@@ -488,6 +495,11 @@ impl MemberChecker {
         };
         lock(&self.oracle).fail(violation);
         false
+    }
+
+    /// Describes how the log on a disk differs from the committed log; `None` if it has all of it.
+    pub(super) fn compare_with_committed(&self, disk: &mut Disk) -> Option<String> {
+        find_difference(disk, &self.committed, as_position(self.committed.len()))
     }
 
     /// Called at the end of a run: checks that every disk has the committed log (I-8).

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use client::{Client, Connecting};
 use cluster_client::{
-    ClusterClient, Config, ExactlyOnce, ExactlyOnceError, ExactlyOnceOptions, NoCredentials,
-    SessionError, SubmitError,
+    ClusterClient, Config, ExactlyOnce, ExactlyOnceError, ExactlyOnceEvent, ExactlyOnceOptions,
+    FixedCredentials, SessionError, SubmitError,
 };
 use runtime::random::Rng;
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
@@ -15,6 +15,8 @@ use super::contents::LONGEST_MESSAGE;
 use super::node::client_config;
 use super::oracle::{Oracle, Phase};
 use super::plan::Plan;
+use super::queries::Reader;
+use super::reports::Recipient;
 use crate::lock;
 
 /// Maximum number of unanswered messages of a client.
@@ -33,6 +35,8 @@ struct ConnectedClient {
     /// its own.
     process: i64,
     messages: ExactlyOnce,
+    readers: Vec<Reader>,
+    recipient: Option<Recipient>,
     /// Number of the next message, counted from 1.
     next_number: i64,
     /// When the next messages are submitted.
@@ -59,6 +63,8 @@ pub(super) struct ClientProcess {
     ports: Ports,
     rng: Rng,
     config: Config,
+    secret: &'static [u8],
+    sends_queries: bool,
     /// How often the client submits messages on average, per second.
     rate: u64,
     oracle: Arc<Mutex<Oracle>>,
@@ -73,7 +79,7 @@ pub(super) struct ClientProcess {
 impl ClientProcess {
     pub(super) fn new(
         plan: &Plan,
-        host: usize,
+        (host, sends_queries): (usize, bool),
         (oracle, ids): (Arc<Mutex<Oracle>>, Arc<Mutex<Option<ClientIds>>>),
         reused_name: Option<i64>,
         ports: &Ports,
@@ -90,6 +96,8 @@ impl ClientProcess {
             // seed.
             rng: ports.rng("party"),
             config,
+            secret: plan.secret(),
+            sends_queries,
             rate: plan.rate,
             oracle,
             state: ClientState::Disconnected { until: Nanos(0) },
@@ -99,7 +107,12 @@ impl ClientProcess {
     }
 
     fn connect(&mut self, client: Client, now: Now) -> Box<ConnectedClient> {
-        let credentials = Box::new(NoCredentials);
+        let readers = if self.sends_queries {
+            Reader::connect_all((&self.config, self.secret), &client.handle(), &mut self.rng, now)
+        } else {
+            Vec::new()
+        };
+        let credentials = Box::new(FixedCredentials(self.secret.to_vec()));
         let cluster = ClusterClient::connect(self.config.clone(), credentials, client, now);
         let process = self.rng.next_i64();
         let name = self.reused_name.take().unwrap_or(process);
@@ -109,6 +122,8 @@ impl ClientProcess {
         Box::new(ConnectedClient {
             process,
             messages: ExactlyOnce::new(cluster, options),
+            readers,
+            recipient: lock(&self.oracle).has_reports.then(|| Recipient::new(name)),
             next_number: 1,
             next_submit: now.mono,
             first_fresh_number: None,
@@ -131,10 +146,24 @@ impl ClientProcess {
             }
         };
         let (process, first_fresh_number) = (connected.process, connected.first_fresh_number);
-        let polled = connected.messages.poll(10, now, |number, answer| {
-            let is_fresh = first_fresh_number.is_some_and(|from| number >= from);
-            oracle.on_answered(process, number, is_fresh, answer);
-        });
+        let recipient = &mut connected.recipient;
+        let polled =
+            connected.messages.poll_events(10, now, |event| match (event, &mut *recipient) {
+                (ExactlyOnceEvent::Answer { number, payload }, _) => {
+                    let is_fresh = first_fresh_number.is_some_and(|from| number >= from);
+                    oracle.on_answered(process, number, is_fresh, payload);
+                }
+                (ExactlyOnceEvent::Message { payload, .. }, Some(it)) => {
+                    it.on_message(payload, oracle)
+                }
+                _ => {}
+            });
+        if let Some(recipient) = recipient {
+            work = work.and(recipient.do_work(connected.messages.cluster_mut(), oracle, now));
+        }
+        for reader in &mut connected.readers {
+            work = work.and(reader.poll(oracle, &mut self.rng, now)?);
+        }
         match polled {
             Ok(count) => work = work.and(Work::done(count)),
             Err(error) => {

@@ -153,6 +153,12 @@ impl Clients {
         self.clients.entry(client).or_default().was_killed = true;
     }
 
+    /// Whether a living process has this name.
+    pub(super) fn is_living(&self, name: i64) -> bool {
+        let mut processes = self.processes.get(&name).into_iter().flatten();
+        processes.any(|id| self.clients.get(id).is_some_and(|client| !client.was_killed))
+    }
+
     /// Number of unanswered messages of living clients.
     pub(super) fn unanswered(&self) -> u64 {
         let living = self.clients.values().filter(|client| !client.was_killed);

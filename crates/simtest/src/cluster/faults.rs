@@ -82,6 +82,9 @@ impl SimulationRun {
             FaultKind::RemoveMemory => self.remove_memory(member),
             FaultKind::TransferLeadership => self.request_transfer(rng),
             FaultKind::Sigterm => self.begin_shutdown(member, rng),
+            FaultKind::ReplaceMachine => self.replace_machine(member, rng),
+            FaultKind::RestartBackup => self.restart_backup(rng),
+            FaultKind::DeposeLeader => self.depose_leader(event.number),
             _ => return self.draw_lasting_fault(kind, rng),
         }
         Ok(())
@@ -353,7 +356,10 @@ impl SimulationRun {
 
     /// Kills a random client, if it is running. Another one starts within 800 ms.
     pub(super) fn kill_client(&mut self, rng: &mut Rng) {
-        let index = draw_index(rng, self.clients.len());
+        self.kill_client_at(draw_index(rng, self.clients.len()), rng);
+    }
+
+    pub(super) fn kill_client_at(&mut self, index: usize, rng: &mut Rng) {
         let slot = &mut self.clients[index];
         let Some(id) = slot.id.take() else { return };
         self.world.kill(id);

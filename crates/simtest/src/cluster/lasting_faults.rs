@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use runtime::Nanos;
 use runtime::random::Rng;
-use sim::{HostId, LinkFaults};
+use sim::{HostId, LinkFaults, World};
 
 use super::Failure;
 use super::fixture::Fixture;
@@ -100,6 +100,9 @@ pub(super) fn schedule(scenario: &mut Scenario, requested: &[FaultKind]) {
         (scenario.plan.members, scenario.plan.listed_member_count) = (5, None);
     }
     scenario.plan.has_names |= events.iter().any(|it| it.1 == FaultKind::SilentNameServer);
+    if events.iter().any(|it| it.1 == FaultKind::OtherState) {
+        (scenario.plan.has_state_hashes, scenario.plan.has_queries) = (true, true);
+    }
     let event = |(number, (at, kind))| FaultEvent { at, kind, number };
     scenario.lasting_events = (FIRST_NUMBER..).zip(events).map(event).collect();
     scenario.end = PASSING_FAULTS_END_MS;
@@ -194,6 +197,11 @@ impl SimulationRun {
             FaultKind::NoMemory => self.add_host_fault(member, HostFault::FullMemory),
             FaultKind::HungService => self.slow_service(member, FOREVER),
             FaultKind::SlowService => self.slow_service(member, millis(&[100, 500, 2_000])),
+            FaultKind::OtherState => {
+                let faults = &mut lock(&self.oracle).service_faults;
+                faults.had_other_state |= faults.other_states.insert(member);
+                "from its next hash on".to_string()
+            }
             FaultKind::OneNeighbour => self.leave_one_neighbour(member, rng)?,
             FaultKind::DropIngress => self.drop_ingress(member, rng),
             _ => self.break_links(kind, member, rng),
@@ -327,7 +335,13 @@ impl SimulationRun {
     /// Forgets all lasting faults, so that the next repair of links and hosts ends them. This
     /// happens only after the verdict, to compare the sick members with the sound ones.
     pub(super) fn end_lasting_faults(&mut self) {
+        // An operator corrects the service, and starts the member again.
+        let other_states = std::mem::take(&mut lock(&self.oracle).service_faults.other_states);
+        for member in other_states {
+            self.end_member(member, 0, &mut self.world.rng("corrected"), World::kill);
+        }
         let mut oracle = lock(&self.oracle);
+        oracle.queries.barred_members.clear();
         for &member in &self.lasting.sick {
             oracle.service_times.release(member);
             // Timeouts of the member may have expired while it was blocked.

@@ -1,6 +1,7 @@
 //! The invariants that hold while [faults last](super::lasting_faults): see docs/simulation.md.
 //!
-//! - I-36: while a majority of the members is sound and runs, each message is answered in time.
+//! - I-36: while a majority of the members is sound and runs, each message and each query is
+//!   answered in time.
 //! - I-37: if all members are equally slow, the leader stays.
 //! - I-38: sound members purge their logs.
 
@@ -83,7 +84,7 @@ impl SimulationRun {
         Err(self.failure(self.describe_stall("I-36: the sound members do not keep running")))
     }
 
-    /// Checks I-36 to I-38. Does nothing without lasting faults.
+    /// Checks I-36 to I-39. Does nothing without lasting faults.
     pub(super) fn check_liveness(&mut self) {
         if self.liveness.faults.is_empty() {
             return;
@@ -91,6 +92,7 @@ impl SimulationRun {
         let violation = self
             .check_answers()
             .or_else(|| self.check_leader())
+            .or_else(|| self.check_differing_states(self.liveness.majority_since))
             .or_else(|| self.check_due_purges());
         if let Some(violation) = violation {
             let violation = self.describe_stall(&violation);
@@ -104,13 +106,20 @@ impl SimulationRun {
         let has_majority = running.count() >= self.plan.quorum();
         let liveness = &mut self.liveness;
         liveness.majority_since = has_majority.then(|| liveness.majority_since.unwrap_or(now));
-        let submitted = lock(&self.oracle).clients.oldest_unanswered().unwrap_or(now);
+        let oracle = lock(&self.oracle);
+        let message = (oracle.clients.oldest_unanswered().unwrap_or(now), "message");
+        let (submitted, request) =
+            message.min((oracle.queries.oldest_open.unwrap_or(now), "query"));
         let wait = now - submitted.max(liveness.majority_since?);
         if !self.lasting.sick.is_empty() {
             liveness.longest_wait = liveness.longest_wait.max(Some(wait));
         }
-        (wait > liveness.wait_max)
-            .then(|| format!("I-36: no answer for {} ms from a sound majority", wait.as_millis()))
+        (wait > liveness.wait_max).then(|| {
+            format!(
+                "I-36: no answer to a {request} for {} ms from a sound majority",
+                wait.as_millis()
+            )
+        })
     }
 
     fn check_leader(&self) -> Option<String> {

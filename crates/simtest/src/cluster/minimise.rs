@@ -152,6 +152,11 @@ impl Search {
         }
         self.try_change(|it| it.plan.kills_voters = false);
         self.try_change(|it| it.plan.has_names = false);
+        self.try_change(|it| it.plan.has_secret = false);
+        self.try_change(|it| it.plan.has_queries = false);
+        self.try_change(|it| it.plan.has_reports = false);
+        self.try_change(|it| it.plan.has_state_hashes = false);
+        self.try_change(|it| it.plan.backup = None);
         self.try_change(|it| it.plan.tears_blocks = false);
         self.try_change(|it| it.plan.checksums = false);
         self.try_change(|it| it.plan.snapshot_interval_ms = 0);

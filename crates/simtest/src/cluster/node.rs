@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use archive::checksum::Checksum;
-use cluster::ConsensusModule;
+use cluster::{ConsensusModule, cluster_backup};
 use cluster_service::{ClusteredService, Container};
 use consensus::{Counters, ElectionState, ModuleState, Rules};
 use memory::buffer::AtomicBuffer;
@@ -13,12 +13,15 @@ use memory::error_log::read_errors;
 use node::{Config, EchoService, Members, NodeAgents, Settings, Threads};
 use runtime::active_clock::{ActiveClock, ActiveClockAgent};
 use runtime::{Agent, Nanos, Now, Ports};
+use sim::HostId;
 use wire::cluster::mark::{ERROR_LOG_OFFSET, MARK_FILE_NAME};
+use wire::cluster::progress::StallCause;
 
+use super::backup::BackupKind;
 use super::joins::JoinCounter;
 use super::node_thread::NodeThread;
 use super::oracle::Oracle;
-use super::plan::{BASE_PORT, Plan};
+use super::plan::{BASE_PORT, Plan, Port};
 use super::second_service::SecondService;
 use super::service::HashChainService;
 use crate::lock;
@@ -36,6 +39,7 @@ pub(super) const SEGMENT_LENGTH: i32 = 128 << 10;
 
 /// State of a member's consensus core (crate `consensus`) after a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools)] // Independent facts.
 pub(super) struct CoreView {
     pub(super) is_leading: bool,
     /// Whether the member has read its log and its snapshot, and its services have started.
@@ -50,6 +54,8 @@ pub(super) struct CoreView {
     pub(super) append: i64,
     /// Whether the member lost a part of its log and has not recovered that part.
     pub(super) has_lost_entries: bool,
+    /// Whether the member knows that its state differs from that of a majority.
+    pub(super) state_differs: bool,
     pub(super) counters: Counters,
 }
 
@@ -64,6 +70,7 @@ impl Default for CoreView {
             commit: 0,
             append: 0,
             has_lost_entries: false,
+            state_differs: false,
             counters: Counters::default(),
         }
     }
@@ -97,6 +104,7 @@ fn observer(
             commit: core.commit_position().0,
             append: core.append_position().0,
             has_lost_entries: core.loss().is_some(),
+            state_differs: core.health().stall == StallCause::StateDiffers,
             counters: core.counters(),
         };
     }
@@ -146,6 +154,35 @@ pub(super) fn launch(
     let with_clock =
         |agent| -> Box<dyn Agent> { Box::new(ActiveClockAgent::new(agent, Arc::clone(&clock))) };
     Ok(agents.into_iter().map(with_clock).collect())
+}
+
+/// Launches the backup or standby of the plan on this host.
+pub(super) fn launch_backup(
+    plan: &Plan,
+    host: HostId,
+    oracle: Arc<Mutex<Oracle>>,
+    ports: &Ports,
+    now: Now,
+) -> Result<Box<dyn Agent>, String> {
+    let config = config_for(plan, 0, vec![Plan::address(host.0).to_string()], false)?;
+    let endpoints: Vec<_> =
+        (0..plan.members).map(|it| plan.endpoint(it, Port::Consensus)).collect();
+    let (endpoints, interval) = (endpoints.join(","), Nanos::from_secs(1));
+    let service = Box::new(HashChainService::new(plan.members, Arc::clone(&oracle)));
+    let report = Box::new(move |text: &str| lock(&oracle).log(format_args!("backup: {text}")));
+    if plan.backup == Some(BackupKind::Standby) {
+        let source = (endpoints.as_str(), interval);
+        let standby = node::standby::launch(config, source, vec![service], report, ports, now);
+        return Ok(Box::new(standby.map_err(|error| error.to_string())?));
+    }
+    let options = cluster_backup::Config {
+        consensus_endpoints: endpoints,
+        interval,
+        cool_down: Nanos::from_millis(500),
+        ..node::backup::agent_options(&config).map_err(|error| error.to_string())?
+    };
+    let backup = node::backup::launch_with(config, options, report, ports, now);
+    Ok(Box::new(backup.map_err(|error| error.to_string())?))
 }
 
 fn launch_node(
@@ -223,20 +260,36 @@ pub(super) fn leader_timeout() -> Nanos {
     cluster::config::Config::fast().timeouts.leader_heartbeat_timeout
 }
 
-/// The options of a member: those of the profile `safe`, with small buffers and files, and with the
-/// settings of the plan.
 fn node_config(plan: &Plan, member: usize) -> Result<Config, String> {
     let hosts = (0..plan.listed_member_count()).map(|it| plan.host_name(it)).collect();
+    config_for(plan, member, hosts, plan.machines.contains_key(&member))
+}
+
+/// The options of a member on one of these hosts: those of the profile `safe`, with small buffers
+/// and files, and with the settings of the plan. `replaces` is the flag `--replace`.
+fn config_for(
+    plan: &Plan,
+    member: usize,
+    hosts: Vec<String>,
+    replaces: bool,
+) -> Result<Config, String> {
     let members = Members::Hosts { hosts, base_port: BASE_PORT };
-    let threshold = ("aeron.archive.low.storage.space.threshold".to_string(), "1m".to_string());
+    let mut properties = vec![("aeron.archive.low.storage.space.threshold", "1m")];
+    properties.extend(replaces.then_some(("coracle.cluster.replace", "true")));
+    if plan.has_secret {
+        let files = ["coracle.archive.secret.file", "coracle.cluster.secret.file"];
+        properties.extend(files.map(|name| (name, "/secret")));
+    }
     let settings = Settings {
         aeron_directory: Some(DRIVER_DIRECTORY.into()),
         term_length: Some(TERM_LENGTH),
         services: vec![String::new(); plan.services],
-        properties: vec![threshold],
+        properties: properties.into_iter().map(|(name, text)| (name.into(), text.into())).collect(),
         ..Settings::new("/", i32::try_from(member).unwrap_or_default(), members)
     };
     let mut config = settings.config().map_err(|error| error.to_string())?;
+    let secret_file = [plan.secret(), b"\n"].concat();
+    config.read_secrets(&|_, _| Ok(secret_file.clone())).map_err(|error| error.to_string())?;
     let small = driver_config(plan);
     config.driver.buffers = small.buffers;
     config.driver.terms.receiver_window = small.terms.receiver_window;

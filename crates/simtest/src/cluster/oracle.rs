@@ -18,6 +18,8 @@ use runtime::Nanos;
 use super::clients::{Clients, MessageId};
 use super::contents::{Contents, Purpose};
 use super::node_thread::ServiceTimes;
+use super::queries::Queries;
+use super::reports::Reports;
 use super::service_faults::ServiceFaults;
 use super::totals::Totals;
 use super::transfers::Transfers;
@@ -87,6 +89,15 @@ pub(super) struct Oracle {
     /// All log events. Event number 1 is at index 0.
     events: Vec<AppliedEvent>,
     pub(super) clients: Clients,
+    pub(super) queries: Queries,
+    /// The reports for each client name.
+    pub(super) reports: BTreeMap<i64, Reports>,
+    /// Whether the main service sends reports.
+    pub(super) has_reports: bool,
+    /// Whether the main service has a state hash.
+    pub(super) has_state_hashes: bool,
+    /// The index of a standby's service in `members`.
+    pub(super) standby: Option<usize>,
     /// The executed client messages, by the number of their event.
     executed_messages: BTreeMap<u64, MessageId>,
     /// Ids of the timers that have fired, except negative ids, which are used again.
@@ -128,6 +139,11 @@ impl Oracle {
             contents: Contents::new(seed),
             events: Vec::new(),
             clients: Clients::new(seed),
+            queries: Queries::default(),
+            reports: BTreeMap::new(),
+            has_reports: false,
+            has_state_hashes: false,
+            standby: None,
             executed_messages: BTreeMap::new(),
             fired_timers: BTreeSet::new(),
             open_sessions: BTreeSet::new(),
@@ -172,6 +188,12 @@ impl Oracle {
     /// The last event of the log that any member has applied.
     pub(super) fn last(&self) -> Option<&AppliedEvent> {
         self.events.last()
+    }
+
+    /// Whether event number `count` is committed, and results in this state hash.
+    pub(super) fn is_committed_state(&self, count: u64, hash: u64) -> bool {
+        let applied = self.events.get(as_index(count).wrapping_sub(1));
+        applied.is_some_and(|applied| applied.hash == hash && applied.position <= self.committed)
     }
 
     /// A hash of all applied events and all answers.
@@ -234,6 +256,7 @@ impl Oracle {
         applied: AppliedEvent,
         content: &[u8],
     ) {
+        self.totals.standby_events += u64::from(self.standby == Some(member));
         self.service_times.on_applied(member, count, self.now);
         let progress = &mut self.members[member];
         if count != progress.count + 1 {
@@ -321,6 +344,7 @@ impl Oracle {
             return self.fail(format!("client {id}: answer to {number} is too short: {answer:?}"));
         };
         let (count, hash) = (u64::from_le_bytes(count), u64::from_le_bytes(hash));
+        self.queries.highest_seen = self.queries.highest_seen.max(count);
         if answer != self.answer(count, hash) {
             let length = answer.len();
             self.fail(format!("I-14: client {id}: answer to {number} is damaged, {length} bytes"));
@@ -351,6 +375,7 @@ impl Oracle {
     /// not.
     pub(super) fn on_client_killed(&mut self, client: i64) {
         self.clients.on_killed(client);
+        self.queries.oldest_open = None;
     }
 
     /// Records a snapshot that a member's main service has written. Other members must save the
@@ -381,6 +406,12 @@ impl Oracle {
     /// Number of unanswered messages of living clients.
     pub(super) fn unanswered(&self) -> u64 {
         self.clients.unanswered()
+    }
+
+    /// Number of reports that living clients have not received.
+    pub(super) fn missing_reports(&self) -> usize {
+        let living = self.reports.iter().filter(|(name, _)| self.clients.is_living(**name));
+        living.map(|(_, reports)| reports.missing()).sum()
     }
 
     /// Checks at the end of a run that every acknowledged message was executed (I-9), and that

@@ -2,6 +2,7 @@
 //! from the seed. Hostile runs, failpoints and ids such as I-26 are explained in
 //! docs/simulation.md.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use archive::config::SyncLevel;
@@ -9,6 +10,7 @@ use cluster::retention::config::SnapshotConfig;
 use runtime::point::Point;
 use runtime::random::Rng;
 
+use super::backup::BackupKind;
 use super::named::named;
 
 named! {
@@ -125,6 +127,13 @@ named! {
         /// Three times, a member shuts down as after SIGTERM. A leader first transfers its
         /// leadership.
         Sigterm: "sigterm",
+        /// The machine of a member is switched off for good, and a new one replaces it.
+        ReplaceMachine: "replace-machine",
+        /// The backup or standby is killed or loses power, and starts again.
+        RestartBackup: "restart-backup",
+        /// The followers notice at once that they cannot reach the leader. The leader's clock is
+        /// slow, so it goes on leading, and clients still reach it.
+        DeposeLeader: "depose-leader",
         /// No sync of a member returns.
         HungSync: "hung-sync",
         /// No read, write or sync of a member returns.
@@ -154,6 +163,8 @@ named! {
         SilentNameServer: "silent-dns",
         /// The shared memory of a member's host has no space.
         NoMemory: "no-memory",
+        /// The state of a member differs from that of the others.
+        OtherState: "other-state",
         /// The services of all members take 20 s for the same event.
         LongStep: "long-step",
         /// The syncs of all members are equally slow.
@@ -177,6 +188,9 @@ impl FaultKind {
         Self::RemoveMemory,
         Self::TransferLeadership,
         Self::Sigterm,
+        Self::ReplaceMachine,
+        Self::RestartBackup,
+        Self::DeposeLeader,
     ];
 
     /// Lasting faults: they begin when the cluster has recovered from all other faults, and the
@@ -196,12 +210,13 @@ impl FaultKind {
         Self::SlowService,
         Self::SilentNameServer,
         Self::NoMemory,
+        Self::OtherState,
         Self::LongStep,
         Self::AllSyncsSlow,
     ];
 
     /// The kinds that occur only on request, because the cluster does not survive them.
-    pub const ON_REQUEST: &[Self] = Self::LASTING;
+    pub const ON_REQUEST: &[Self] = &[];
 
     /// Whether a seed can be made to have this kind: see [`Scenario::draw_with`].
     ///
@@ -215,7 +230,7 @@ impl FaultKind {
     /// decimal digit of `FaultEvent::number` is the step, counted from 0.
     pub(super) const fn steps(self) -> u64 {
         match self {
-            Self::ReplaceDisk => 2,
+            Self::ReplaceDisk | Self::DeposeLeader => 2,
             Self::FailSnapshot | Self::TransferLeadership | Self::Sigterm => 3,
             _ => 1,
         }
@@ -249,6 +264,7 @@ pub(super) const RECEIVER_WINDOWS: [i32; 2] = [128 << 10, 4 << 10];
 
 /// Settings of one run.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::struct_excessive_bools)] // Independent settings.
 #[allow(unreachable_pub)] // A field of a public type.
 pub struct Plan {
     /// Number of members.
@@ -258,6 +274,17 @@ pub struct Plan {
     pub(super) listed_member_count: Option<usize>,
     /// Whether the list of members has host names instead of addresses.
     pub(super) has_names: bool,
+    /// By member: the number of its host, if its first machine was replaced.
+    pub(super) machines: BTreeMap<usize, usize>,
+    /// Whether members, archives and clients share a secret.
+    pub(super) has_secret: bool,
+    /// Whether the first client also sends queries.
+    pub(super) has_queries: bool,
+    /// Whether the main service sends reports through an `Outbox`.
+    pub(super) has_reports: bool,
+    /// Whether the main service has a state hash, which the members compare.
+    pub(super) has_state_hashes: bool,
+    pub(super) backup: Option<BackupKind>,
     /// Number of hosts with clients.
     pub(super) client_hosts: usize,
     /// Number of clients on each of these hosts.
@@ -313,6 +340,12 @@ impl Plan {
             members,
             listed_member_count: None,
             has_names: false,
+            machines: BTreeMap::new(),
+            has_secret: false,
+            has_queries: false,
+            has_reports: false,
+            has_state_hashes: false,
+            backup: None,
             client_hosts: 1 + draw_index(rng, 2),
             clients: 1 + draw_index(rng, 2),
             rate: 8 + rng.below(24),
@@ -331,6 +364,23 @@ impl Plan {
             receiver_window: RECEIVER_WINDOWS[0],
             is_hostile: rng.chance(0.08),
         }
+    }
+
+    /// Draws the features that the cluster uses. Each is independent of the others.
+    pub(super) fn draw_features(&mut self, rng: &mut Rng) {
+        if rng.chance(0.4) {
+            // The profile `safe` as it is.
+            (self.sync, self.checksums) = (SyncLevel::Data, true);
+        }
+        (self.has_names, self.has_secret) = (rng.chance(0.3), rng.chance(0.5));
+        (self.has_queries, self.has_reports) = (rng.chance(0.4), rng.chance(0.4));
+        self.has_state_hashes = rng.chance(0.7);
+        self.backup = BackupKind::ALL.get(draw_index(rng, 6)).copied();
+    }
+
+    /// The secret; empty if there is none.
+    pub(super) const fn secret(&self) -> &'static [u8] {
+        if self.has_secret { b"open sesame" } else { b"" }
     }
 
     /// Whether members use the options `coracle.archive.wal` and `coracle.cluster.wal`, which add
@@ -367,20 +417,31 @@ impl Plan {
     }
 
     /// The address of a host. The hosts of members have the first numbers, then come those of
-    /// clients.
+    /// clients, that of the backup, and new machines.
     pub(super) fn address(host: usize) -> IpAddr {
         IpAddr::from([10, 0, 0, u8::try_from(host + 1).unwrap_or(u8::MAX)])
     }
 
     /// The host of a member in the list of members: its name or its address.
     pub(super) fn host_name(&self, member: usize) -> String {
-        if self.has_names { format!("host{member}") } else { Self::address(member).to_string() }
+        let host = self.machine(member);
+        if self.has_names { format!("host{host}") } else { Self::address(host).to_string() }
+    }
+
+    /// The number of a member's host.
+    pub(super) fn machine(&self, member: usize) -> usize {
+        self.machines.get(&member).copied().unwrap_or(member)
+    }
+
+    /// An endpoint of a member, with its address.
+    pub(super) fn endpoint(&self, member: usize, port: Port) -> String {
+        format!("{}:{}", Self::address(self.machine(member)), port.of(member))
     }
 
     /// The ingress endpoints in the configuration of clients. They name all members, even those
     /// that are not in the list of members.
     pub(super) fn ingress_text(&self) -> String {
-        let member = |it: usize| format!("{it}={}:{}", Self::address(it), Port::Ingress.of(it));
+        let member = |it: usize| format!("{it}={}", self.endpoint(it, Port::Ingress));
         (0..self.members).map(member).collect::<Vec<_>>().join(",")
     }
 

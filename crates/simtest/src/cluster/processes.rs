@@ -63,6 +63,8 @@ pub(super) struct Member {
     /// Whether a hand-written scenario allows the process to end by itself.
     pub(super) may_exit: bool,
     pub(super) start_count: u64,
+    /// When its present process started.
+    pub(super) started_at: Nanos,
     /// Whether a bit of a mark file was flipped since the last start. The file may then no longer
     /// identify its owner, so the next start may be refused until the last heartbeat has expired.
     pub(super) has_corrupt_mark_file: bool,
@@ -96,6 +98,7 @@ impl Member {
             backup: None,
             may_exit: false,
             start_count: 0,
+            started_at: Nanos(0),
             has_corrupt_mark_file: false,
             has_lost_disk: false,
             options: None,
@@ -144,9 +147,10 @@ impl SimulationRun {
                 self.start_member(member)?;
             }
         }
-        for slot in &mut self.clients {
+        self.supervise_backup()?;
+        for (index, slot) in self.clients.iter_mut().enumerate() {
             if slot.id.is_none() && slot.start_at <= now {
-                let host = self.plan.members + slot.host;
+                let host = (self.plan.members + slot.host, self.plan.has_queries && index == 0);
                 let (plan, shared) = (&self.plan, (self.oracle.clone(), slot.ids.clone()));
                 let reused_name = slot.reused_name.take();
                 let id = self.world.spawn(self.client_hosts[slot.host], |ports| {
@@ -216,7 +220,7 @@ impl SimulationRun {
         let failed_operations_before = self.world.disk_faults(host).failed();
         let state = &mut self.members[member];
         (state.id, state.threads) = (Some(id), threads);
-        state.memory_faults = MemoryFaults::default();
+        (state.memory_faults, state.started_at) = (MemoryFaults::default(), self.world.elapsed());
         (state.fault_since_start, state.sync_failed_at, state.failed_operations_before) =
             (None, None, failed_operations_before);
         Ok(())

@@ -118,7 +118,5 @@ pub(super) fn add_counts(ports: &Ports, totals: &mut Totals) {
 
 /// Reads a counter of a member's driver. Returns 0 if the driver does not have the counter.
 fn read_counter(ports: &Ports, counter: SnapshotCounter) -> u64 {
-    let Ok(counters) = counters::open(ports, DRIVER_DIRECTORY) else { return 0 };
-    let record = counters.records().find(|record| record.type_id == counter.type_id());
-    record.map_or(0, |record| record.value.cast_unsigned())
+    counters::read(ports, DRIVER_DIRECTORY, counter.type_id()).map_or(0, i64::cast_unsigned)
 }

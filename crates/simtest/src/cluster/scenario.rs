@@ -16,6 +16,7 @@ use runtime::Nanos;
 use runtime::point::Point;
 use runtime::random::Rng;
 
+use super::backup::BackupKind;
 use super::lasting_faults;
 use super::plan::{FaultKind, Plan, RECEIVER_WINDOWS, draw_index};
 use super::retention;
@@ -70,12 +71,8 @@ impl Scenario {
     #[must_use]
     pub fn draw_with(seed: u64, requested: &[FaultKind]) -> Self {
         let mut scenario = Self::draw_passing_faults(seed, requested);
-        let (plan, mut rng) = (&mut scenario.plan, Rng::new(seed, "features"));
-        if rng.chance(0.4) {
-            // The profile `safe` as it is.
-            (plan.sync, plan.checksums) = (SyncLevel::Data, true);
-        }
-        plan.has_names = rng.chance(0.3);
+        scenario.plan.draw_features(&mut Rng::new(seed, "features"));
+        scenario.plan.has_queries |= requested.contains(&FaultKind::DeposeLeader);
         lasting_faults::schedule(&mut scenario, requested);
         scenario
     }
@@ -188,6 +185,11 @@ impl Scenario {
                 };
             }
             "names" => plan.has_names = parse_yes_no(value)?,
+            "secret" => plan.has_secret = parse_yes_no(value)?,
+            "queries" => plan.has_queries = parse_yes_no(value)?,
+            "reports" => plan.has_reports = parse_yes_no(value)?,
+            "hashes" => plan.has_state_hashes = parse_yes_no(value)?,
+            "copy" => plan.backup = Some(BackupKind::from_name(value)?),
             "joins" => plan.joins = parse_yes_no(value)?,
             "checksums" => plan.checksums = parse_yes_no(value)?,
             "tears" => plan.tears_blocks = parse_yes_no(value)?,
@@ -241,7 +243,12 @@ impl fmt::Display for Scenario {
         writeln!(f, "checksums {}\ntears {}", yes_no(plan.checksums), yes_no(plan.tears_blocks))?;
         writeln!(f, "voters {}\nhostile {}", yes_no(plan.kills_voters), yes_no(plan.is_hostile))?;
         writeln!(f, "services {}\njoins {}", plan.services, yes_no(plan.joins))?;
-        writeln!(f, "names {}", yes_no(plan.has_names))?;
+        writeln!(f, "names {}\nsecret {}", yes_no(plan.has_names), yes_no(plan.has_secret))?;
+        writeln!(f, "queries {}\nreports {}", yes_no(plan.has_queries), yes_no(plan.has_reports))?;
+        writeln!(f, "hashes {}", yes_no(plan.has_state_hashes))?;
+        if let Some(kind) = plan.backup {
+            writeln!(f, "copy {}", kind.name())?;
+        }
         for (member, channel) in &plan.log_channel_overrides {
             writeln!(f, "log-channel-of {member} {channel}")?;
         }

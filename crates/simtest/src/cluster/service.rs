@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use cluster_service::cluster::GaugeId;
 use cluster_service::{
     Admission, CloseReason, Cluster, ClusterSessionId, ClusteredService, Deduplication,
-    DeduplicationLimits, Role, SnapshotWriter, Step, TimerId,
+    DeduplicationLimits, Outbox, Query, QueryError, Role, SnapshotWriter, Step, TimerId,
 };
 
 use super::contents::LONGEST_MESSAGE;
@@ -26,12 +26,16 @@ const DEDUPLICATION_LIMITS: DeduplicationLimits = DeduplicationLimits { window: 
 /// Delay in milliseconds of the many timers that a scenario schedules at once.
 const TIMER_BURST_DELAY_MS: i64 = 2_000;
 
+/// The beginning of the snapshot records of the outbox.
+const OUTBOX_RECORD: &[u8] = b"outbox";
+
 /// The main service of one member.
 pub(super) struct HashChainService {
     member: usize,
     oracle: Arc<Mutex<Oracle>>,
     state: State,
     deduplication: Deduplication,
+    outbox: Outbox,
     gauge: Option<GaugeId>,
     /// At a start: number of timers that are still to be read from the snapshot.
     timers_left: usize,
@@ -116,6 +120,11 @@ impl State {
         Some(self.timers.len() - before)
     }
 
+    /// The number of events and the hash, as in reports and in the answers to queries.
+    fn summary(&self) -> Vec<u8> {
+        [self.count, self.hash].map(u64::to_le_bytes).concat()
+    }
+
     fn add_to_hash(&mut self, value: u64) {
         let mixed = (self.hash ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.hash = mixed ^ (mixed >> 29);
@@ -134,6 +143,7 @@ impl HashChainService {
             oracle,
             state: State::default(),
             deduplication: Deduplication::new(DEDUPLICATION_LIMITS),
+            outbox: Outbox::default(),
             gauge: None,
             timers_left: 0,
             filler_records_left: 0,
@@ -162,6 +172,7 @@ impl HashChainService {
         });
         cluster.sessions().iter().for_each(|session| state.add_to_hash(session.0.cast_unsigned()));
         state.add_to_hash(self.deduplication.state_hash());
+        state.add_to_hash(self.outbox.state_hash());
         // A scenario can make the state of this member differ, to show that the test notices.
         if lock(&self.oracle).service_faults.diverges(self.member, state.count) {
             state.add_to_hash(self.member as u64);
@@ -227,6 +238,18 @@ impl HashChainService {
         }
     }
 
+    /// After one message in four, sends the client a report with the state.
+    fn send_report(&mut self, cluster: &mut Cluster<'_>, name: i64) {
+        if !self.state.hash.is_multiple_of(4) || !lock(&self.oracle).has_reports {
+            return;
+        }
+        let report = self.state.summary();
+        match self.outbox.send(cluster, name, &report) {
+            Ok(number) => lock(&self.oracle).on_report_sent(name, number, &report),
+            Err(error) => self.fail(cluster, &format!("I-32: {error}")),
+        }
+    }
+
     fn schedule_new_timer(&mut self, cluster: &mut Cluster<'_>, delay: i64) {
         let id = self.state.next_timer;
         self.state.next_timer += 1;
@@ -250,6 +273,7 @@ impl HashChainService {
         let fillers = (0..oracle.contents.filler_record_count(count, now)).rev();
         records.extend(fillers.map(|index| oracle.contents.filler_record(count, index, now)));
         records.extend(self.deduplication.records());
+        records.extend(self.outbox.records_after(&[]).map(|it| [OUTBOX_RECORD, &it].concat()));
         records.reverse();
         records
     }
@@ -263,7 +287,7 @@ impl HashChainService {
 
 impl ClusteredService for HashChainService {
     /// Reads the records in the order in which they were written: state, timers, filler records,
-    /// deduplication.
+    /// deduplication, outbox.
     fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, message: &[u8]) {
         if self.timers_left > 0 {
             let added = self.state.add_timers(message);
@@ -286,7 +310,11 @@ impl ClusteredService for HashChainService {
             return;
         }
         if self.is_restored {
-            if let Err(error) = self.deduplication.restore(message) {
+            let restored = match message.strip_prefix(OUTBOX_RECORD) {
+                Some(record) => self.outbox.restore(record).map_err(|it| it.to_string()),
+                None => self.deduplication.restore(message).map_err(|it| it.to_string()),
+            };
+            if let Err(error) = restored {
                 self.fail(cluster, &format!("snapshot: {error}"));
             }
             return;
@@ -334,6 +362,9 @@ impl ClusteredService for HashChainService {
             }
             return self.apply(cluster, Event::Service { number }, &[]);
         };
+        if self.outbox.on_message(cluster, session, message) {
+            return;
+        }
         match self.deduplication.admit(message) {
             Admission::Execute { header, payload } => {
                 if lock(&self.oracle).service_faults.is_poisoned(self.member, self.state.count) {
@@ -343,6 +374,7 @@ impl ClusteredService for HashChainService {
                 self.run_commands(cluster, payload);
                 self.apply(cluster, event, payload);
                 self.send_oversized_messages(cluster, session);
+                self.send_report(cluster, header.client);
                 let answer = lock(&self.oracle).answer(self.state.count, self.state.hash);
                 let answer = self.deduplication.answer(header, &answer);
                 let _ = cluster.send(session, answer);
@@ -376,6 +408,34 @@ impl ClusteredService for HashChainService {
         // If `was_set` is false, this event was already in the log when the service cancelled or
         // moved the timer.
         self.apply(cluster, Event::Timer { id, was_set }, &[]);
+    }
+
+    /// An empty query reads the state. Scenarios send the other ones.
+    fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        let (mut oracle, member) = (lock(&self.oracle), self.member);
+        if oracle.queries.barred_members.contains(&member) {
+            oracle
+                .fail(format!("I-39: member {member} answers a query although its state differs"));
+        }
+        match query.message() {
+            _ if oracle.queries.unsupported_by.contains(&member) => {
+                return Err(QueryError::Unsupported);
+            }
+            b"" => answer.extend(self.state.summary()),
+            b"principal" => answer.extend(query.principal()),
+            b"too much" => answer.resize(1 << 20, 0),
+            b"refuse" => return Err(QueryError::Refused("no such account".to_string())),
+            b"panic" => std::panic::resume_unwind(Box::new("a panic in query")),
+            other => answer.extend(other),
+        }
+        Ok(())
+    }
+
+    fn state_hash(&self) -> Option<u64> {
+        let oracle = lock(&self.oracle);
+        let differs = oracle.service_faults.other_states.contains(&self.member);
+        let offset = if differs { 1 + self.member as u64 } else { 0 };
+        oracle.has_state_hashes.then_some(self.state.hash ^ self.outbox.state_hash() ^ offset)
     }
 
     fn take_snapshot(

@@ -3,6 +3,8 @@
 //! A failure at a message is tied to the number of a log event. So every member fails at the same
 //! event, also after a restart. `count` is the number of events that a service has applied.
 
+use std::collections::BTreeSet;
+
 /// The event and the members at which a failure occurs.
 #[derive(Clone, Debug, Default)]
 struct FaultTrigger {
@@ -54,6 +56,10 @@ pub(super) struct ServiceFaults {
     poison: FaultTrigger,
     /// An event after which the main service has another state than on other members.
     divergence: FaultTrigger,
+    /// Members whose main service returns another state hash than the others.
+    pub(super) other_states: BTreeSet<usize>,
+    /// Whether `other_states` has ever had a member.
+    pub(super) had_other_state: bool,
     /// A message at which the main service schedules `burst_length` timers.
     timer_burst: FaultTrigger,
     burst_length: u64,

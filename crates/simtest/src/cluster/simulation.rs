@@ -13,9 +13,10 @@ use runtime::random::Rng;
 use sim::{HostId, LinkFaults, ProcessId, Verdict, World};
 use wire::counters::CounterTypeId;
 
+use super::backup::{Backup, BackupKind};
 use super::checker::MemberChecker;
 use super::lasting_faults::LastingFaults;
-use super::leaks::{DriverResources, RETENTION_GROWTH};
+use super::leaks::{DriverResources, QUERY_GROWTH, RETENTION_GROWTH};
 use super::liveness::Liveness;
 use super::node::{CoreView, DRIVER_DIRECTORY, driver_config};
 use super::oracle::{Oracle, Phase};
@@ -56,6 +57,7 @@ pub(super) struct SimulationRun {
     pub(super) votes: Arc<Mutex<Votes>>,
     pub(super) members: Vec<Member>,
     pub(super) clients: Vec<ClientSlot>,
+    pub(super) backup: Option<Backup>,
     pub(super) client_hosts: Vec<HostId>,
     /// Per host of clients: the process through which the test reads the files of the host's
     /// driver.
@@ -79,6 +81,14 @@ pub(super) struct SimulationRun {
     snapshot_rng: Rng,
     /// Draws which members are killed right after they voted.
     pub(super) voter_rng: Rng,
+}
+
+fn new_oracle(seed: u64, plan: &Plan) -> Oracle {
+    let has_standby = plan.backup == Some(BackupKind::Standby);
+    let mut oracle = Oracle::new(seed, plan.members + usize::from(has_standby));
+    (oracle.has_reports, oracle.has_state_hashes) = (plan.has_reports, plan.has_state_hashes);
+    oracle.standby = has_standby.then_some(plan.members);
+    oracle
 }
 
 impl Drop for SimulationRun {
@@ -112,7 +122,7 @@ impl SimulationRun {
             .for_each(|member| member.start_at = Nanos::MAX);
         let clients = (0..plan.client_hosts * plan.clients)
             .map(|index| ClientSlot::new(index % plan.client_hosts));
-        let oracle = Arc::new(Mutex::new(Oracle::new(seed, plan.members)));
+        let oracle = Arc::new(Mutex::new(new_oracle(seed, &plan)));
         let votes = Arc::new(Mutex::new(Votes::default()));
         let disk_ports = members.iter().map(|member| world.ports(member.observer)).collect();
         let probability = |chance: u64| chance as f64 / 1_000.0;
@@ -141,6 +151,7 @@ impl SimulationRun {
             oracle,
             votes,
             members,
+            backup: None,
             client_hosts,
             client_observers: Vec::new(),
             client_baselines: Vec::new(),
@@ -152,6 +163,11 @@ impl SimulationRun {
             liveness: Liveness::default(),
             fault_counts: vec![0; FaultKind::ALL.len()],
         };
+        if simulation.plan.backup.is_some() {
+            let start_at = Nanos::from_millis(rng.below(15_000).cast_signed());
+            let host = simulation.add_machine();
+            simulation.backup = Some(Backup { host, id: None, start_at, last_exit: None });
+        }
         simulation.set_filter();
         simulation.start_client_drivers()?;
         Ok(simulation)
@@ -215,6 +231,10 @@ impl SimulationRun {
             self.members[member].start_at = Nanos(0);
         }
         self.clients.iter_mut().for_each(|client| client.start_at = Nanos(0));
+        self.backup.iter_mut().for_each(|backup| backup.start_at = Nanos(0));
+        if self.plan.has_queries {
+            lock(&self.oracle).queries.silent_members = (0..self.members.len()).collect();
+        }
         lock(&self.oracle).phase = Phase::Recovery;
         // Ends the fault that makes services fail at a message: the empty list selects no member.
         lock(&self.oracle).service_faults.poison(&[], 0);
@@ -281,6 +301,7 @@ impl SimulationRun {
             }
         }
         (0..self.members.len()).for_each(|member| self.checker.on_ended(member));
+        self.check()?;
         let invalid = self.close()?;
         let oracle = lock(&self.oracle);
         let network = self.world.network_totals();
@@ -341,7 +362,8 @@ impl SimulationRun {
     fn find_member_leak(&self) -> Option<String> {
         let baseline = self.member_baseline.as_ref()?;
         let has_retention = self.plan.snapshots != SnapshotConfig::default();
-        let allowance = if has_retention { RETENTION_GROWTH } else { 0 };
+        let allowance = if has_retention { RETENTION_GROWTH } else { 0 }
+            + if self.plan.has_queries { QUERY_GROWTH } else { 0 };
         (0..self.members.len()).find_map(|member| {
             let leak = baseline.find_member_leak(&self.member_resources(member), allowance)?;
             Some(format!("member {member}: {leak}"))
@@ -372,6 +394,7 @@ impl SimulationRun {
         {
             self.world.stop(id);
         }
+        self.end_backup(false, Nanos::MAX);
         // Copies of datagrams arrive up to `late_span` late. A copy of a setup frame can create an
         // image of a stream that has ended. This image must time out too.
         let end = self.world.elapsed() + LinkFaults::default().late_span + RELEASE_TIME_MAX;
@@ -395,7 +418,7 @@ impl SimulationRun {
     }
 
     /// Describes what is not yet healed; empty if nothing is missing.
-    fn describe_missing_recovery(&self) -> String {
+    fn describe_missing_recovery(&mut self) -> String {
         let oracle = lock(&self.oracle);
         let views = self.checker.views();
         let mut reasons = Vec::new();
@@ -415,6 +438,12 @@ impl SimulationRun {
         if oracle.unanswered() > 0 {
             reasons.push(format!("{} messages unanswered", oracle.unanswered()));
         }
+        if oracle.missing_reports() > 0 {
+            reasons.push(format!("{} reports not received", oracle.missing_reports()));
+        }
+        if !oracle.queries.silent_members.is_empty() {
+            reasons.push(format!("members {:?} answer no queries", oracle.queries.silent_members));
+        }
         let (timers, messages) = oracle.last().map_or((0, 0), |last| last.pending);
         if timers > 0 || messages != 0 {
             reasons.push(format!("{timers} timers and {messages} service messages pending"));
@@ -426,6 +455,11 @@ impl SimulationRun {
         let applied: Vec<_> = oracle.members.iter().map(|member| member.count).collect();
         if applied.iter().any(|&applied| applied != oracle.event_count()) {
             reasons.push(format!("applied {applied:?} of {} events", oracle.event_count()));
+        }
+        drop(oracle);
+        // Reading the backup's whole log is expensive.
+        if reasons.is_empty() {
+            reasons.extend(self.describe_backup_lag());
         }
         reasons.join(", ")
     }

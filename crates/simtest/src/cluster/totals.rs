@@ -9,6 +9,14 @@ totals! {
     fragmented: "fragmented messages submitted",
     /// Answers that clients received, one per message.
     acknowledged: "messages acknowledged",
+    /// Queries that were answered.
+    queries: "queries answered",
+    /// Reports that clients received.
+    reports: "reports received",
+    /// How often a member compared its state hash with that of another member.
+    state_comparisons: "state hashes compared",
+    /// Log events that the service of a standby applied.
+    standby_events: "log events applied by a standby",
     /// Log events, each counted when the first member applied it.
     applied: "log events applied",
     /// Log events that were applied by further members, or again after a restart.

@@ -108,6 +108,22 @@ impl SimulationRun {
         }
     }
 
+    /// First step: deposes the leader without its knowledge. Second step: restores links and clocks.
+    pub(super) fn depose_leader(&mut self, number: u64) {
+        let hosts: Vec<_> = self.members.iter().map(|member| member.host).collect();
+        if !number.is_multiple_of(10) {
+            hosts.iter().for_each(|&host| self.world.set_clock_drift(host, 0));
+            return self.heal_links();
+        }
+        let Some(leader) = self.checker.leader().map(|leader| hosts[leader]) else { return };
+        for &other in hosts.iter().filter(|&&host| host != leader) {
+            self.world.refuse(other, leader);
+            self.world.refuse(leader, other);
+        }
+        self.world.set_clock_drift(leader, -750_000);
+        self.count_fault(FaultKind::DeposeLeader);
+    }
+
     /// Restarts one member or all members with other options.
     pub(super) fn change_options(&mut self, member: usize, rng: &mut Rng) {
         let restarts_all = rng.chance(0.5);

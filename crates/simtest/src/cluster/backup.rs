@@ -1,0 +1,98 @@
+//! A backup or a standby of the cluster, on a host of its own. After faults have ended, it must
+//! have the committed log (I-33 in docs/simulation.md). The service of a standby reports to the
+//! oracle as if it were that of a further member.
+
+use std::sync::Arc;
+
+use runtime::Nanos;
+use runtime::random::Rng;
+use sim::{HostId, ProcessId};
+
+use super::faults::draw_duration;
+use super::frames::Disk;
+use super::named::named;
+use super::plan::FaultKind;
+use super::simulation::SimulationRun;
+use super::{Failure, node};
+use crate::lock;
+
+named! {
+    /// What copies the cluster's log and snapshots.
+    BackupKind {
+        /// Only copies them.
+        Backup: "backup",
+        /// Also runs the service.
+        Standby: "standby",
+    }
+}
+
+/// The backup or standby of a run, over all its restarts.
+pub(super) struct Backup {
+    pub(super) host: HostId,
+    pub(super) id: Option<ProcessId>,
+    /// When its process starts next, if it is down.
+    pub(super) start_at: Nanos,
+    /// Why its process last ended by itself.
+    pub(super) last_exit: Option<String>,
+}
+
+impl SimulationRun {
+    /// Starts the backup if it is due, and restarts it if it has ended for a valid reason.
+    pub(super) fn supervise_backup(&mut self) -> Result<(), Failure> {
+        let Some(Backup { host, id, start_at, .. }) = self.backup else { return Ok(()) };
+        if let Some((_, halt)) = id.and_then(|id| self.world.halts(id).pop()) {
+            let cause = halt.to_string();
+            self.log(format_args!("the backup ends: {cause}"));
+            // A standby cannot continue if the members have purged log that it has not copied.
+            if !cause.contains("Restart the standby") && !self.plan.is_hostile {
+                return Err(self.failure(format!("I-33: the backup ends: {cause}")));
+            }
+            self.backup.iter_mut().for_each(|backup| backup.last_exit = Some(cause.clone()));
+            self.end_backup(false, Nanos::from_millis(100));
+        }
+        if id.is_some() || start_at > self.world.elapsed() {
+            return Ok(());
+        }
+        let (plan, oracle, now) = (&self.plan, Arc::clone(&self.oracle), self.world.now(host));
+        let mut refusal = None;
+        let id = self.world.spawn(host, |ports| {
+            let agent = node::launch_backup(plan, host, oracle, ports, now);
+            agent.map_err(|reason| refusal = Some(reason)).into_iter().collect()
+        });
+        self.backup.iter_mut().for_each(|backup| backup.id = Some(id));
+        match refusal.filter(|_| !self.plan.is_hostile) {
+            Some(reason) => Err(self.failure(format!("I-33: the backup does not start: {reason}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Kills the backup, or cuts its power if it syncs.
+    pub(super) fn restart_backup(&mut self, rng: &mut Rng) {
+        if self.backup.is_some() {
+            let cuts_power = self.plan.has_wal() && rng.chance(0.5);
+            self.end_backup(cuts_power, draw_duration(rng, 0, 8_000));
+            self.count_fault(FaultKind::RestartBackup);
+        }
+    }
+
+    pub(super) fn end_backup(&mut self, cuts_power: bool, down_time: Nanos) {
+        let Some(backup) = &mut self.backup else { return };
+        backup.id.take().into_iter().for_each(|id| self.world.kill(id));
+        if cuts_power {
+            self.world.power_cut(backup.host);
+        }
+        backup.start_at = Nanos(self.world.elapsed().0.saturating_add(down_time.0));
+        if self.plan.backup == Some(BackupKind::Standby) {
+            lock(&self.oracle).reset(self.plan.members);
+        }
+    }
+
+    /// Describes how the backup's log differs from the committed one; `None` if it does not.
+    pub(super) fn describe_backup_lag(&mut self) -> Option<String> {
+        let observer = self.world.spawn_observer(self.backup.as_ref()?.host);
+        let mut disk = Disk::new(self.world.ports(observer));
+        let difference = self.checker.compare_with_committed(&mut disk);
+        self.world.kill(observer);
+        difference.map(|details| format!("I-33: backup: {details}"))
+    }
+}

@@ -1,0 +1,122 @@
+//! Clients that send queries, and the check that the answers are linearizable (I-31 in
+//! docs/simulation.md).
+//!
+//! A query reads the number of applied events, and the state hash after them. That number only
+//! grows. So a history is linearizable exactly if each query sees a committed state, which is at
+//! least as new as every state that any client had seen before the query was sent.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::Handle;
+use cluster_client::{Config, FixedCredentials, QueryClient, QueryFailure, QueryOptions};
+use runtime::random::Rng;
+use runtime::{Nanos, Now, Work};
+
+use super::oracle::{Oracle, Phase};
+
+/// Maximum number of open queries of a reader.
+const WINDOW: usize = 4;
+/// Longest time between two queries of a reader, in milliseconds.
+const PAUSE_MAX_MS: u64 = 200;
+
+/// What the oracle knows about queries.
+#[derive(Debug, Default)]
+pub(super) struct Queries {
+    /// The highest event number in any answer to a message or a query.
+    pub(super) highest_seen: u64,
+    /// When the oldest open query of the reader that asks all members was sent.
+    pub(super) oldest_open: Option<Nanos>,
+    /// Members that have not answered a query since faults ended.
+    pub(super) silent_members: BTreeSet<usize>,
+    /// Members that have to know that their state differs, and so may answer no query.
+    pub(super) barred_members: BTreeSet<usize>,
+    /// Members whose service does not implement queries.
+    pub(super) unsupported_by: BTreeSet<usize>,
+}
+
+/// A client that sends queries to one member, or to all.
+pub(super) struct Reader {
+    client: QueryClient,
+    /// The only member that it asks.
+    member: Option<usize>,
+    /// By query id: the lowest event number that the answer may have, and when the query was sent.
+    open: BTreeMap<i64, (u64, Nanos)>,
+    next_submit: Nanos,
+}
+
+impl Reader {
+    /// A reader for each member in `config`, and one that asks all of them. Only a reader of one
+    /// member goes on asking a leader that was replaced.
+    pub(super) fn connect_all(
+        (config, secret): (&Config, &[u8]),
+        handle: &Handle,
+        rng: &mut Rng,
+        now: Now,
+    ) -> Vec<Self> {
+        let all = config.ingress_endpoints.as_str();
+        let single = all.split(',').enumerate().map(|(member, endpoint)| (Some(member), endpoint));
+        let connect = |(offset, (member, endpoints)): (i32, (Option<usize>, &str))| {
+            let config = Config {
+                ingress_endpoints: endpoints.to_string(),
+                egress_stream_id: config.egress_stream_id + offset,
+                ..config.clone()
+            };
+            let mut options = QueryOptions::new(rng.next_i64());
+            options.timeout = Nanos::from_secs(if member.is_some() { 2 } else { 60 });
+            let credentials = Box::new(FixedCredentials(secret.to_vec()));
+            let client = QueryClient::connect(&config, options, credentials, handle.clone(), now);
+            let client = client.expect("the plan has valid endpoints");
+            Self { client, member, open: BTreeMap::new(), next_submit: now.mono }
+        };
+        (0..).zip(single.chain([(None, all)])).map(connect).collect()
+    }
+
+    /// Checks the results, and sends the next query if it is due. Returns `None` if the client has
+    /// lost its driver.
+    pub(super) fn poll(&mut self, oracle: &mut Oracle, rng: &mut Rng, now: Now) -> Option<Work> {
+        let is_awaited = self.member.is_some_and(|it| oracle.queries.silent_members.contains(&it));
+        let is_active = oracle.phase != Phase::Draining || is_awaited;
+        if is_active && now.mono >= self.next_submit {
+            self.next_submit = now.mono + Nanos::from_millis(rng.below(PAUSE_MAX_MS).cast_signed());
+            if self.open.len() < WINDOW {
+                let id = self.client.submit(b"", now).ok()?;
+                self.open.insert(id, (oracle.queries.highest_seen, oracle.now));
+            }
+        }
+        let (open, member) = (&mut self.open, self.member);
+        let polled = self.client.poll(now, |id, result| match (open.remove(&id), result) {
+            (Some((lowest, _)), Ok(answer)) => {
+                oracle.on_query_answered(answer.member_id, lowest, answer.payload);
+                oracle.queries.silent_members.retain(|&it| Some(it) != member);
+            }
+            (Some(_), Err(QueryFailure::Timeout { .. })) => {}
+            (_, result) => oracle.fail(format!("I-31: query {id} has the result {result:?}")),
+        });
+        if member.is_none() {
+            oracle.queries.oldest_open = open.values().next().map(|&(_, sent_at)| sent_at);
+        }
+        Some(polled.ok()?.due(if is_active { self.next_submit } else { Nanos::MAX }))
+    }
+}
+
+impl Oracle {
+    fn on_query_answered(&mut self, member: i32, lowest: u64, answer: &[u8]) {
+        self.totals.queries += 1;
+        let (&[count, hash], []) = answer.as_chunks::<8>() else {
+            return self.fail(format!("I-14: member {member} answers a query with {answer:?}"));
+        };
+        let (count, hash) = (u64::from_le_bytes(count), u64::from_le_bytes(hash));
+        if count < lowest {
+            self.fail(format!(
+                "I-31: member {member} answers a query from the state after event {count}, but a \
+                 client had seen event {lowest} before"
+            ));
+        } else if count > 0 && !self.is_committed_state(count, hash) {
+            self.fail(format!(
+                "I-31: member {member} answers a query with the hash {hash:x} after event {count}, \
+                 which is no committed state"
+            ));
+        }
+        self.queries.highest_seen = self.queries.highest_seen.max(count);
+    }
+}
