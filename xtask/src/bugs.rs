@@ -4,7 +4,7 @@
 //! `xtask/bugs.toml` lists the bugs as changes of the source text. All of them are applied to a
 //! copy of the tree, each behind a switch, so that one build is enough and the tree itself stays
 //! unchanged. The text that a change replaces must occur exactly once in its file: if it does not,
-//! update the list.
+//! update the list. Other bugs need no change, because `simulate --inject` switches them on.
 
 mod copy;
 mod list;
@@ -126,7 +126,9 @@ fn run_test(tree: &Path, bug: &Bug, number: u32) -> Result<TestResult, BugsError
         }
         SimulationTest::Cluster | SimulationTest::Transport => {
             let mut command = Command::new(programs.join("simulate"));
-            command.args([bug.test.name(), "--until-failure", "--count", &count]);
+            command
+                .args([bug.test.name(), "--until-failure", "--count", &count])
+                .args(&bug.options);
             command
         }
         SimulationTest::Core | SimulationTest::CorruptLogs | SimulationTest::Disks => {
@@ -140,7 +142,8 @@ fn run_test(tree: &Path, bug: &Bug, number: u32) -> Result<TestResult, BugsError
     let output = output.map_err(|_| BugsError::Program("the start of a simulation test"))?;
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8_lossy(&text);
-    if output.status.success() {
+    // With `--inject`, the program succeeds if a seed fails.
+    if output.status.success() != bug.edits.is_empty() {
         return Ok(TestResult { failure: None });
     }
     let failure = find_failure(&text, bug.test.first_seed());

@@ -14,6 +14,9 @@ pub(super) struct Bug {
     pub(super) test: SimulationTest,
     /// Number of seeds, or of disk images, within which the test must find the bug.
     pub(super) seeds: u64,
+    /// Further options of the program `simulate`.
+    pub(super) options: Vec<String>,
+    /// Empty if the option `--inject` switches the bug on.
     pub(super) edits: Vec<Edit>,
 }
 
@@ -100,8 +103,12 @@ fn parse_bug(table: &toml::Table) -> Result<Bug, BugsError> {
         let (file, find) = (text_of(table, "file")?, text_of(table, "find")?);
         Ok(Edit { file, find, replace: text_of(table, "replace")? })
     };
-    let edits = tables_of(table, "edit")?.iter().map(|it| edit(it)).collect::<Result<_, _>>()?;
-    Ok(Bug { name, description: text_of(table, "what")?, test, seeds, edits })
+    let options = text_of(table, "options").unwrap_or_default();
+    let options: Vec<_> = options.split_whitespace().map(str::to_string).collect();
+    let is_injected = options.iter().any(|option| option == "--inject");
+    let edits = if is_injected { Vec::new() } else { tables_of(table, "edit")? };
+    let edits = edits.into_iter().map(edit).collect::<Result<_, _>>()?;
+    Ok(Bug { name, description: text_of(table, "what")?, test, seeds, options, edits })
 }
 
 fn tables_of<'a>(table: &'a toml::Table, key: &str) -> Result<Vec<&'a toml::Table>, BugsError> {
