@@ -476,6 +476,11 @@ impl World {
         self.passes
     }
 
+    /// Changes [`WorldOptions::tick_max`].
+    pub const fn set_tick_max(&mut self, span: Nanos) {
+        self.options.tick_max = span;
+    }
+
     /// From now on each background job takes a random time between `shortest` and `longest`.
     pub fn set_background_delay(&mut self, shortest: Nanos, longest: Nanos) {
         lock(&self.background).set_delay(shortest, longest);

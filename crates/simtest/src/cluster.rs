@@ -37,6 +37,7 @@ mod disk_faults;
 mod faults;
 pub mod fixture;
 mod fixture_faults;
+mod fixture_scripts;
 mod frames;
 mod injected_bug;
 mod joins;
@@ -71,6 +72,7 @@ mod votes;
 
 use runtime::Nanos;
 
+pub use backup::BackupKind;
 pub use fixture_faults::MemberAgent;
 pub use injected_bug::InjectedBug;
 pub use minimise::{MinimisedScenario, minimise};

@@ -1,7 +1,9 @@
 //! Runs the simulation test of clusters with a few seeds: it passes, is deterministic, and finds
 //! injected bugs. Ids such as I-12 name invariants that docs/simulation.md lists.
 
-use coracle_simtest::cluster::{FaultKind, InjectedBug, Totals, run, run_restarting_all};
+use coracle_simtest::cluster::{
+    FaultKind, InjectedBug, Scenario, Totals, run, run_restarting_all, run_scenario,
+};
 
 /// At least three members restart three times, and each time the cluster needs a new leader.
 /// Clients get 100 answers before each of the three restarts, and 100 after the last one.
@@ -93,4 +95,33 @@ fn a_join_without_the_older_terms_is_found() {
 fn a_hand_over_before_the_log_is_committed_is_found() {
     let violation = first_violation(InjectedBug::HandOverUndrained, 2);
     assert!(violation.starts_with("I-35"), "{violation}");
+}
+
+/// A leader that was replaced answers queries from its old state, which violates I-31.
+#[test]
+fn a_read_without_confirmation_is_found() {
+    let scenario = "seed 1\nmembers 3\nlisted all\nhostile no\nqueries yes\nrate 100\nend 6000
+                    at 3000 depose-leader 0\nat 5000 depose-leader 1";
+    let scenario: Scenario = scenario.parse().unwrap();
+    run_scenario(&scenario, InjectedBug::None).unwrap();
+    let failure = run_scenario(&scenario, InjectedBug::ReadUnconfirmed).unwrap_err();
+    assert!(failure.description.starts_with("I-31"), "{failure}");
+}
+
+/// Without the rule that a lasting fault needs, answers stop (I-36), or a member with another state
+/// leads (I-39).
+#[test]
+fn a_missing_rule_of_progress_is_found() {
+    let cases = [
+        (InjectedBug::LeadsWithoutRecording, FaultKind::HungSync, "I-36"),
+        (InjectedBug::LeadsWithoutService, FaultKind::HungService, "I-36"),
+        (InjectedBug::LeadsWithOtherState, FaultKind::OtherState, "I-39"),
+        (InjectedBug::VetoWithoutLimit, FaultKind::OneNeighbour, "I-36"),
+    ];
+    for (bug, kind, invariant) in cases {
+        let draw = |seed| Scenario::draw_with(seed, &[kind]).with_only_lasting_faults();
+        let failure = (2..22).find_map(|seed| run_scenario(&draw(seed), bug).err());
+        let violation = failure.map(|failure| failure.description).unwrap_or_default();
+        assert!(violation.starts_with(invariant), "{bug:?}: {violation}");
+    }
 }

@@ -301,8 +301,11 @@ impl MemberChecker {
             }
             let mut oracle = lock(&self.oracle);
             let progress = oracle.members[member];
-            if progress.has_started && progress.position > view.commit {
-                let (at, commit) = (progress.position, view.commit);
+            // A service in another process may outlive the module under which it has run.
+            let commit =
+                if view.starts > 1 { self.members[member].commit_max } else { view.commit };
+            if progress.has_started && progress.position > commit {
+                let at = progress.position;
                 oracle.fail(format!(
                     "I-7: the service of member {member} is at {at}, beyond the commit position \
                      {commit}"
@@ -331,7 +334,9 @@ impl MemberChecker {
 
     /// Checks a member whose state has changed since the last check. `view` is the new state.
     fn check_change(&mut self, member: usize, view: CoreView) {
-        let last = self.members[member].last;
+        // A module that starts again in its process knows as little as one in a new process.
+        let last = Some(self.members[member].last).filter(|last| last.starts == view.starts);
+        let last = last.unwrap_or_default();
         let record = &mut self.members[member];
         if !record.is_checked_since_start {
             record.is_checked_since_start = true;

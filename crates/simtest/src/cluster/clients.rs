@@ -153,6 +153,11 @@ impl Clients {
         self.clients.entry(client).or_default().was_killed = true;
     }
 
+    /// Whether a process has registered this name.
+    pub(super) fn is_registered(&self, name: i64) -> bool {
+        self.processes.contains_key(&name)
+    }
+
     /// Whether a living process has this name.
     pub(super) fn is_living(&self, name: i64) -> bool {
         let mut processes = self.processes.get(&name).into_iter().flatten();

@@ -100,6 +100,11 @@ impl Contents {
         content
     }
 
+    /// Sets the length of a message of the service to itself.
+    pub(super) fn set_service_length(&mut self, number: u64, length: usize) {
+        self.lengths.insert((Purpose::Service, number), Some(length));
+    }
+
     /// Number of filler records in the snapshot after `count` events.
     pub(super) fn filler_record_count(&mut self, count: u64, now: Nanos) -> u64 {
         let is_long = now < self.long_snapshots_until.max(self.any_length_until);

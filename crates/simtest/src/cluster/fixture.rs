@@ -341,7 +341,9 @@ impl Fixture {
         lock(&self.simulation.oracle).snapshots_written
     }
 
-    pub(super) fn host(&self, member: usize) -> HostId {
+    /// The host of a member.
+    #[must_use]
+    pub fn host(&self, member: usize) -> HostId {
         self.simulation.members[member].host
     }
 

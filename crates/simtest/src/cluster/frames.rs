@@ -47,17 +47,18 @@ pub(super) struct Disk {
     recording: Option<i64>,
     /// Start position of that recording when it was last looked up.
     start: i64,
+    layout: Layout,
 }
 
 impl Disk {
     pub(super) fn new(ports: Ports) -> Self {
-        Self { ports, recording: None, start: 0 }
+        Self { ports, recording: None, start: 0, layout: usual_layout() }
     }
 
     /// Reads again which recording has the log, and where it begins.
     fn find_log(&mut self) {
         self.recording = records::log_recording(&self.ports);
-        self.start = records::log_start(&self.ports).unwrap_or(0);
+        (self.start, self.layout) = records::log_layout(&self.ports).unwrap_or((0, usual_layout()));
     }
 
     /// The ports through which the test reads the files.
@@ -168,7 +169,7 @@ impl Disk {
 
     fn read(&self, from: i64, to: i64) -> Option<Vec<u8>> {
         let recording = self.recording?;
-        let layout = Layout::new(self.start, TERM_LENGTH, SEGMENT_LENGTH);
+        let layout = &self.layout;
         let mut bytes = Vec::new();
         let mut position = from;
         while position < to {
@@ -183,6 +184,10 @@ impl Disk {
         }
         normalise(&mut bytes).then_some(bytes)
     }
+}
+
+fn usual_layout() -> Layout {
+    Layout::new(0, TERM_LENGTH, SEGMENT_LENGTH)
 }
 
 /// Sets the bytes that may differ between members to zero. Returns whether `bytes` consists of

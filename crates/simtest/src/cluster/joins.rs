@@ -18,7 +18,8 @@ use crate::{counters, lock};
 #[derive(Default)]
 pub(super) struct JoinCounter {
     is_running: bool,
-    has_run: bool,
+    /// How often the module has started.
+    pub(super) starts: u64,
 }
 
 impl JoinCounter {
@@ -33,10 +34,10 @@ impl JoinCounter {
         if self.is_running && !was_running && module.has_joined_from_snapshot() {
             let mut oracle = lock(oracle);
             oracle.totals.joins += 1;
-            oracle.totals.running_joins += u64::from(self.has_run);
+            oracle.totals.running_joins += u64::from(self.starts > 0);
             oracle.log(format_args!("member {member} has joined from a snapshot"));
         }
-        self.has_run |= self.is_running;
+        self.starts += u64::from(self.is_running && !was_running);
     }
 }
 
@@ -64,9 +65,10 @@ impl Fixture {
         self.simulation.world.watch(host, Path::new("/"))
     }
 
-    fn counter(&self, member: usize, type_id: CounterTypeId) -> Option<i64> {
+    /// The value of the first counter of a type in the driver of a member.
+    #[must_use]
+    pub fn counter(&self, member: usize, type_id: CounterTypeId) -> Option<i64> {
         let ports = self.simulation.world.ports(self.simulation.members[member].observer);
-        let counters = counters::open(&ports, DRIVER_DIRECTORY).ok()?;
-        counters.records().find(|record| record.type_id == type_id).map(|record| record.value)
+        counters::read(&ports, DRIVER_DIRECTORY, type_id)
     }
 }

@@ -12,7 +12,7 @@ use runtime::{Nanos, Ports};
 use super::node::SEGMENT_LENGTH;
 use super::plan::FaultKind;
 use super::simulation::SimulationRun;
-use super::{Failure, records};
+use super::{Failure, node, records};
 use crate::lock;
 
 /// Longest time that a message may wait for its answer.
@@ -167,6 +167,8 @@ impl SimulationRun {
                 "\n  member {member}: {:?}, term {}, append {}, commit {}, applied {}{role}",
                 view.election, view.term, view.append, view.commit, oracle.members[member].position
             );
+            let errors = node::errors(&self.world.ports(self.members[member].observer));
+            text.extend(errors.lines().last().map(|error| format!("; last error: {error}")));
         }
         text
     }

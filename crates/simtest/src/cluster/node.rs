@@ -32,9 +32,9 @@ pub(super) const DRIVER_DIRECTORY: &str = "/dev/shm/driver";
 pub(super) const ARCHIVE_DIRECTORY: &str = "/archive";
 /// Directory of the consensus module and the services.
 pub(super) const CLUSTER_DIRECTORY: &str = "/cluster";
-/// Term buffer length of the log and of all other streams, in bytes.
+/// The usual term length of all streams, in bytes. It is short, so that a run fills many terms.
 pub(super) const TERM_LENGTH: i32 = 64 << 10;
-/// Length of a segment file, in bytes.
+/// The usual length of a segment file, in bytes.
 pub(super) const SEGMENT_LENGTH: i32 = 128 << 10;
 
 /// State of a member's consensus core (crate `consensus`) after a pass.
@@ -56,6 +56,8 @@ pub(super) struct CoreView {
     pub(super) has_lost_entries: bool,
     /// Whether the member knows that its state differs from that of a majority.
     pub(super) state_differs: bool,
+    /// How often the module has started in this process.
+    pub(super) starts: u64,
     pub(super) counters: Counters,
 }
 
@@ -71,6 +73,7 @@ impl Default for CoreView {
             append: 0,
             has_lost_entries: false,
             state_differs: false,
+            starts: 0,
             counters: Counters::default(),
         }
     }
@@ -105,6 +108,7 @@ fn observer(
             append: core.append_position().0,
             has_lost_entries: core.loss().is_some(),
             state_differs: core.health().stall == StallCause::StateDiffers,
+            starts: joins.starts,
             counters: core.counters(),
         };
     }
@@ -133,7 +137,9 @@ pub(super) fn launch(
     let step_max = Nanos(config.cluster.timeouts.leader_heartbeat_timeout.0 / 4);
     let (beside_node, client) = (config.services.split_off(1), config.client.clone());
     let service = Box::new(HashChainService::new(member, Arc::clone(&oracle)));
-    let mut parts = launch_node(config, service, ports, now)?;
+    let services = if plan.has_service_process { Vec::new() } else { vec![service as _] };
+    config.services.truncate(services.len());
+    let mut parts = launch_node(config, services, ports, now)?;
     lock(&oracle).transfers.on_started(member, parts.module.close_handle());
     parts.observe_module(observer(member, view, Arc::clone(&oracle)));
     let mut agents: Vec<Box<dyn Agent>> = Vec::new();
@@ -156,6 +162,32 @@ pub(super) fn launch(
     Ok(agents.into_iter().map(with_clock).collect())
 }
 
+/// Launches the main service of a member in a process of its own.
+pub(super) fn launch_service(
+    plan: &Plan,
+    member: usize,
+    oracle: Arc<Mutex<Oracle>>,
+    ports: &Ports,
+    now: Now,
+) -> Result<Box<dyn Agent>, String> {
+    let mut config = node_config(plan, member)?;
+    let service = Box::new(HashChainService::new(member, oracle));
+    let container =
+        Container::launch(config.services.remove(0), config.client, service, ports, now);
+    Ok(Box::new(container.map_err(|error| error.to_string())?))
+}
+
+/// Launches a node that reports nothing to the test.
+pub(super) fn launch_outsider(
+    plan: &Plan,
+    member: usize,
+    ports: &Ports,
+    now: Now,
+) -> Result<Box<dyn Agent>, String> {
+    let services = vec![Box::new(EchoService::default()) as _];
+    Ok(Box::new(launch_node(node_config(plan, member)?, services, ports, now)?.together()))
+}
+
 /// Launches the backup or standby of the plan on this host.
 pub(super) fn launch_backup(
     plan: &Plan,
@@ -165,8 +197,9 @@ pub(super) fn launch_backup(
     now: Now,
 ) -> Result<Box<dyn Agent>, String> {
     let config = config_for(plan, 0, vec![Plan::address(host.0).to_string()], false)?;
-    let endpoints: Vec<_> =
-        (0..plan.members).map(|it| plan.endpoint(it, Port::Consensus)).collect();
+    // The backup is configured with the first machines, and has to learn of those that replace them.
+    let endpoint = |it| format!("{}:{}", Plan::address(it), Port::Consensus.of(it));
+    let endpoints: Vec<_> = (0..plan.members).map(endpoint).collect();
     let (endpoints, interval) = (endpoints.join(","), Nanos::from_secs(1));
     let service = Box::new(HashChainService::new(plan.members, Arc::clone(&oracle)));
     let report = Box::new(move |text: &str| lock(&oracle).log(format_args!("backup: {text}")));
@@ -187,12 +220,12 @@ pub(super) fn launch_backup(
 
 fn launch_node(
     config: Config,
-    service: Box<dyn ClusteredService>,
+    services: Vec<Box<dyn ClusteredService>>,
     ports: &Ports,
     now: Now,
 ) -> Result<NodeAgents, String> {
     let authenticator = config.cluster_access.authenticator();
-    node::launch(config, vec![service], authenticator, ports, now).map_err(|it| it.to_string())
+    node::launch(config, services, authenticator, ports, now).map_err(|it| it.to_string())
 }
 
 /// A second process on the directories of a running member. It must be refused. Each variant names
@@ -230,7 +263,7 @@ impl SecondProcess {
         if self == Self::Module {
             config.set("aeron.archive.dir", archive_directory).ok()?;
         }
-        launch_node(config, Box::new(EchoService::default()), ports, now).err()
+        launch_node(config, vec![Box::new(EchoService::default())], ports, now).err()
     }
 }
 
@@ -239,8 +272,8 @@ impl SecondProcess {
 pub(super) fn driver_config(plan: &Plan) -> driver::Config {
     let mut config = driver::Config::small(DRIVER_DIRECTORY);
     config.buffers.counters_values_length = 128 << 10;
-    config.terms.term_length = TERM_LENGTH;
-    config.terms.ipc_term_length = TERM_LENGTH;
+    config.terms.term_length = plan.term_length;
+    config.terms.ipc_term_length = plan.term_length;
     config.terms.receiver_window = plan.receiver_window;
     config.timeouts.publication_linger = Nanos::from_millis(500);
     config
@@ -282,7 +315,7 @@ fn config_for(
     }
     let settings = Settings {
         aeron_directory: Some(DRIVER_DIRECTORY.into()),
-        term_length: Some(TERM_LENGTH),
+        term_length: Some(plan.term_length),
         services: vec![String::new(); plan.services],
         properties: properties.into_iter().map(|(name, text)| (name.into(), text.into())).collect(),
         ..Settings::new("/", i32::try_from(member).unwrap_or_default(), members)
@@ -298,6 +331,7 @@ fn config_for(
     config.services.iter_mut().for_each(|service| service.error_buffer_length = 64 << 10);
     let storage = &mut config.archive.storage;
     (storage.file_io_max_length, storage.catalog_capacity) = (64 << 10, 64 << 10);
+    storage.segment_file_length = 2 * plan.log_term_length;
     (storage.file_sync_level, storage.catalog_file_sync_level) = (plan.sync, plan.sync);
     storage.record_checksum = plan.checksums.then_some(Checksum::Crc32c);
     storage.replay_checksum = storage.record_checksum;
@@ -307,10 +341,13 @@ fn config_for(
     module.member.guards = plan.has_wal();
     module.member.joins_from_snapshot = plan.joins;
     module.joins_without_older_terms = plan.joins_without_older_terms;
-    module.channels.log_channel = plan.log_channel(member).to_string();
+    module.channels.log_channel = plan.log_channel(member);
     module.limits.max_sessions = 64;
     module.snapshots = plan.snapshots.clone();
     module.timeouts.session_timeout = Nanos::from_secs(5);
+    for (property, text) in &plan.properties {
+        config.set(property, text).map_err(|error| error.to_string())?;
+    }
     Ok(config)
 }
 

@@ -43,6 +43,8 @@ pub(super) enum Phase {
 pub(super) enum Event {
     /// An executed client message: the name of the client and the number of the message.
     Message { client: i64, number: i64 },
+    /// A message of a client that a scenario drives. `is_numbered`: the client is an `ExactlyOnce`.
+    Scripted { is_numbered: bool },
     /// A message of the service to itself. These messages are numbered from 1.
     Service { number: i64 },
     /// A timer fired. `was_set` is false if the service had cancelled or moved the timer, but too
@@ -83,12 +85,25 @@ pub(super) struct Progress {
     pub(super) has_started: bool,
 }
 
+/// The clients that a scenario drives: see [`Fixture::scripted`](super::fixture::Fixture::scripted).
+#[derive(Debug, Default)]
+pub(super) struct Script {
+    pub(super) is_enabled: bool,
+    /// Whether the main services have no `new_instance`.
+    pub(super) lacks_new_instance: bool,
+    /// By member: how many messages without a number its service has executed.
+    pub(super) echo_counts: BTreeMap<usize, u64>,
+    /// The executed numbered messages, in order.
+    pub(super) executed: Vec<Vec<u8>>,
+}
+
 /// Everything that services and clients did in one run, and the violations that were found.
 pub(super) struct Oracle {
     pub(super) contents: Contents,
     /// All log events. Event number 1 is at index 0.
     events: Vec<AppliedEvent>,
     pub(super) clients: Clients,
+    pub(super) script: Script,
     pub(super) queries: Queries,
     /// The reports for each client name.
     pub(super) reports: BTreeMap<i64, Reports>,
@@ -139,6 +154,7 @@ impl Oracle {
             contents: Contents::new(seed),
             events: Vec::new(),
             clients: Clients::new(seed),
+            script: Script::default(),
             queries: Queries::default(),
             reports: BTreeMap::new(),
             has_reports: false,
@@ -226,6 +242,7 @@ impl Oracle {
     pub(super) fn reset(&mut self, member: usize) {
         self.members[member] = Progress::default();
         self.service_times.release(member);
+        self.script.echo_counts.remove(&member);
     }
 
     /// Called when the main service of a member has started. If `count` is above 0, the service has
@@ -296,6 +313,10 @@ impl Oracle {
                 }
                 Err(violation) => Some(violation),
             },
+            Event::Scripted { is_numbered } => {
+                self.script.executed.extend(is_numbered.then(|| content.to_vec()));
+                None
+            }
             Event::Timer { id, was_set } => {
                 self.totals.timers += 1;
                 self.totals.late_timers += u64::from(!was_set);

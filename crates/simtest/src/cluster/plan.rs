@@ -7,11 +7,13 @@ use std::net::IpAddr;
 
 use archive::config::SyncLevel;
 use cluster::retention::config::SnapshotConfig;
+use node::Threads;
 use runtime::point::Point;
 use runtime::random::Rng;
 
 use super::backup::BackupKind;
 use super::named::named;
+use super::node::TERM_LENGTH;
 
 named! {
     /// A kind of fault, or of an ordinary event such as the restart of a client. The string after
@@ -237,10 +239,6 @@ impl FaultKind {
     }
 }
 
-/// The usual log channel. Its term buffers are short, so that the log goes through many of them in
-/// a run.
-const LOG_CHANNEL: &str = "aeron:udp?term-length=64k";
-
 /// The first port of member 0.
 pub(super) const BASE_PORT: u16 = 20_000;
 
@@ -315,6 +313,16 @@ pub struct Plan {
     pub(super) services: usize,
     /// The members that do not use the usual log channel, each with its channel.
     pub(super) log_channel_overrides: Vec<(usize, String)>,
+    /// Term length of the log in bytes. A segment file holds two terms.
+    pub(super) log_term_length: i32,
+    /// Term length of all other streams in bytes.
+    pub(super) term_length: i32,
+    /// Which parts of a member share a thread; `None` if that is drawn at each start.
+    pub(super) threads: Option<Threads>,
+    /// Whether the main service runs in a process of its own, which a scenario has to start.
+    pub(super) has_service_process: bool,
+    /// Further options of the members, as property and value.
+    pub(super) properties: Vec<(String, String)>,
     /// Receiver window in bytes.
     pub(super) receiver_window: i32,
     /// Whether datagrams arrive with flipped bits that no checksum finds. Such a hostile run only
@@ -361,6 +369,11 @@ impl Plan {
             joins_without_older_terms: false,
             services: 1,
             log_channel_overrides: Vec::new(),
+            log_term_length: TERM_LENGTH,
+            term_length: TERM_LENGTH,
+            threads: None,
+            has_service_process: false,
+            properties: Vec::new(),
             receiver_window: RECEIVER_WINDOWS[0],
             is_hostile: rng.chance(0.08),
         }
@@ -446,9 +459,10 @@ impl Plan {
     }
 
     /// The log channel in the configuration of a member.
-    pub(super) fn log_channel(&self, member: usize) -> &str {
+    pub(super) fn log_channel(&self, member: usize) -> String {
         let log_override = self.log_channel_overrides.iter().find(|(it, _)| *it == member);
-        log_override.map_or(LOG_CHANNEL, |(_, channel)| channel)
+        let usual = || format!("aeron:udp?term-length={}", self.log_term_length);
+        log_override.map_or_else(usual, |(_, channel)| channel.clone())
     }
 
     /// Number of members in the list with which consensus modules start.

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use ::node::Threads;
-use runtime::Nanos;
 use runtime::random::Rng;
+use runtime::{Halt, Nanos};
 use sim::{HostId, Image, ProcessId, World};
 
 use super::client_process::{ClientIds, ClientProcess};
@@ -62,6 +62,10 @@ pub(super) struct Member {
     pub(super) backup: Option<Image>,
     /// Whether a hand-written scenario allows the process to end by itself.
     pub(super) may_exit: bool,
+    /// Whether it stays down after it has ended by itself.
+    pub(super) stays_down: bool,
+    /// Why it has ended, if it stays down.
+    pub(super) exit: Option<Halt>,
     pub(super) start_count: u64,
     /// When its present process started.
     pub(super) started_at: Nanos,
@@ -97,6 +101,8 @@ impl Member {
             last_synced: None,
             backup: None,
             may_exit: false,
+            stays_down: false,
+            exit: None,
             start_count: 0,
             started_at: Nanos(0),
             has_corrupt_mark_file: false,
@@ -188,17 +194,15 @@ impl SimulationRun {
     pub(super) fn try_start(&mut self, member: usize) -> Result<(), Refusal> {
         let host = self.members[member].host;
         let now = self.world.now(host);
-        let shared = (
-            self.checker.on_starting(member, self.plan.listed_member_count()),
-            Arc::clone(&self.oracle),
-        );
+        let plan = self.members[member].options.as_ref().unwrap_or(&self.plan);
+        let view = self.checker.on_starting(member, plan.listed_member_count());
+        let (shared, rules) = ((view, Arc::clone(&self.oracle)), self.rules);
         let start_number = self.members[member].start_count;
         // The label seeds this choice. Rewording it would change the run of every seed.
         let label = format!("life {start_number} of member {member}");
         let threads =
             if self.world.rng(&label).chance(0.5) { Threads::Shared } else { Threads::Dedicated };
-        let (plan, rules) =
-            (self.members[member].options.as_ref().unwrap_or(&self.plan), self.rules);
+        let threads = plan.threads.unwrap_or(threads);
         let mut refusal = None;
         let id = self.world.spawn(host, |ports| {
             match node::launch(plan, member, (rules, threads), shared, ports, now) {
@@ -357,6 +361,10 @@ impl SimulationRun {
                 }
                 self.count_exit(fault_since_start);
                 self.end_member(member, 2_000, &mut rng, World::kill);
+                let state = &mut self.members[member];
+                if state.stays_down {
+                    (state.start_at, state.exit) = (Nanos::MAX, Some(halt.clone()));
+                }
                 continue;
             }
             self.check_failed_sync(member)?;

@@ -26,6 +26,8 @@ pub(super) struct Queries {
     pub(super) highest_seen: u64,
     /// When the oldest open query of the reader that asks all members was sent.
     pub(super) oldest_open: Option<Nanos>,
+    /// The longest time for which such a query was open.
+    pub(super) longest_wait: Nanos,
     /// Members that have not answered a query since faults ended.
     pub(super) silent_members: BTreeSet<usize>,
     /// Members that have to know that their state differs, and so may answer no query.
@@ -94,6 +96,8 @@ impl Reader {
         });
         if member.is_none() {
             oracle.queries.oldest_open = open.values().next().map(|&(_, sent_at)| sent_at);
+            let wait = oracle.now - oracle.queries.oldest_open.unwrap_or(oracle.now);
+            oracle.queries.longest_wait = oracle.queries.longest_wait.max(wait);
         }
         Some(polled.ok()?.due(if is_active { self.next_submit } else { Nanos::MAX }))
     }

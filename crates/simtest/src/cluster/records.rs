@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use archive::segment::file_name;
+use archive::segment::{Layout, file_name};
 use runtime::Ports;
 use runtime::files::read_exact_at;
 use wire::archive::catalog::{self, CatalogHeader, Frame, RecordingState};
 use wire::bytes::Reader;
 use wire::cluster::recording_log::{Entry, EntryKind};
 use wire::frame::{DATA_HEADER_LENGTH, TERM_ID_OFFSET};
+use wire::position::is_term_length;
 
 use super::frames::{ALIGNMENT, normalise};
 use super::node::{ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY};
@@ -124,13 +125,22 @@ pub(super) fn log_recording(ports: &Ports) -> Option<i64> {
 
 /// Start position of the log in the catalog; `None` if the member has no log.
 pub(super) fn log_start(ports: &Ports) -> Option<i64> {
+    log_layout(ports).map(|(start, _)| start)
+}
+
+/// Start position and layout of the log in the catalog; `None` if the member has no log.
+pub(super) fn log_layout(ports: &Ports) -> Option<(i64, Layout)> {
     let id = log_recording(ports)?;
     let bytes = read_file(ports, &Path::new(ARCHIVE_DIRECTORY).join(catalog::FILE_NAME))?;
     let mut at = catalog::HEADER_LENGTH;
     loop {
         let Frame { descriptor, length, .. } = Frame::decode(bytes.get(at..)?).ok()??;
         if descriptor.recording_id == id {
-            return Some(descriptor.start_position);
+            let (start, term_length) = (descriptor.start_position, descriptor.term_buffer_length);
+            // A corrupt catalog may have any lengths.
+            let lengths = [term_length, descriptor.segment_file_length];
+            let is_valid = start >= 0 && lengths.into_iter().all(is_term_length);
+            return is_valid.then(|| (start, Layout::new(start, term_length, lengths[1])));
         }
         at += length;
     }

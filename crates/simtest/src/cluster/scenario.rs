@@ -8,10 +8,11 @@
 //! scheduled like faults. docs/simulation.md describes them, the faults and the text format.
 
 use std::fmt;
-use std::str::FromStr;
+use std::str::{FromStr, SplitWhitespace};
 
 use archive::config::SyncLevel;
 use cluster::retention::config::SnapshotConfig;
+use node::Threads;
 use runtime::Nanos;
 use runtime::point::Point;
 use runtime::random::Rng;
@@ -184,12 +185,6 @@ impl Scenario {
                     _ => return None,
                 };
             }
-            "names" => plan.has_names = parse_yes_no(value)?,
-            "secret" => plan.has_secret = parse_yes_no(value)?,
-            "queries" => plan.has_queries = parse_yes_no(value)?,
-            "reports" => plan.has_reports = parse_yes_no(value)?,
-            "hashes" => plan.has_state_hashes = parse_yes_no(value)?,
-            "copy" => plan.backup = Some(BackupKind::from_name(value)?),
             "joins" => plan.joins = parse_yes_no(value)?,
             "checksums" => plan.checksums = parse_yes_no(value)?,
             "tears" => plan.tears_blocks = parse_yes_no(value)?,
@@ -218,10 +213,63 @@ impl Scenario {
                     if name == "at" { &mut self.fault_events } else { &mut self.lasting_events };
                 events.push(FaultEvent { at: value.parse().ok()?, kind, number });
             }
-            _ => return None,
+            _ => apply_feature(plan, name, value, &mut words)?,
         }
         words.next().is_none().then_some(())
     }
+}
+
+/// Applies a setting of the features and options of the nodes; `None` if it is not valid.
+fn apply_feature(
+    plan: &mut Plan,
+    name: &str,
+    value: &str,
+    words: &mut SplitWhitespace<'_>,
+) -> Option<()> {
+    match name {
+        "names" => plan.has_names = parse_yes_no(value)?,
+        "secret" => plan.has_secret = parse_yes_no(value)?,
+        "queries" => plan.has_queries = parse_yes_no(value)?,
+        "reports" => plan.has_reports = parse_yes_no(value)?,
+        "hashes" => plan.has_state_hashes = parse_yes_no(value)?,
+        "copy" => plan.backup = Some(BackupKind::from_name(value)?),
+        "threads" => plan.threads = Some(value.parse().ok()?),
+        "service-process" => plan.has_service_process = parse_yes_no(value)?,
+        "option" => plan.properties.push((value.to_string(), words.next()?.to_string())),
+        "term-lengths" => {
+            (plan.log_term_length, plan.term_length) =
+                (value.parse().ok()?, words.next()?.parse().ok()?);
+        }
+        "machine-of" => {
+            let (member, host) = (value.parse().ok()?, words.next()?.parse().ok()?);
+            plan.machines.insert(member, host);
+            plan.machines.retain(|member, host| member != host);
+        }
+        _ => return None,
+    }
+    Some(())
+}
+
+/// Writes the settings that [`apply_feature`] reads.
+fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let switches = [
+        ("names", plan.has_names),
+        ("secret", plan.has_secret),
+        ("queries", plan.has_queries),
+        ("reports", plan.has_reports),
+        ("hashes", plan.has_state_hashes),
+        ("service-process", plan.has_service_process),
+    ];
+    switches.iter().filter(|it| it.1).try_for_each(|(name, _)| writeln!(f, "{name} yes"))?;
+    plan.backup.iter().try_for_each(|kind| writeln!(f, "copy {}", kind.name()))?;
+    if let Some(threads) = plan.threads {
+        writeln!(f, "threads {}", if threads == Threads::Shared { "shared" } else { "dedicated" })?;
+    }
+    plan.properties.iter().try_for_each(|(name, text)| writeln!(f, "option {name} {text}"))?;
+    plan.machines
+        .iter()
+        .try_for_each(|(member, host)| writeln!(f, "machine-of {member} {host}"))?;
+    writeln!(f, "term-lengths {} {}", plan.log_term_length, plan.term_length)
 }
 
 impl fmt::Display for Scenario {
@@ -243,12 +291,7 @@ impl fmt::Display for Scenario {
         writeln!(f, "checksums {}\ntears {}", yes_no(plan.checksums), yes_no(plan.tears_blocks))?;
         writeln!(f, "voters {}\nhostile {}", yes_no(plan.kills_voters), yes_no(plan.is_hostile))?;
         writeln!(f, "services {}\njoins {}", plan.services, yes_no(plan.joins))?;
-        writeln!(f, "names {}\nsecret {}", yes_no(plan.has_names), yes_no(plan.has_secret))?;
-        writeln!(f, "queries {}\nreports {}", yes_no(plan.has_queries), yes_no(plan.has_reports))?;
-        writeln!(f, "hashes {}", yes_no(plan.has_state_hashes))?;
-        if let Some(kind) = plan.backup {
-            writeln!(f, "copy {}", kind.name())?;
-        }
+        write_features(plan, f)?;
         for (member, channel) in &plan.log_channel_overrides {
             writeln!(f, "log-channel-of {member} {channel}")?;
         }

@@ -13,6 +13,7 @@ use cluster_service::{
     Admission, CloseReason, Cluster, ClusterSessionId, ClusteredService, Deduplication,
     DeduplicationLimits, Outbox, Query, QueryError, Role, SnapshotWriter, Step, TimerId,
 };
+use wire::numbered::{Marked, OpenEpoch, RequestHeader};
 
 use super::contents::LONGEST_MESSAGE;
 use super::oracle::{AppliedEvent, Event, Oracle};
@@ -76,6 +77,8 @@ struct State {
     sent: i64,
     /// Number of its own messages that the service has received.
     received: i64,
+    /// Number of client messages without a number.
+    echoes: i64,
 }
 
 impl State {
@@ -88,6 +91,7 @@ impl State {
             self.next_timer,
             self.sent,
             self.received,
+            self.echoes,
             i64::try_from(self.timers.len()).unwrap_or(i64::MAX),
         ];
         let mut messages = vec![first.map(i64::to_le_bytes).concat()];
@@ -102,10 +106,11 @@ impl State {
     /// `None` if the record is damaged.
     fn decode(bytes: &[u8]) -> Option<(Self, usize)> {
         let (words, []) = bytes.as_chunks::<8>() else { return None };
-        let words: &[_; 6] = words.first_chunk()?;
-        let [count, hash, next_timer, sent, received, timer_count] = words.map(i64::from_le_bytes);
+        let words: &[_; 7] = words.first_chunk()?;
+        let [count, hash, next_timer, sent, received, echoes, timer_count] =
+            words.map(i64::from_le_bytes);
         let (count, hash, timers) = (count.cast_unsigned(), hash.cast_unsigned(), BTreeMap::new());
-        let state = Self { count, hash, next_timer, timers, sent, received };
+        let state = Self { count, hash, next_timer, timers, sent, received, echoes };
         Some((state, usize::try_from(timer_count).ok()?))
     }
 
@@ -159,6 +164,7 @@ impl HashChainService {
         state.count += 1;
         let words = match event {
             Event::Message { client, number } => [1, client, number],
+            Event::Scripted { is_numbered } => [6, i64::from(is_numbered), 0],
             Event::Service { number } => [2, number, 0],
             Event::Timer { id, was_set } => [3, id, i64::from(was_set)],
             Event::Opened { session } => [4, session, 0],
@@ -236,6 +242,34 @@ impl HashChainService {
             let length = message.len();
             lock(&self.oracle).fail(format!("an answer above the limit was sent: {length} bytes"));
         }
+    }
+
+    /// Answers a message without a number: see [`Fixture::scripted`].
+    ///
+    /// [`Fixture::scripted`]: super::fixture::Fixture::scripted
+    fn echo(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId, message: &[u8]) {
+        let length = message.strip_prefix(b"offer ").and_then(|it| str::from_utf8(it).ok());
+        if let Some(length) = length.and_then(|text| text.parse::<usize>().ok()) {
+            let (number, fits) = (self.state.sent + 1, length <= cluster.longest_message());
+            lock(&self.oracle).contents.set_service_length(number.cast_unsigned(), length);
+            let offered = lock(&self.oracle).service_message(number);
+            if cluster.try_offer(&offered).is_ok() != fits {
+                self.fail(cluster, &format!("the limit is wrong for a message of {length} bytes"));
+            }
+            self.state.sent += i64::from(fits);
+        }
+        self.state.echoes += 1;
+        self.apply(cluster, Event::Scripted { is_numbered: false }, message);
+        self.show_echoes();
+        let count = self.state.echoes + self.state.received;
+        let _ = cluster.send(session, &[&count.to_le_bytes(), message].concat());
+    }
+
+    fn show_echoes(&self) {
+        lock(&self.oracle)
+            .script
+            .echo_counts
+            .insert(self.member, self.state.echoes.cast_unsigned());
     }
 
     /// After one message in four, sends the client a report with the state.
@@ -333,6 +367,9 @@ impl ClusteredService for HashChainService {
     }
 
     fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
+        if lock(&self.oracle).script.lacks_new_instance {
+            return None;
+        }
         lock(&self.oracle).reset(self.member);
         Some(Box::new(Self::new(self.member, Arc::clone(&self.oracle))))
     }
@@ -340,6 +377,7 @@ impl ClusteredService for HashChainService {
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
         self.gauge = Some(cluster.add_gauge(1_000, "events applied"));
         lock(&self.oracle).on_started(self.member, self.state.count, self.state.hash);
+        self.show_echoes();
     }
 
     fn on_session_open(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
@@ -365,7 +403,22 @@ impl ClusteredService for HashChainService {
         if self.outbox.on_message(cluster, session, message) {
             return;
         }
+        let is_scripted = lock(&self.oracle).script.is_enabled;
+        let is_numbered = || {
+            Marked::<RequestHeader>::decode(message).is_some()
+                || OpenEpoch::decode(message).is_some()
+        };
+        if is_scripted && !is_numbered() {
+            return self.echo(cluster, session, message);
+        }
         match self.deduplication.admit(message) {
+            Admission::Execute { header, payload }
+                if is_scripted && !lock(&self.oracle).clients.is_registered(header.client) =>
+            {
+                self.apply(cluster, Event::Scripted { is_numbered: true }, payload);
+                let _ = cluster.send(session, b"a report");
+                let _ = cluster.send(session, self.deduplication.answer(header, payload));
+            }
             Admission::Execute { header, payload } => {
                 if lock(&self.oracle).service_faults.is_poisoned(self.member, self.state.count) {
                     return cluster.fail("a message that this service cannot apply");
@@ -473,7 +526,6 @@ impl ClusteredService for HashChainService {
 #[cfg(test)]
 mod tests {
     use cluster_service::testing::TestCluster;
-    use wire::numbered::RequestHeader;
 
     use super::*;
 

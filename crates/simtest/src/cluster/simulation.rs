@@ -59,6 +59,8 @@ pub(super) struct SimulationRun {
     pub(super) clients: Vec<ClientSlot>,
     pub(super) backup: Option<Backup>,
     pub(super) client_hosts: Vec<HostId>,
+    /// Per host of clients: the process of its driver.
+    pub(super) client_drivers: Vec<ProcessId>,
     /// Per host of clients: the process through which the test reads the files of the host's
     /// driver.
     client_observers: Vec<ProcessId>,
@@ -153,6 +155,7 @@ impl SimulationRun {
             members,
             backup: None,
             client_hosts,
+            client_drivers: Vec::new(),
             client_observers: Vec::new(),
             client_baselines: Vec::new(),
             member_baseline: None,
@@ -529,26 +532,29 @@ impl SimulationRun {
     }
 
     fn start_client_drivers(&mut self) -> Result<(), Failure> {
-        let plan = &self.plan;
-        for &host in &self.client_hosts {
-            let now = self.world.now(host);
-            let mut refusal = None;
-            self.world.spawn(host, |ports| match driver::launch(driver_config(plan), ports, now) {
-                Ok(agents) => vec![Box::new(agents.together())],
-                Err(error) => {
-                    refusal = Some(error.to_string());
-                    Vec::new()
-                }
-            });
-            if let Some(reason) = refusal {
-                return Err(
-                    self.failure(format!("the driver of a client host does not start: {reason}"))
-                );
-            }
+        for host in self.client_hosts.clone() {
+            let driver = self.start_client_driver(host, &self.plan.clone())?;
+            self.client_drivers.push(driver);
             self.client_observers.push(self.world.spawn_observer(host));
             self.client_baselines.push(self.client_host_resources(self.client_baselines.len()));
         }
         Ok(())
+    }
+
+    pub(super) fn start_client_driver(
+        &mut self,
+        host: HostId,
+        plan: &Plan,
+    ) -> Result<ProcessId, Failure> {
+        let (now, mut refusal) = (self.world.now(host), None);
+        let id = self.world.spawn(host, |ports| {
+            let agents = driver::launch(driver_config(plan), ports, now);
+            let agent = agents.map(|agents| Box::new(agents.together()) as _);
+            agent.map_err(|error| refusal = Some(error)).into_iter().collect()
+        });
+        refusal.map_or(Ok(id), |error| {
+            Err(self.failure(format!("the driver of a client host does not start: {error}")))
+        })
     }
 
     /// Requests a snapshot if the next one is due.

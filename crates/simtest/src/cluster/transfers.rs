@@ -36,6 +36,14 @@ struct MemberTransfers {
 }
 
 impl Transfers {
+    /// Asks a member to prepare its shutdown, and returns the handle that tells when it has.
+    pub(super) fn prepare(&mut self, member: usize) -> CloseHandle {
+        let transfers = self.0.entry(member).or_default();
+        transfers.is_closing = true;
+        transfers.close_handle.prepare();
+        transfers.close_handle.clone()
+    }
+
     pub(super) fn on_started(&mut self, member: usize, close_handle: CloseHandle) {
         self.0.insert(member, MemberTransfers { close_handle, ..MemberTransfers::default() });
     }
@@ -91,10 +99,7 @@ impl SimulationRun {
         if self.members[member].id.is_none() {
             return;
         }
-        if let Some(transfers) = lock(&self.oracle).transfers.0.get_mut(&member) {
-            transfers.is_closing = true;
-            transfers.close_handle.prepare();
-        }
+        lock(&self.oracle).transfers.prepare(member);
         self.world.wake(self.members[member].host);
         self.count_fault(FaultKind::Sigterm);
     }

@@ -8,13 +8,25 @@
 
 mod corruption;
 mod elections;
+mod exactly_once;
 mod failed_sync;
 mod joins;
+mod lasting_faults;
 mod log;
+mod low_disk;
+mod message_lengths;
+mod queries;
 mod records;
+mod replacement;
 mod retention;
+mod rolling_restart;
+mod script;
+mod secret;
 mod service_faults;
 mod services;
+mod sessions;
+mod single_node;
 mod snapshots;
+mod standby;
 
 type TestResult = Result<(), coracle_simtest::cluster::Failure>;
