@@ -56,6 +56,8 @@ pub(super) struct Contents {
     /// Snapshots have filler records until this virtual time or until `any_length_until`, whichever
     /// is later.
     pub(super) long_snapshots_until: Nanos,
+    /// If above 0, each snapshot has this many filler records of 4,000 bytes.
+    pub(super) padding_records: u8,
     /// The drawn length of each message so far; `None` if the message has the length
     /// `default_length` that the caller of `content` passes. A message must have the same length on
     /// all members and after each restart, whatever the time is.
@@ -74,6 +76,7 @@ impl Contents {
             any_length_until: Nanos(0),
             oversized_messages_until: Nanos(0),
             long_snapshots_until: Nanos(0),
+            padding_records: 0,
             lengths: BTreeMap::new(),
             filler_record_counts: BTreeMap::new(),
             sends_oversized_message: BTreeMap::new(),
@@ -108,12 +111,14 @@ impl Contents {
     /// Number of filler records in the snapshot after `count` events.
     pub(super) fn filler_record_count(&mut self, count: u64, now: Nanos) -> u64 {
         let is_long = now < self.long_snapshots_until.max(self.any_length_until);
-        *self.filler_record_counts.entry(count).or_insert(if is_long { 8 + count % 32 } else { 0 })
+        let records = if is_long { 8 + count % 32 } else { 0 };
+        *self.filler_record_counts.entry(count).or_insert(records.max(self.padding_records.into()))
     }
 
     /// Filler record `index` of the snapshot after `count` events.
     pub(super) fn filler_record(&mut self, count: u64, index: u64, now: Nanos) -> Vec<u8> {
-        self.content((Purpose::FillerRecord, (count << 8) + index), 40, now)
+        let length = if self.padding_records > 0 { 4_000 } else { 40 };
+        self.content((Purpose::FillerRecord, (count << 8) + index), length, now)
     }
 
     /// Whether the service sends a message above the limit after event number `count`.

@@ -59,6 +59,11 @@ impl Fixture {
         lock(&self.simulation.oracle).contents.long_snapshots_until = Nanos::MAX;
     }
 
+    /// Adds this many records of 4,000 bytes to each snapshot. Call this before the first one.
+    pub fn pad_snapshots(&mut self, records: u8) {
+        lock(&self.simulation.oracle).contents.padding_records = records;
+    }
+
     /// Records all changes to a member's files. Only files created after this call are covered.
     pub fn watch_files(&mut self, member: usize) -> Journal {
         let host = self.host(member);
