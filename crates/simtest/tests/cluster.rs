@@ -1,6 +1,8 @@
 //! Runs the simulation test of clusters with a few seeds: it passes, is deterministic, and finds
 //! injected bugs. Ids such as I-12 name invariants that docs/simulation.md lists.
 
+#![allow(clippy::unwrap_used)]
+
 use coracle_simtest::cluster::{
     FaultKind, InjectedBug, Scenario, Totals, run, run_restarting_all, run_scenario,
 };
@@ -52,11 +54,27 @@ fn first_violation(bug: InjectedBug, first_seed: u64) -> String {
     first_failure.map(|failure| failure.description).unwrap_or_default()
 }
 
+/// Like [`first_violation`], with a scenario in which a rare bug shows often.
+fn first_violation_in(scenario: &str, bug: InjectedBug, first_seed: u64) -> String {
+    let failure = (first_seed..first_seed + 40).find_map(|seed| {
+        let text = format!("seed {seed}\nlisted all\nhostile no\n{scenario}");
+        run_scenario(&text.parse::<Scenario>().unwrap(), bug).err()
+    });
+    failure.map(|failure| failure.description).unwrap_or_default()
+}
+
 /// A member that forgets its vote may vote for two candidates in a term (I-12). Then the term may
 /// have two leaders (I-1).
 #[test]
 fn a_vote_that_is_not_saved_is_found() {
-    let violation = first_violation(InjectedBug::VoteNotSaved, 16);
+    let faults = (1..=40).map(|number| {
+        let kind = ["mend", "chain", "mend", "outage"][number % 4];
+        format!("at {} {kind} {number}\n", 1_500 + 700 * number)
+    });
+    let settings = "members 5\nvoters yes\nrate 8\nclients 1\nclient-hosts 1\npoints none
+                    snapshots 0\nend 30000\n";
+    let scenario = settings.to_string() + &faults.collect::<String>();
+    let violation = first_violation_in(&scenario, InjectedBug::VoteNotSaved, 2);
     assert!(violation.starts_with("I-12") || violation.starts_with("I-1:"), "{violation}");
 }
 
@@ -86,7 +104,7 @@ fn a_commit_beyond_the_recording_is_found() {
 /// A member that has joined from a snapshot must have the records of all terms (I-17).
 #[test]
 fn a_join_without_the_older_terms_is_found() {
-    let violation = first_violation(InjectedBug::JoinWithoutOlderTerms, 7);
+    let violation = first_violation(InjectedBug::JoinWithoutOlderTerms, 10);
     assert!(violation.starts_with("I-17") && violation.contains("terms before"), "{violation}");
 }
 

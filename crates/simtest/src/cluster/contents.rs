@@ -112,7 +112,8 @@ impl Contents {
     pub(super) fn filler_record_count(&mut self, count: u64, now: Nanos) -> u64 {
         let is_long = now < self.long_snapshots_until.max(self.any_length_until);
         let records = if is_long { 8 + count % 32 } else { 0 };
-        *self.filler_record_counts.entry(count).or_insert(records.max(self.padding_records.into()))
+        let records = records.max(self.padding_records.into());
+        *self.filler_record_counts.entry(count).or_insert(records)
     }
 
     /// Filler record `index` of the snapshot after `count` events.

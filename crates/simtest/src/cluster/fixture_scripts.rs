@@ -28,8 +28,8 @@ impl Fixture {
     /// backup in the `settings` does not start by itself.
     ///
     /// The service answers each message without a number with the count of such messages, in 8
-    /// bytes, and an echo. After `offer 99` it also sends itself a message of 99 bytes, which counts
-    /// too. It answers each message of an `ExactlyOnce` client with `a report` and an echo.
+    /// bytes, and an echo. After `offer 99` it also sends itself a message of 99 bytes, which
+    /// counts too. It answers each message of an `ExactlyOnce` client with `a report` and an echo.
     ///
     /// # Errors
     /// The first violated invariant.

@@ -58,7 +58,8 @@ impl Disk {
     /// Reads again which recording has the log, and where it begins.
     fn find_log(&mut self) {
         self.recording = records::log_recording(&self.ports);
-        (self.start, self.layout) = records::log_layout(&self.ports).unwrap_or((0, usual_layout()));
+        (self.start, self.layout) =
+            records::log_layout(&self.ports).unwrap_or_else(|| (0, usual_layout()));
     }
 
     /// The ports through which the test reads the files.

@@ -17,8 +17,8 @@ const GROWTH_MAX: usize = 2;
 /// opens a second session with its archive, which adds two subscriber position counters. A follower
 /// adds a third one when it takes a snapshot without the other members.
 pub(super) const RETENTION_GROWTH: usize = 3;
-/// Extra growth that is allowed if clients send queries. After the first query, consensus module and
-/// service keep a stream in each direction.
+/// Extra growth that is allowed if clients send queries. After the first query, consensus module
+/// and service keep a stream in each direction.
 pub(super) const QUERY_GROWTH: usize = 2;
 
 /// Counters and log buffers that a driver has at one time.

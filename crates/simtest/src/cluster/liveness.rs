@@ -17,8 +17,11 @@ use crate::lock;
 
 /// Longest time that a message may wait for its answer.
 const WAIT_MAX: Nanos = Nanos::from_secs(5);
-/// The same if a service is sick. Members are more patient with services than with disks and links.
-const SICK_SERVICE_WAIT_MAX: Nanos = Nanos::from_secs(10);
+/// The same if a service is sick, or a disk is slow. Members are more patient with a service, and
+/// so with a snapshot, which takes about ten syncs in a row: see docs/progress.md.
+const PATIENT_WAIT_MAX: Nanos = Nanos::from_secs(10);
+/// A run goes on for at most this time after its last event, unless it waits for purges.
+const OBSERVATION_TIME_MAX: Nanos = Nanos::from_secs(27);
 /// Longest time from the snapshots that allow a purge until the purge. A leader waits 10 s for the
 /// status of a stuck member, and 10 s for a replay that does not advance.
 const PURGE_DELAY_MAX: Nanos = Nanos::from_secs(25);
@@ -45,8 +48,9 @@ pub(super) struct Liveness {
 
 impl Liveness {
     pub(super) fn on_sick_member(&mut self, kind: FaultKind, description: String) {
-        let is_service = matches!(kind, FaultKind::HungService | FaultKind::SlowService);
-        let wait_max = if is_service { SICK_SERVICE_WAIT_MAX } else { WAIT_MAX };
+        use FaultKind::{HungService, SlowIo, SlowService, SlowSync};
+        let is_patient = matches!(kind, HungService | SlowService | SlowSync | SlowIo);
+        let wait_max = if is_patient { PATIENT_WAIT_MAX } else { WAIT_MAX };
         (self.wait_max, self.majority_since) = (self.wait_max.max(wait_max), None);
         self.due_purges.clear();
         self.faults.push(description);
@@ -68,7 +72,7 @@ impl SimulationRun {
 
     /// Runs until a stall that began with the last event would have violated an invariant.
     pub(super) fn await_verdict(&mut self) -> Result<(), Failure> {
-        let mut span = self.liveness.wait_max + Nanos::from_secs(2);
+        let mut span = OBSERVATION_TIME_MAX.min(self.liveness.wait_max + Nanos::from_secs(2));
         if self.lasting.awaits_purges {
             span = span.max(LOG_GROWTH_TIME + PURGE_DELAY_MAX);
         }

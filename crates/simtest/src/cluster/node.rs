@@ -197,7 +197,8 @@ pub(super) fn launch_backup(
     now: Now,
 ) -> Result<Box<dyn Agent>, String> {
     let config = config_for(plan, 0, vec![Plan::address(host.0).to_string()], false)?;
-    // The backup is configured with the first machines, and has to learn of those that replace them.
+    // The backup is configured with the first machines, and has to learn of those that replace
+    // them.
     let endpoint = |it| format!("{}:{}", Plan::address(it), Port::Consensus.of(it));
     let endpoints: Vec<_> = (0..plan.members).map(endpoint).collect();
     let (endpoints, interval) = (endpoints.join(","), Nanos::from_secs(1));
@@ -267,8 +268,8 @@ impl SecondProcess {
     }
 }
 
-/// Options of the drivers of clients: small buffers, a short term length, the receiver window of the plan,
-/// and a short linger of closed publications.
+/// Options of the drivers of clients: small buffers, a short term length, the receiver window of
+/// the plan, and a short linger of closed publications.
 pub(super) fn driver_config(plan: &Plan) -> driver::Config {
     let mut config = driver::Config::small(DRIVER_DIRECTORY);
     config.buffers.counters_values_length = 128 << 10;

@@ -85,7 +85,8 @@ pub(super) struct Progress {
     pub(super) has_started: bool,
 }
 
-/// The clients that a scenario drives: see [`Fixture::scripted`](super::fixture::Fixture::scripted).
+/// The clients that a scenario drives: see
+/// [`Fixture::scripted`](super::fixture::Fixture::scripted).
 #[derive(Debug, Default)]
 pub(super) struct Script {
     pub(super) is_enabled: bool,

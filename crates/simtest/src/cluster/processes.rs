@@ -230,8 +230,8 @@ impl SimulationRun {
         Ok(())
     }
 
-    /// Ends the faults of a member's disk and shared memory, except lasting ones. If the disk ignored syncs, everything
-    /// that was written meanwhile becomes durable.
+    /// Ends the faults of a member's disk and shared memory, except lasting ones. If the disk
+    /// ignored syncs, everything that was written meanwhile becomes durable.
     pub(super) fn repair(&mut self, member: usize) {
         let host = self.members[member].host;
         self.world.repair_disk(host);

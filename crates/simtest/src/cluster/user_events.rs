@@ -108,7 +108,8 @@ impl SimulationRun {
         }
     }
 
-    /// First step: deposes the leader without its knowledge. Second step: restores links and clocks.
+    /// First step: deposes the leader without its knowledge. Second step: restores links and
+    /// clocks.
     pub(super) fn depose_leader(&mut self, number: u64) {
         let hosts: Vec<_> = self.members.iter().map(|member| member.host).collect();
         if !number.is_multiple_of(10) {

@@ -18,7 +18,8 @@ const SETTINGS: &str = "secret yes\nsync data\nchecksums yes\ntears no\njoins ye
     snapshot-option coracle.cluster.snapshot.log.length 64k
     snapshot-option coracle.cluster.keep.snapshots 1";
 
-/// A cluster whose log grows by about 200 KB a second. [`JOINER`] runs, with these further settings.
+/// A cluster whose log grows by about 200 KB a second. [`JOINER`] runs, with these further
+/// settings.
 fn cluster(seed: u64, settings: &str) -> Result<Fixture, Failure> {
     let mut fixture = Fixture::with_settings(seed, 3, SETTINGS)?;
     fixture.set_message_length(4_000);

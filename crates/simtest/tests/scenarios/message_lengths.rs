@@ -1,4 +1,5 @@
-//! Scenarios with messages of different lengths up to the limit, which the term length of the log sets.
+//! Scenarios with messages of different lengths up to the limit, which the term length of the log
+//! sets.
 
 use runtime::Nanos;
 

@@ -32,7 +32,8 @@ impl Script {
         let endpoints: Vec<_> = config.ingress_endpoints.split(',').collect();
         config.ingress_endpoints =
             members.iter().map(|&it| endpoints[it]).collect::<Vec<_>>().join(",");
-        // Time has passed since the last client, so the id is new.
+        // The time is the client's id, so it must have advanced since the last client.
+        self.step();
         let mut options = QueryOptions::new(self.elapsed().0);
         adjust(&mut options);
         let credentials = Box::new(FixedCredentials(secret.into()));
@@ -175,6 +176,10 @@ fn a_client_passes_over_members_whose_service_answers_no_queries() {
     (1..3).for_each(|member| fixture.disable_queries(member));
     let mut readers = [fixture.reader(&[0], ""), fixture.reader(ALL, "")];
     for reader in &mut readers {
+        // The client passes over members only for those with which it has a session.
+        while reader.describe_members().contains("has not responded") {
+            let _ = reader.poll(fixture.step(), |_, _| {}).unwrap();
+        }
         (0..5).for_each(|_| assert_eq!(fixture.query(reader, b"echo").unwrap(), b"echo"));
     }
     let mut reader = fixture.reader(&[1, 2], "");
@@ -207,9 +212,12 @@ fn without_a_majority_a_query_fails_with_the_state_of_each_member() {
 
 #[test]
 fn a_client_beyond_the_limit_waits_until_another_one_has_left() {
-    let mut fixture = Script::new(9, 1, "option aeron.cluster.max.sessions 10");
+    let mut fixture = Script::serving(9, 1, "option aeron.cluster.max.sessions 10");
     let mut readers: Vec<_> = (0..10).map(|_| fixture.reader(&[0], "")).collect();
-    readers.iter_mut().for_each(|reader| drop(fixture.query(reader, b"").unwrap()));
+    for (index, reader) in readers.iter_mut().enumerate() {
+        let result = fixture.query(reader, b"");
+        assert!(result.is_ok(), "client {index}: {result:?}, {}", fixture.errors(0));
+    }
     let mut late = fixture.reader_with(&[0], "", |it| it.timeout = Nanos::from_millis(500));
     let failure = fixture.query(&mut late, b"").unwrap_err().to_string();
     assert!(failure.contains("too many clients"), "{failure}");

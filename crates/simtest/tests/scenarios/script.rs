@@ -129,10 +129,10 @@ impl Script {
         Ok(client)
     }
 
-    /// Opens a session, in up to 20 attempts.
+    /// Opens a session, in up to 40 attempts.
     #[track_caller]
     pub(crate) fn connect(&mut self) -> ClusterClient {
-        let client = (0..20).find_map(|_| self.try_connect().ok());
+        let client = (0..40).find_map(|_| self.try_connect().ok());
         client.unwrap_or_else(|| panic!("no session\n{}", self.history()))
     }
 

@@ -1,5 +1,5 @@
-//! Scenarios of a cluster of one node. It recovers its state from snapshot and log, answers backups,
-//! and releases everything if it cannot start.
+//! Scenarios of a cluster of one node. It recovers its state from snapshot and log, answers
+//! backups, and releases everything if it cannot start.
 
 use std::path::Path;
 
