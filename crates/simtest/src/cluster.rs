@@ -161,8 +161,7 @@ impl Outcome {
     #[must_use]
     pub fn rows(&self) -> Vec<(&'static str, u64)> {
         let mut rows = self.totals.rows();
-        let drawn = FaultKind::ALL.iter().filter(|kind| !FaultKind::ON_REQUEST.contains(kind));
-        rows.extend(drawn.map(|&kind| (kind.name(), self.fault_count(kind))));
+        rows.extend(FaultKind::ALL.iter().map(|&kind| (kind.name(), self.fault_count(kind))));
         rows.extend(
             self.failpoint_counts.iter().map(|(point, count)| (point.description(), *count)),
         );

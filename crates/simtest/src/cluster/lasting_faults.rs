@@ -78,7 +78,7 @@ pub(super) fn schedule(scenario: &mut Scenario, requested: &[FaultKind]) {
         scenario.plan.is_hostile = false;
         scenario.fault_events.retain(|event| event.kind != FaultKind::CorruptDatagrams);
     } else if rng.chance(0.5) && !scenario.plan.is_hostile {
-        kinds.extend(lasting().filter(|it| !FaultKind::ON_REQUEST.contains(it)));
+        kinds.extend(lasting());
     }
     if kinds.is_empty() {
         return;

@@ -217,10 +217,6 @@ impl FaultKind {
         Self::AllSyncsSlow,
     ];
 
-    /// The kinds that occur only on request, because the cluster does not always answer in time: a
-    /// leader whose syncs take about 1 s stays, although its snapshots then take more than 10 s.
-    pub const ON_REQUEST: &[Self] = &[Self::SlowSync];
-
     /// Whether a seed can be made to have this kind: see [`Scenario::draw_with`].
     ///
     /// [`Scenario::draw_with`]: super::Scenario::draw_with

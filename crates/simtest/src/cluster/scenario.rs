@@ -404,7 +404,7 @@ mod tests {
             scenarios.flat_map(|it| [it.fault_events, it.lasting_events].concat()).collect();
         for kind in FaultKind::ALL {
             let is_drawn = drawn.iter().any(|event| event.kind == *kind);
-            assert_eq!(is_drawn, !FaultKind::ON_REQUEST.contains(kind), "{}", kind.name());
+            assert!(is_drawn, "{}", kind.name());
         }
     }
 }

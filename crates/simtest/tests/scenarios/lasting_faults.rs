@@ -11,7 +11,7 @@ fn survive_each_fault(hits_leader: bool) -> TestResult {
     let settings = "sync data\nchecksums yes\nnames yes\nhashes yes\nqueries yes\nrate 30";
     for (seed, &kind) in (1..).zip(FaultKind::LASTING) {
         let concerns_all = matches!(kind, FaultKind::LongStep | FaultKind::AllSyncsSlow);
-        if FaultKind::ON_REQUEST.contains(&kind) || concerns_all && !hits_leader {
+        if concerns_all && !hits_leader {
             continue;
         }
         let members = if kind == FaultKind::OneNeighbour { 5 } else { 3 };
