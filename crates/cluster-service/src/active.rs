@@ -32,6 +32,9 @@ use crate::query_link::QueryLink;
 use crate::session::CHANNEL_WAIT_MAX;
 use crate::snapshot_task::{Progress, SnapshotTask};
 
+/// A module sends a service one join at a time, so only a few commands can be unread.
+const EARLIER_COMMANDS_MAX: usize = 64;
+
 /// The parts of a container that [`Active`] uses in one pass of the container's duty cycle.
 pub(crate) struct CycleContext<'a> {
     pub(crate) config: &'a Config,
@@ -108,6 +111,18 @@ impl Active {
             commanded_snapshot: None,
             queries: None,
         }
+    }
+
+    /// Call this before the start is acknowledged. Until then a module names no log and commands no
+    /// snapshot. So such commands are those of an earlier module, which the service of that time
+    /// left unread because it hung.
+    pub(crate) fn skip_earlier_commands(&mut self, link: &mut ModuleLink) -> Result<(), String> {
+        for _ in 0..EARLIER_COMMANDS_MAX {
+            let Some(command) = link.poll()? else { break };
+            self.on_command(command);
+        }
+        (self.next_join, self.commanded_snapshot) = (None, None);
+        Ok(())
     }
 
     pub(crate) const fn is_taking_snapshot(&self) -> bool {

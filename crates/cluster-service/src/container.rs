@@ -440,9 +440,10 @@ impl Container {
         if let Some(cause) = self.host.take_failure() {
             return self.fail_start(format!("service did not start: {cause}"), running, now);
         }
-        let event = self.host.event;
+        let (event, mut active) = (self.host.event, Box::new(Active::new(commit)));
+        active.skip_earlier_commands(&mut running.link)?;
         running.link.acknowledge(event.position, event.time, handle.client_id().0)?;
-        Ok((Stage::Active(Box::new(Active::new(commit))), Work::done(1)))
+        Ok((Stage::Active(active), Work::done(1)))
     }
 
     /// Ends the container because the service could not start. Informs the module by an

@@ -248,6 +248,11 @@ impl Fixture {
         self.container = start_container(&mut self.world, self.host, &self.defect);
     }
 
+    /// Lets the container do nothing more. Its subscriptions stay for the driver's timeout.
+    pub(crate) fn freeze_container(&mut self) {
+        self.world.pause(self.container, Nanos::from_secs(60));
+    }
+
     /// Pauses the container for longer than the driver's client liveness timeout of 10 s, so that
     /// its client of the driver ends. Returns once the container has halted.
     pub(crate) fn pause_container(&mut self) {

@@ -69,6 +69,16 @@ fn the_service_of_a_follower_reads_the_log_and_sends_nothing() {
 }
 
 #[test]
+fn a_new_container_skips_a_join_that_the_one_before_it_left_unread() {
+    let mut fixture = Fixture::with_log(22, Role::Follower);
+    fixture.freeze_container();
+    fixture.join(Role::Follower);
+    assert!(fixture.starts_from((-1, 0)));
+    assert!(!fixture.until(|fixture| fixture.module.acks.len() > 1));
+    assert_eq!(fixture.halts(), []);
+}
+
+#[test]
 fn nothing_is_read_beyond_the_commit_position() {
     let mut fixture = Fixture::with_log(3, Role::Leader);
     let mut client = fixture.connect_client();
