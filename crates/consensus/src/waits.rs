@@ -102,6 +102,8 @@ pub(crate) enum Wait {
     /// How long a member lets others stand first. They may need a heartbeat timeout to find that
     /// there is no leader, and another one for their nomination.
     StandAside,
+    /// A duty cycle of this length is slow. That of an idle member takes one heartbeat interval.
+    SlowCycle,
     /// A member keeps up as long as its work waits less than this.
     UsualLag,
 }
@@ -168,6 +170,10 @@ impl Waits {
             }
             Wait::JoinSyncs => times(self.vote_sync_time.min(Nanos::from_secs(3)), 20),
             Wait::StandAside => times(self.pauses.heartbeat_timeout(), 3),
+            Wait::SlowCycle => {
+                let interval = timeouts.leader_heartbeat_interval;
+                Nanos((interval.0 / 2 * 3).max(timeouts.leader_heartbeat_timeout.0 / 16 * 3))
+            }
             Wait::UsualLag => Nanos(self.length(Wait::Stall).0 / 2),
         }
     }

@@ -226,6 +226,24 @@ fn a_new_leader_waits_longer_for_its_followers_after_terms_without_a_commit() {
 }
 
 #[test]
+fn a_leader_gives_way_if_short_but_blocking_writes_slow_down_its_duty_cycles() {
+    let cause_with_writes_of = |ms| {
+        let mut leader = Leader::new();
+        for _ in 0..100 {
+            leader = leader.append(true, true);
+            leader.own.service_position = Some(Position(leader.bench.published));
+            leader.bench.ms += ms;
+            if let Some((_, cause)) = leader.run(50) {
+                return Some(cause);
+            }
+        }
+        None
+    };
+    assert_eq!(cause_with_writes_of(50), Some(StallCause::Recording));
+    assert_eq!(cause_with_writes_of(10), None);
+}
+
+#[test]
 fn a_pause_of_the_member_itself_is_no_stall() {
     let mut leader = Leader::new().append(false, true);
     assert_eq!(leader.run(100), None);

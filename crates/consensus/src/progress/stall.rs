@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 
 use wire::cluster::progress::StallCause;
 use wire::position::Position;
-use wire::time::Nanos;
+use wire::time::{EpochNanos, Nanos};
 
 use super::is_in_service;
 use super::lag::{Deficit, Lag, Standstill};
@@ -30,6 +30,13 @@ pub(super) struct Measures {
     storage: Standstill,
     /// How much of that wait does not count.
     storage_margin: Nanos,
+    /// Writes block the thread that also runs this core. Each may be far too short for a stall,
+    /// and yet they slow down everything else. This grows by half of the time in which the duty
+    /// cycles are slow while the member records, and shrinks by half of that in which they
+    /// are not slow.
+    slow_writes: Nanos,
+    /// The end of the recording and the wall clock at the last observation.
+    last_cycle: (Position, EpochNanos),
     pub(super) disk_deficit: Deficit,
     /// Up to where all services have executed the log.
     pub(super) service_position: Position,
@@ -98,7 +105,10 @@ impl Ingress {
 impl Measures {
     /// How long the disk has kept this member waiting.
     pub(super) fn disk_wait(&self) -> Nanos {
-        self.recording.duration().max(self.storage.duration - self.storage_margin)
+        self.recording
+            .duration()
+            .max(self.storage.duration - self.storage_margin)
+            .max(self.slow_writes)
     }
 }
 
@@ -116,6 +126,7 @@ impl Context {
 
     fn measure_disk(&mut self, election: &Election, span: Nanos) {
         let (usual, others) = (self.wait(Wait::UsualLag), self.others(StallCause::Recording));
+        self.measure_slow_writes(span);
         let (log, measures) = (&self.log, &mut self.progress.measures);
         measures.recordable = match election {
             Election::Leader(_) => log.published,
@@ -139,6 +150,23 @@ impl Context {
         let is_urgent = awaits_archive || !self.out.is_consensus_persisted();
         measures.storage_margin = if is_urgent { Nanos(0) } else { SNAPSHOT_RECORD_MARGIN };
         measures.disk_deficit.observe(measures.disk_wait(), usual, others, span);
+    }
+
+    fn measure_slow_writes(&mut self, span: Nanos) {
+        let (slow_cycle, timeout) = (self.wait(Wait::SlowCycle), self.wait(Wait::Stall));
+        let (recorded, now, measures) =
+            (self.log.recorded, self.now.epoch, &mut self.progress.measures);
+        let (last_recorded, last) = core::mem::replace(&mut measures.last_cycle, (recorded, now));
+        // The monotonic time of a node leaves out most of a long pause, and a write that blocks is
+        // one. The limit keeps a single pause, or a step of the wall clock, from being a stall.
+        let length = now.0.saturating_sub(last.0).clamp(span.0, span.0.max(timeout.0 / 2));
+        let change = match last_recorded < recorded || recorded < measures.recordable {
+            _ if span < slow_cycle => -span.0 / 2,
+            true => length / 2,
+            false => 0,
+        };
+        // The upper limit lets a member count as sound again soon after its disk has recovered.
+        measures.slow_writes = Nanos((measures.slow_writes.0 + change).clamp(0, timeout.0 / 2 * 3));
     }
 
     fn measure_services(&mut self, election: &Election, span: Nanos) {

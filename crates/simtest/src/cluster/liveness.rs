@@ -20,8 +20,6 @@ const WAIT_MAX: Nanos = Nanos::from_secs(5);
 /// The same if a service is sick, or a disk is slow. Members are more patient with a service, and
 /// so with a snapshot, which takes about ten syncs in a row: see docs/progress.md.
 const PATIENT_WAIT_MAX: Nanos = Nanos::from_secs(10);
-/// The same if each read and write is slow, but too short for a stall. Such a leader stays.
-const UNNOTICED_WAIT_MAX: Nanos = Nanos::from_secs(20);
 /// A run goes on for at most this time after its last event, unless it waits for purges.
 const OBSERVATION_TIME_MAX: Nanos = Nanos::from_secs(27);
 /// Longest time from the snapshots that allow a purge until the purge. A leader waits 10 s for the
@@ -51,11 +49,8 @@ pub(super) struct Liveness {
 impl Liveness {
     pub(super) fn on_sick_member(&mut self, kind: FaultKind, description: String) {
         use FaultKind::{HungService, SlowIo, SlowService, SlowSync};
-        let wait_max = match kind {
-            HungService | SlowService | SlowSync => PATIENT_WAIT_MAX,
-            SlowIo => UNNOTICED_WAIT_MAX,
-            _ => WAIT_MAX,
-        };
+        let is_patient = matches!(kind, HungService | SlowService | SlowSync | SlowIo);
+        let wait_max = if is_patient { PATIENT_WAIT_MAX } else { WAIT_MAX };
         (self.wait_max, self.majority_since) = (self.wait_max.max(wait_max), None);
         self.due_purges.clear();
         self.faults.push(description);
