@@ -71,11 +71,14 @@ fn the_service_of_a_follower_reads_the_log_and_sends_nothing() {
 #[test]
 fn a_new_container_skips_a_join_that_the_one_before_it_left_unread() {
     let mut fixture = Fixture::with_log(22, Role::Follower);
+    fixture.start_archive();
+    let snapshot = fixture.take_snapshot();
     fixture.freeze_container();
+    // The next log begins after the snapshot, so a service that starts from it cannot join.
+    fixture.module.fire_timer(1);
     fixture.join(Role::Follower);
-    assert!(fixture.starts_from((-1, 0)));
-    assert!(!fixture.until(|fixture| fixture.module.acks.len() > 1));
-    assert_eq!(fixture.halts(), []);
+    assert!(fixture.starts_from(snapshot));
+    assert!(!fixture.until(|fixture| !fixture.halts().is_empty()));
 }
 
 #[test]
