@@ -269,6 +269,7 @@ impl Context {
     }
 
     /// The present length of this timeout or interval.
+    #[inline(always)]
     pub(crate) fn wait(&self, wait: Wait) -> Nanos {
         self.waits.length(wait)
     }

@@ -58,6 +58,8 @@ impl Member {
 pub(crate) struct Members {
     own: MemberId,
     members: Vec<Member>,
+    /// Room for [`Self::quorum_position`], which a leader calls for each batch of messages.
+    positions: Vec<Position>,
 }
 
 impl Members {
@@ -75,7 +77,7 @@ impl Members {
             catchup: None,
             terminated: false,
         };
-        Self { own, members: ids.iter().map(member).collect() }
+        Self { own, members: ids.iter().map(member).collect(), positions: Vec::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -156,20 +158,21 @@ impl Members {
     /// The highest position that a quorum of active members has recorded; 0 without such a quorum.
     /// `own` is the recorded position of this member, or `None` if it does not count yet.
     pub(crate) fn quorum_position(
-        &self,
+        &mut self,
         own: Option<Position>,
         now: Nanos,
         timeout: Nanos,
         quorum: usize,
     ) -> Position {
-        let mut positions: Vec<Position> = self
-            .members
-            .iter()
-            .filter(|member| self.is_active(member, now, timeout))
-            .filter_map(|member| if member.id == self.own { own } else { member.acknowledged })
-            .collect();
-        positions.sort_unstable_by(|left, right| right.cmp(left));
-        positions.get(quorum - 1).copied().unwrap_or(Position(0))
+        self.positions.clear();
+        for member in &self.members {
+            let position = if member.id == self.own { own } else { member.acknowledged };
+            if let Some(position) = position.filter(|_| self.is_active(member, now, timeout)) {
+                self.positions.push(position);
+            }
+        }
+        self.positions.sort_unstable_by(|left, right| right.cmp(left));
+        self.positions.get(quorum - 1).copied().unwrap_or(Position(0))
     }
 
     /// Whether a quorum of active members, this one included, has the log up to `base` (L3).
@@ -312,14 +315,15 @@ mod tests {
     fn the_quorum_position_is_the_highest_that_a_quorum_of_active_members_has_recorded() {
         let mut members = three_members();
         let own = Some(Position(96));
-        let quorum = |members: &Members, now| members.quorum_position(own, Nanos(now), TIMEOUT, 2);
-        assert_eq!(quorum(&members, 0), Position(0));
+        let quorum =
+            |members: &mut Members, now| members.quorum_position(own, Nanos(now), TIMEOUT, 2);
+        assert_eq!(quorum(&mut members, 0), Position(0));
         members.begin_leadership(Nanos(0));
         members.get_mut(MemberId(1)).unwrap().acknowledged = Some(Position(64));
-        assert_eq!(quorum(&members, 10), Position(64));
+        assert_eq!(quorum(&mut members, 10), Position(64));
         members.get_mut(MemberId(2)).unwrap().acknowledged = Some(Position(128));
-        assert_eq!(quorum(&members, 10), Position(96));
-        assert_eq!(quorum(&members, 100), Position(0), "members that are silent do not count");
+        assert_eq!(quorum(&mut members, 10), Position(96));
+        assert_eq!(quorum(&mut members, 100), Position(0), "members that are silent do not count");
     }
 
     #[test]

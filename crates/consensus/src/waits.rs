@@ -133,6 +133,7 @@ impl Waits {
     }
 
     /// How long a wait lasts at present.
+    #[inline(always)] // Callers name a constant, so only one arm remains.
     pub(crate) fn length(&self, wait: Wait) -> Nanos {
         let timeouts = &self.timeouts;
         let times = |time: Nanos, factor| Nanos(time.0.saturating_mul(factor));

@@ -453,7 +453,7 @@ impl Leader {
             if rules.commit_within_recorded { ctx.log.recorded } else { ctx.log.published };
         let own = self.is_durable.then_some(recorded);
         let timeout = ctx.wait(Wait::Heartbeat);
-        let reported = ctx.members.quorum_position(own, ctx.mono(), timeout, ctx.config.quorum());
+        let reported = ctx.members.quorum_position(own, ctx.now.mono, timeout, ctx.config.quorum());
         // A quorum of followers may have recorded more than this leader, which never commits beyond
         // its own recording.
         self.quorum_position = reported.min(own.unwrap_or(Position(0)));
