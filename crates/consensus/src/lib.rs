@@ -70,10 +70,10 @@
 //! **Recording**: pass in the id of the log's recording with [`Consensus::set_recording_id`] before
 //! the inputs that report positions of that recording.
 //!
-//! **Peers**: pass in every decoded message of the consensus stream, with two exceptions: messages
-//! of other clusters, and new terms of a leader with an incompatible application version. Some
-//! messages carry an [`Introduction`], which identifies the sender's directory: pass that in first,
-//! with [`Consensus::introduce`].
+//! **Peers**: pass in every decoded message of the consensus stream, with three exceptions:
+//! messages of other clusters, those of [`excluded_members`], and new terms of a leader with an
+//! incompatible application version. Some messages carry an [`Introduction`], which identifies the
+//! sender's directory: pass that in first, with [`Consensus::introduce`].
 //!
 //! **Progress**: pass in the reports of other members with [`Consensus::on_progress_report`]. At
 //! least once in each heartbeat interval call [`Consensus::observe_progress`], then
@@ -96,6 +96,7 @@ mod fingerprint;
 mod follower_snapshot;
 mod heartbeat_pauses;
 mod id;
+mod identity;
 mod input;
 mod leadership;
 mod log;
@@ -104,6 +105,7 @@ mod loss;
 mod member;
 mod membership;
 mod message;
+mod new_disk;
 mod own_log;
 mod progress;
 mod publish;
@@ -135,6 +137,9 @@ pub use election::ElectionState;
 pub use fingerprint::Rename;
 pub use follower_snapshot::SnapshotCommand;
 pub use id::{ClusterSessionId, CorrelationId, LeadershipTermId, MemberId, RecordingId, ServiceId};
+pub use identity::{
+    IdentityRole, IdentityState, LogClaim, SourceIdentity, excluded_members, next_identity,
+};
 pub use input::{
     ArchiveInput, ClientInput, Control, Ingress, Input, LogEvent, PRINCIPAL_BYTES_MAX,
     ServiceInput, Verdict,
@@ -150,6 +155,7 @@ pub use message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     PeerMessage, RequestVote, StopCatchup, TerminationAck, TerminationPosition, Vote,
 };
+pub use new_disk::{DirectoryAction, DirectoryFacts, NewDiskCause};
 pub use progress::{Health, Observation, PeerProgress, ProgressRule};
 pub use read_index::{ReadContext, ReadIndex, ReadTicket};
 pub use recovery::{Recovery, SnapshotEntry, SnapshotSet, newest_snapshot};
@@ -157,6 +163,7 @@ pub use snapshot::SnapshotItem;
 pub use snapshot_report::{SnapshotPosition, SnapshotResult, SnapshotState};
 pub use term::{Incoherent, TermRecord, TermTable};
 pub use transfer::{ClientNotice, TransferError};
+pub use wire::cluster::identity::{Fork, ForkCause, LogId, LogIdentity};
 
 use wire::time::Now;
 

@@ -107,6 +107,8 @@ pub(crate) struct Sessions {
     first_uncommitted: Option<(ClusterSessionId, Session)>,
     /// Maximum message length in bytes, sent to clients in the OK event for a new session.
     pub(crate) longest_message: Option<usize>,
+    /// The leader names it in the event that opens a session.
+    pub(crate) log_identity: Option<crate::LogIdentity>,
     /// The reason for refusing new sessions, if they are refused.
     pub(crate) refusal: Option<String>,
     /// Maximum number of sessions.
@@ -131,6 +133,7 @@ impl Sessions {
             uncommitted_closed: VecDeque::new(),
             first_uncommitted: None,
             longest_message: None,
+            log_identity: None,
             refusal: None,
             max,
             timeout,
@@ -429,10 +432,9 @@ impl Sessions {
                 let limit = self
                     .longest_message
                     .map(|bytes| alloc::format!("{MESSAGE_LIMIT_PREFIX}{bytes}"));
-                self.push(
-                    id,
-                    info.event(correlation_id, EventCode::Ok, &limit.unwrap_or_default()),
-                );
+                let log = self.log_identity.map(|identity| identity.to_detail());
+                let detail = limit.into_iter().chain(log).collect::<Vec<_>>().join(",");
+                self.push(id, info.event(correlation_id, EventCode::Ok, &detail));
             }
             Stage::Closing(reason) => {
                 if let Some(session) = self.sessions.remove(&id) {

@@ -15,6 +15,7 @@
 //! | [`retention`] | member to member, and consensus module to its services; only Coracle | 108 and 104 |
 //! | [`state_hash`] | service to consensus module, and member to member; only Coracle | 105 and 108 |
 //! | [`progress`] | member to member; only Coracle | 108 |
+//! | [`identity`] | member to member, and member to backup or standby; only Coracle | 108 |
 //! | [`snapshot`] | service to archive, and consensus module to archive | 106 and 107 |
 //!
 //! A message that belongs to several conversations is declared in one of them, and the others refer
@@ -27,6 +28,7 @@
 
 pub mod backup;
 pub mod egress;
+pub mod identity;
 pub mod ingress;
 pub mod introduction;
 pub mod log;

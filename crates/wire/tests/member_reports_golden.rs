@@ -1,8 +1,9 @@
-//! Decodes the messages in `data/state_hash.txt` and `data/progress.txt`, so that their layouts
-//! stay as they are: members of different versions exchange them.
+//! Decodes the messages in `data/state_hash.txt`, `data/progress.txt` and `data/identity.txt`, so
+//! that their layouts stay as they are: members of different versions exchange them.
 
 #![allow(clippy::unwrap_used)] // Helpers of tests.
 
+use coracle_wire::cluster::identity::MemberIdentity;
 use coracle_wire::cluster::progress::MemberProgress;
 use coracle_wire::cluster::state_hash::StateHashMessage;
 
@@ -26,4 +27,10 @@ fn a_state_hash_is_decoded_to_its_fields() {
 fn a_progress_report_is_decoded_to_its_fields() {
     let file = include_str!("data/progress.txt");
     assert_fields(file, |bytes| format!("{:?}", MemberProgress::decode(bytes)));
+}
+
+#[test]
+fn an_identity_report_is_decoded_to_its_fields() {
+    let file = include_str!("data/identity.txt");
+    assert_fields(file, |bytes| format!("{:?}", MemberIdentity::decode(bytes)));
 }
