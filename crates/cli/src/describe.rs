@@ -6,6 +6,7 @@ mod snapshot_join;
 use std::fmt::{self, Write as _};
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 
 use coracle::cluster::counters::Gauge;
 use coracle::cluster::recording_log::FILE_NAME;
@@ -24,6 +25,7 @@ use coracle::wire::cluster::recording_log::{ENTRY_ALIGNMENT, Entry, EntryKind};
 
 use crate::member::{Mark, Member, MemberSelector};
 use crate::place::check_member;
+use crate::recordings::ReadOnlyFiles;
 use crate::{Failure, log_end, output};
 
 /// How often `--wait` checks whether the member, archive or driver is ready.
@@ -140,10 +142,20 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
         if member.is_stopped(now) {
             text += &log_end::describe(member);
         }
+        text += &identity(directory);
         text += &recording_log(directory)?;
         text += &errors(member)?;
     }
     Ok(text)
+}
+
+fn identity(directory: &Path) -> String {
+    let files: Arc<dyn coracle::runtime::files::Files> = Arc::new(ReadOnlyFiles);
+    match coracle::cluster::identity::read(&files, directory) {
+        Ok(Some(identity)) => format!("identity   {identity}\n"),
+        Ok(None) => "identity   none yet\n".to_string(),
+        Err(error) => format!("identity   unknown: {error}\n"),
+    }
 }
 
 /// Lists the errors that the consensus module and the services have recorded in their mark files.

@@ -5,11 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coracle::cluster::directory::LOCK_FILE_NAME;
+use coracle::cluster::identity;
 use coracle::cluster::loss::LossFile;
-use coracle::cluster::membership::{MembershipFile, keep_log};
-use coracle::consensus::{KnownMemberships, LeadershipTermId, MemberId};
+use coracle::cluster::membership::MembershipFile;
+use coracle::consensus::{KnownMemberships, LeadershipTermId, LogIdentity, MemberId};
 use coracle::os::files::OsFiles;
 use coracle::runtime::files::Files;
+use coracle::wire::position::Position;
 
 use crate::member::MemberSelector;
 use crate::{Failure, log_end, output};
@@ -49,31 +51,33 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if !arguments.accept_loss {
         return Err("nothing was changed: repeat the command with --accept-loss".into());
     }
-    keep_only_this_member(&files, directory, MemberId(mark.member_id))?;
+    let archive =
+        member.archive_directory.as_deref().ok_or("the archive's directory is unknown")?;
+    let kept = keep_only_this_member(&files, (directory, archive), MemberId(mark.member_id))?;
+    if let Some(identity) = kept {
+        output::report(format_args!("identity   {identity}"));
+    }
     output::report(format_args!(
         "done: start this member with its directory. Start all others with empty directories."
     ));
     Ok(())
 }
 
-/// Changes the stored membership so that it contains only this member. If the member has lost a
-/// part of its log, also removes the record of that loss. Otherwise the member would wait for a
-/// leader that has the lost part.
+/// Checks that the member can continue with its log, and then makes it the only member of a fork of
+/// that log. Returns the identity of the log.
 fn keep_only_this_member(
     files: &Arc<dyn Files>,
-    directory: &Path,
+    (directory, archive): (&Path, &Path),
     member: MemberId,
-) -> Result<(), Failure> {
-    let has_loss = has_lost_log_tail(files, directory)?;
-    keep_log(files, directory, member)?;
-    // The record of the loss is removed last, because it keeps the member from voting. If the
-    // record were removed first and this command then failed, the member could vote in its old
-    // membership. Its vote could help to elect a leader that lacks committed messages.
-    if has_loss {
-        files.remove(LossFile::new(files, directory).path())?;
-        files.sync_directory(directory)?;
-    }
-    Ok(())
+) -> Result<Option<LogIdentity>, Failure> {
+    has_lost_log_tail(files, directory)?;
+    let (_, end) = log_end::find(directory, archive)?.ok_or(
+        "this member has no log, so the cluster would begin empty: run the command on a member \
+         that has one. To begin a new cluster, start all members with empty directories",
+    )?;
+    identity::check_archive(files, directory, archive)?;
+    let random = coracle::os::ports(None)?.seed;
+    Ok(identity::keep_log(files, directory, member, Position(end), random)?)
 }
 
 /// Whether the member has lost a part of its log.
@@ -118,12 +122,11 @@ fn describe_possible_loss(directory: &Path, own_id: i32, known: &KnownMembership
 mod tests {
     use coracle::cluster::membership::MembershipRecord;
     use coracle::consensus::{Incarnation, Loss};
-    use coracle::wire::position::Position;
 
     use super::*;
 
     #[test]
-    fn the_record_of_a_loss_is_removed_once_the_log_is_truncated() {
+    fn nothing_is_changed_if_the_log_is_not_truncated_or_missing() {
         let name = format!("coracle-keep-log-{}", std::process::id());
         let directory = std::env::temp_dir().join(name);
         std::fs::create_dir_all(&directory).unwrap();
@@ -135,13 +138,14 @@ mod tests {
         let loss_file = LossFile::new(&files, &directory);
         let (term, acknowledged) = (LeadershipTermId(2), Position(640));
         loss_file.store(&Loss { cut: Some(Position(64)), term, acknowledged }).unwrap();
-        assert!(keep_only_this_member(&files, &directory, member).is_err());
-        let stored = || MembershipFile::new(&files, &directory).read().unwrap().unwrap().known;
-        assert_eq!(stored(), KnownMemberships::default());
+        let refusal = || {
+            keep_only_this_member(&files, (&directory, &directory), member).unwrap_err().to_string()
+        };
+        assert!(refusal().contains("not truncated yet"));
         loss_file.store(&Loss { cut: None, term, acknowledged }).unwrap();
-        keep_only_this_member(&files, &directory, member).unwrap();
-        assert_eq!(stored(), KnownMemberships::alone(member, incarnation));
-        assert_eq!(loss_file.read(term).unwrap(), None);
+        assert!(refusal().contains("has no log"));
+        assert_eq!(MembershipFile::new(&files, &directory).read().unwrap(), Some(record));
+        assert!(loss_file.read(term).unwrap().is_some());
         std::fs::remove_dir_all(&directory).unwrap();
     }
 }

@@ -16,13 +16,14 @@ pub mod request;
 mod session;
 
 use client::{AddError, Handle, OfferError, Pending, Publication};
-use consensus::ClusterSessionId;
+use consensus::{ClusterSessionId, IdentityState};
 use runtime::{Nanos, Now};
 use wire::cluster::egress::EventCode;
 
 pub use reply::MemberStatus;
 
 use crate::authentication::Authenticator;
+use crate::identity::{QUERY_VERSION, report};
 use request::{FromBackup, Request};
 use session::{Reply, Session};
 
@@ -39,6 +40,8 @@ pub struct Backups {
     /// Number of sessions since the start. Session `n` has the id `-n`, so that the authenticator
     /// can distinguish these sessions from those of clients.
     session_count: i64,
+    /// The state of this member, for the queries that ask for it.
+    pub(crate) identity: IdentityState,
     buffer: Vec<u8>,
 }
 
@@ -49,6 +52,8 @@ struct Requester {
     /// Whether the sender is another member, which wants to copy a snapshot because it is too far
     /// behind to catch up from the log.
     is_member: bool,
+    /// Whether the response to its query gets the identity of the log as a trailer.
+    wants_identity: bool,
     /// The request is dropped at this time.
     deadline: Nanos,
 }
@@ -96,6 +101,9 @@ impl Backups {
     ) {
         let deadline = now.mono + timeout;
         match message {
+            // A sender may repeat its request until it has a reply.
+            FromBackup::Request(request)
+                if self.requesters.iter().any(|it| it.session.is_for(&request)) => {}
             FromBackup::Request(request) if self.requesters.len() < SESSIONS_MAX => {
                 self.session_count += 1;
                 let id = ClusterSessionId(-self.session_count);
@@ -122,10 +130,10 @@ impl Backups {
         now: Now,
         mut on_warning: impl FnMut(String),
     ) -> usize {
-        let Self { requesters, buffer, .. } = self;
+        let Self { requesters, buffer, identity, .. } = self;
         let before = requesters.len();
         requesters.retain_mut(|requester| {
-            match requester.advance(member, authenticator, buffer, now) {
+            match requester.advance((member, *identity), authenticator, buffer, now) {
                 Progress::Waiting => now.mono < requester.deadline,
                 Progress::Finished(warning) => {
                     if let Some(text) = warning {
@@ -144,12 +152,14 @@ impl Requester {
         let pending = handle.add_publication(&request.response_channel, request.response_stream_id);
         let (reply_publication, is_member) =
             (ReplyPublication::Requested(pending), request.is_from_member());
-        Self { session: Session::new(id, request), reply_publication, is_member, deadline }
+        let wants_identity = request.version == QUERY_VERSION;
+        let session = Session::new(id, request);
+        Self { session, reply_publication, is_member, wants_identity, deadline }
     }
 
     fn advance(
         &mut self,
-        member: &MemberStatus<'_>,
+        (member, identity): (&MemberStatus<'_>, IdentityState),
         authenticator: &mut dyn Authenticator,
         buffer: &mut Vec<u8>,
         now: Now,
@@ -172,6 +182,10 @@ impl Requester {
                     "cannot encode a reply to a backup: {error}"
                 )));
             }
+        }
+        if self.wants_identity && matches!(reply, Reply::Recordings { .. }) {
+            // A report without directories can always be encoded.
+            buffer.extend(report::with_state(identity).to_trailer().unwrap_or_default());
         }
         let warning = match reply {
             Reply::Refusal { code, .. } => Some(refusal_warning(*code).to_string()),

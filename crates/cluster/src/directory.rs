@@ -8,11 +8,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use consensus::{
-    Incarnation, KnownMemberships, LeadershipTermId, Loss, Membership, RecordingId, Recovery,
-    SnapshotSet, newest_snapshot,
+    DirectoryAction, DirectoryFacts, Incarnation, KnownMemberships, LeadershipTermId, Loss,
+    Membership, NewDiskCause, RecordingId, Recovery, SnapshotSet, newest_snapshot,
 };
 use runtime::directory_owner::{DirectoryOwner, OwnerFiles};
 use runtime::files::FileLock;
+use runtime::point::is_bug_injected;
 use runtime::wal::WalFile;
 use runtime::{Now, Ports};
 use wire::cluster::mark::MARK_FILE_NAME;
@@ -20,6 +21,7 @@ use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
 use wire::position::Position;
 
 use crate::config::Config;
+use crate::identity;
 use crate::loss::{self, LossFile};
 use crate::mark_file::{self, HeaderContext, MarkFile, MarkFileError};
 use crate::members;
@@ -137,31 +139,14 @@ impl Directory {
         {
             WalFile::sync_and_drop_cache(files, &path.join(name)).map_err(failed)?;
         }
+        identity::complete_keep_log(&ports.files, path).map_err(failed)?;
         let was_in_use = mark_file::check_member(files, mark_directory, config)?;
         let header = mark_file::header(config, context, now);
         let is_dead = |process, start_ms| owner.is_dead(&mark_file::KIND, process, start_ms, now);
         let mark_file_vote =
             LeadershipTermId(mark_file::take_over(files, mark_directory, is_dead, now)?);
-        // `guards` is the former name of the option `coracle.cluster.wal`, the write-ahead log.
-        let has_wal = config.member.guards;
-        let mut findings = Vec::new();
-        findings.extend(
-            renew_incarnation_if_log_is_missing(ports, path, has_wal, now).map_err(failed)?,
-        );
-        let (mut recording_log, repairs) = RecordingLog::open(&ports.files, path, has_wal)?;
-        findings.extend(repairs);
-        // Removes an incomplete entry, which a crash may have left at the end of the file.
-        findings.extend(recording_log.cut().map_err(failed)?);
-        let has_node_state = files.entry(&path.join(NODE_STATE_FILE)).map_err(failed)?.is_some();
-        let has_no_vote = !has_node_state && mark_file_vote == LeadershipTermId::NONE;
-        if has_no_vote && !recording_log.terms().is_empty() {
-            if was_in_use {
-                return Err(DirectoryError::VoteLost(path.to_path_buf()));
-            }
-            renew_incarnation_of_backup_copy(ports, path, now).map_err(failed)?;
-        }
-        let (mut node_state, repairs) = NodeState::open(&ports.files, path, has_wal)?;
-        findings.extend(repairs);
+        let OpenFiles { recording_log, mut node_state, membership, findings } =
+            open_files(ports, config, (was_in_use, mark_file_vote), now)?;
         // Old releases of Aeron stored the vote in the mark file, which is replaced below. If
         // node-state.dat has no vote yet, the vote in the mark file is copied there. If
         // node-state.dat has a vote, the one in the mark file is ignored, because the mark file may
@@ -181,9 +166,6 @@ impl Directory {
         let terms = recording_log.terms().into_iter().map(|it| it.term);
         let newest_term = terms.fold(node_state.candidate_term(), LeadershipTermId::max);
         let loss = loss_file.read(newest_term).map_err(failed)?;
-        let (membership, finding) =
-            open_membership(ports, &path, config, newest_term, now).map_err(failed)?;
-        findings.extend(finding);
         Ok(Self {
             recording_log,
             node_state,
@@ -298,78 +280,90 @@ fn lock<'a>(
         .ok_or_else(|| DirectoryError::Locked(directory.to_path_buf()))
 }
 
-/// Gives the directory a new incarnation if `recording.log` is missing. The incarnation is the
-/// random number by which members recognise a directory (docs/membership.md). After the change, the
-/// other members treat this member like one with a new disk, because it may have acknowledged
-/// messages that it no longer has. Returns a text for the error log if the directory was in use
-/// before.
-///
-/// Call it before `recording.log` is created again. In the other order, a start that fails between
-/// the two steps would leave a new `recording.log` and the old incarnation, and the next start
-/// would not notice that the file was missing.
-fn renew_incarnation_if_log_is_missing(
-    ports: &Ports,
-    path: &Path,
-    has_wal: bool,
-    now: Now,
-) -> io::Result<Option<String>> {
-    let log = path.join(recording_log::FILE_NAME);
-    // If `recording.log` is missing but its write-ahead log exists, the incarnation is kept: the
-    // start fails later, so that an operator can put the file back.
-    let will_start_fail = has_wal && WalFile::has_log(&*ports.files, &log)?;
-    if will_start_fail || ports.files.entry(&log)?.is_some() {
-        return Ok(None);
-    }
-    let mut file = MembershipFile::new(&ports.files, path);
-    let had_membership = file.read()?.is_some();
-    file.create(&new_membership_record(ports, now))?;
-    let text = "recording.log was missing: this member joins the cluster as one with a new disk";
-    Ok(had_membership.then(|| text.to_string()))
+struct OpenFiles {
+    recording_log: RecordingLog,
+    node_state: NodeState,
+    membership: MembershipRecord,
+    findings: Vec<String>,
 }
 
-/// Gives a new incarnation to a directory that was copied from a backup (docs/membership.md). Such
-/// a directory has terms, but neither votes nor the mark file of a member. With its previous
-/// directory, this member may have voted, and may have acknowledged messages that the backup lacks.
-/// So the other members must treat this member like one with a new disk, even if its old
-/// `membership.dat` is still there.
-///
-/// Call it before `node-state.dat` and the mark file are created. In the other order, a start that
-/// fails between the two steps would leave these files without `membership.dat`, and the next start
-/// would wrongly assume that Aeron had written the directory.
-fn renew_incarnation_of_backup_copy(ports: &Ports, path: &Path, now: Now) -> io::Result<()> {
-    MembershipFile::new(&ports.files, path).create(&new_membership_record(ports, now))
-}
-
-/// Reads `membership.dat`, or creates it. If the file was corrupt, also returns a text for the
-/// error log.
-///
-/// `newest_term` is the highest term in the directory. A directory that has terms or votes, but not
-/// this file, is from a release of Coracle without `membership.dat`, or from Aeron. Then the
-/// membership consists of the configured members.
-fn open_membership(
+/// Opens the files that exist, and performs the actions that [`DirectoryFacts::actions`] derives
+/// from them. `was_member` and `mark_file_vote` come from the old mark file.
+fn open_files(
     ports: &Ports,
-    path: &Path,
     config: &Config,
-    newest_term: LeadershipTermId,
+    (was_member, mark_file_vote): (bool, LeadershipTermId),
     now: Now,
-) -> io::Result<(MembershipRecord, Option<String>)> {
+) -> Result<OpenFiles, DirectoryError> {
+    // `guards` is the former name of the option `coracle.cluster.wal`, the write-ahead log.
+    let (path, has_wal) = (config.member.directory.as_path(), config.member.guards);
+    let failed = |source| DirectoryError::Io { path: path.to_path_buf(), source };
+    let exists = |name| ports.files.entry(&path.join(name)).map(|it| it.is_some()).map_err(failed);
+    let open_log = || RecordingLog::open(&ports.files, path, has_wal);
+    let open_state = || NodeState::open(&ports.files, path, has_wal);
+    // If `recording.log` is missing but its write-ahead log exists, opening it fails. The member
+    // keeps its incarnation, so that an operator can put the file back.
+    let log_path = path.join(recording_log::FILE_NAME);
+    let has_log = exists(recording_log::FILE_NAME)?
+        || has_wal && WalFile::has_log(&*ports.files, &log_path).map_err(failed)?;
+    let log = has_log.then(open_log).transpose()?;
+    // Without a log, the incarnation is renewed even if the votes cannot be read.
+    let state = (has_log && exists(NODE_STATE_FILE)?).then(open_state).transpose()?;
     let mut file = MembershipFile::new(&ports.files, path);
-    if let Some(stored) = file.read()? {
-        return Ok((stored, None));
+    let stored = file.read().map_err(failed)?;
+    let mut facts = DirectoryFacts::default();
+    facts.has_terms = log.as_ref().map(|(log, _)| !log.terms().is_empty());
+    let has_voted = state.as_ref().map(|it| it.0.candidate_term() > LeadershipTermId::NONE);
+    facts.has_voted = if mark_file_vote > LeadershipTermId::NONE { Some(true) } else { has_voted };
+    facts.is_membership_valid = file.exists().map_err(failed)?.then_some(stored.is_some());
+    facts.was_member = was_member;
+    let actions = facts.actions().ok_or_else(|| DirectoryError::VoteLost(path.to_path_buf()))?;
+    let (mut membership, mut findings) = (stored, Vec::new());
+    for action in actions {
+        let record = match action {
+            DirectoryAction::MarkAsCopy => {
+                identity::mark_as_copy(&ports.files, path).map_err(failed)?;
+                continue;
+            }
+            DirectoryAction::RenewIncarnation(_) if is_bug_injected("new-disk-unnoticed") => {
+                first_membership_record(config)
+            }
+            DirectoryAction::RenewIncarnation(cause) => {
+                findings.extend(describe_new_disk(cause));
+                new_membership_record(ports, now)
+            }
+            DirectoryAction::AssumeFirstIncarnation => first_membership_record(config),
+            // The files are created below.
+            _ => break,
+        };
+        file.create(membership.insert(record)).map_err(failed)?;
     }
-    let is_corrupt = file.exists()?;
-    let stored = if newest_term > LeadershipTermId::NONE && !is_corrupt {
-        let members = members::parse(&config.member.members).unwrap_or_default();
-        let ids: Vec<_> = members.iter().map(|member| member.id).collect();
-        let known =
-            KnownMemberships { settled: Some(Membership::first(&ids)), proposed: Vec::new() };
-        MembershipRecord { incarnation: Incarnation::FIRST, known }
-    } else {
-        new_membership_record(ports, now)
+    let (mut recording_log, repairs) = log.map_or_else(open_log, Ok)?;
+    findings.extend(repairs);
+    // Removes an incomplete entry, which a crash may have left at the end of the file.
+    findings.extend(recording_log.cut().map_err(failed)?);
+    let (node_state, repairs) = state.map_or_else(open_state, Ok)?;
+    findings.extend(repairs);
+    let membership = membership.ok_or_else(|| failed(io::ErrorKind::InvalidData.into()))?;
+    Ok(OpenFiles { recording_log, node_state, membership, findings })
+}
+
+/// A text for the error log, if the directory was in use and has lost a file.
+fn describe_new_disk(cause: NewDiskCause) -> Option<String> {
+    let damage = match cause {
+        NewDiskCause::LogMissing => "recording.log was missing",
+        NewDiskCause::MembershipCorrupt => "membership.dat was corrupt",
+        _ => return None,
     };
-    file.create(&stored)?;
-    let text = "membership.dat was corrupt: this member joins the cluster as one with a new disk";
-    Ok((stored, is_corrupt.then(|| text.to_string())))
+    Some(format!("{damage}: this member joins the cluster as one with a new disk"))
+}
+
+/// The record for a directory of Aeron, or of a release of Coracle without `membership.dat`.
+fn first_membership_record(config: &Config) -> MembershipRecord {
+    let members = members::parse(&config.member.members).unwrap_or_default();
+    let ids: Vec<_> = members.iter().map(|member| member.id).collect();
+    let known = KnownMemberships { settled: Some(Membership::first(&ids)), proposed: Vec::new() };
+    MembershipRecord { incarnation: Incarnation::FIRST, known }
 }
 
 /// Creates the membership record for a directory that is empty, or that is treated like a new disk.

@@ -38,9 +38,10 @@ use snapshot_join::SnapshotJoin;
 use crate::authentication::Authenticator;
 use crate::config::{Config, Settings};
 use crate::directory::Directory;
+use crate::identity::IdentityStore;
 use crate::module::Module;
 use crate::replacement::ReplacementExchange;
-use crate::snapshot_join::Progress;
+use crate::snapshot_join::{JournalFile, Progress};
 use crate::transfer::CloseHandle;
 
 /// Stream id of the archive's responses to the module of cluster 0. Services use the ids after it.
@@ -57,6 +58,7 @@ const CORRUPTION_REPORT_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// State that all stages of the start need.
 struct StartupContext {
     directory: Directory,
+    identity: IdentityStore,
     authenticator: Box<dyn Authenticator>,
     settings: Settings,
     replacements: ReplacementExchange,
@@ -125,8 +127,13 @@ pub fn launch(
     let name = format!("consensus-module-{}", config.member.cluster_id);
     let stream = archive.control_stream_id;
     let authenticator_name = authenticator.name().to_string();
-    let directory =
+    let mut directory =
         Directory::open(ports, &config, &aeron.directory, stream, &authenticator_name, now)?;
+    // A snapshot that was fetched and is not installed yet belongs to the log too.
+    let has_log = !directory.recording_log.terms().is_empty()
+        || JournalFile::new(ports, &config.member.directory).read()?.is_some();
+    let (identity, finding) = IdentityStore::open(ports, &config, has_log)?;
+    directory.findings.extend(finding);
     let replacements = ReplacementExchange::open(&config, &mut settings, ports, now)?;
     let archive = archive_client::Config {
         response_stream_id: response_stream(&config, &archive),
@@ -146,6 +153,7 @@ pub fn launch(
     let (progress, fetch_attempts) = (Progress::new(settings.cluster_id), 0);
     let startup = StartupContext {
         directory,
+        identity,
         authenticator,
         settings,
         replacements,

@@ -3,19 +3,9 @@
 //! The incarnation is a random number that identifies the directory. A membership is a list of
 //! members with their incarnations. docs/membership.md explains which memberships are in force.
 //!
-//! The file has two slots. Each write replaces the older slot, so that a torn write leaves the
-//! newer slot intact.
-//!
-//! ```text
-//! 0                     16384                 32768
-//! +---------------------+---------------------+
-//! | slot                | slot                |
-//! +---------------------+---------------------+
-//! slot: sequence u64, length u32, CRC-32C u32, introduction
-//! ```
-//! The introduction contains the incarnation and the memberships, in the format in which members
-//! send them to each other ([`wire::cluster::introduction`]). The length is that of the
-//! introduction in bytes. The checksum covers all other fields.
+//! The file has two slots, so that a torn write leaves the newer one intact. A slot contains the
+//! incarnation and the memberships, in the format in which members send them to each other
+//! ([`wire::cluster::introduction`]). docs/membership.md has the layout.
 //!
 //! If this file is missing, but the directory has a `recording.log` and at least one term or vote,
 //! then Aeron or an earlier version of Coracle wrote the directory. Such a directory gets
@@ -30,21 +20,19 @@
 //! - `recording.log` is missing.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use consensus::{Incarnation, KnownMemberships, LeadershipTermId, MemberId, Membership, Seat};
-use runtime::files::{File, Files, SyncKind, read_exact_at, write_all_at};
+use runtime::files::{File, Files};
 use wire::cluster::introduction::{
     self as wire_introduction, Introduction, OWN, PROPOSED, SETTLED,
 };
 
+use crate::slot_file::{Layout, SlotFile};
+
 /// Name of the file in the cluster directory.
 pub const FILE_NAME: &str = "membership.dat";
-/// Length of a slot in bytes.
-const SLOT_LENGTH: usize = 16 * 1024;
-/// Number of bytes in a slot before the introduction.
-const SLOT_HEADER_LENGTH: usize = 16;
 
 /// The content of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,17 +49,19 @@ pub type Stored = MembershipRecord;
 
 /// The file, which may be missing.
 pub struct MembershipFile {
-    files: Arc<dyn Files>,
-    path: PathBuf,
-    /// Sequence number and incarnation of the newest slot; `None` until one was read or written.
-    newest: Option<(u64, Incarnation)>,
+    slots: SlotFile,
+    /// The incarnation in the newest slot; `None` until one was read or written.
+    incarnation: Option<Incarnation>,
 }
 
 impl MembershipFile {
     /// The file of a cluster directory.
     #[must_use]
     pub fn new(files: &Arc<dyn Files>, directory: &Path) -> Self {
-        Self { files: files.clone(), path: directory.join(FILE_NAME), newest: None }
+        Self {
+            slots: SlotFile::new(files, directory, FILE_NAME, Layout::SequenceFirst),
+            incarnation: None,
+        }
     }
 
     /// Reads the newest valid slot. Returns `None` if there is no file, or no valid slot. In the
@@ -80,14 +70,9 @@ impl MembershipFile {
     /// # Errors
     /// An I/O error.
     pub fn read(&mut self) -> io::Result<Option<MembershipRecord>> {
-        if !self.exists()? {
-            return Ok(None);
-        }
-        let file = self.files.open(&self.path)?;
-        let slots = [read_slot(&*file, 0)?, read_slot(&*file, 1)?];
-        let newest = slots.into_iter().flatten().max_by_key(|(sequence, _)| *sequence);
-        self.newest = newest.as_ref().map(|(sequence, record)| (*sequence, record.incarnation));
-        Ok(newest.map(|(_, record)| record))
+        let record = self.slots.read(decode)?;
+        self.incarnation = record.as_ref().map(|record| record.incarnation);
+        Ok(record)
     }
 
     /// Whether the file exists.
@@ -95,7 +80,7 @@ impl MembershipFile {
     /// # Errors
     /// An I/O error.
     pub fn exists(&self) -> io::Result<bool> {
-        Ok(self.files.entry(&self.path)?.is_some())
+        self.slots.exists()
     }
 
     /// Writes the incarnation and the memberships, and makes them durable. Blocks.
@@ -106,10 +91,8 @@ impl MembershipFile {
     /// # Errors
     /// An I/O error: the member must not start.
     pub fn create(&mut self, record: &MembershipRecord) -> io::Result<()> {
-        let sequence = self.newest.map_or(0, |(sequence, _)| sequence);
-        self.newest = Some((sequence, record.incarnation));
-        self.write(&record.known)?.sync(SyncKind::All)?;
-        self.path.parent().map_or(Ok(()), |directory| self.files.sync_directory(directory))
+        self.incarnation = Some(record.incarnation);
+        self.slots.store(&encode(record.incarnation, &record.known)?)
     }
 
     /// Writes the memberships that may be in force, and keeps the incarnation. Returns the file,
@@ -118,28 +101,19 @@ impl MembershipFile {
     /// # Errors
     /// An I/O error, or the file has no valid slot: the member must not vote.
     pub fn write(&mut self, known: &KnownMemberships) -> io::Result<Arc<dyn File>> {
-        let file = match self.files.entry(&self.path)? {
-            Some(_) => self.files.open(&self.path)?,
-            None => self.files.create(&self.path)?,
-        };
-        if file.length()? < 2 * SLOT_LENGTH as u64 {
-            file.set_length(2 * SLOT_LENGTH as u64)?;
-        }
-        if self.newest.is_none() {
+        if self.incarnation.is_none() {
             self.read()?;
         }
-        let (sequence, incarnation) = self.newest.ok_or(io::ErrorKind::InvalidData)?;
-        let sequence = sequence + 1;
-        let bytes = encode(sequence, &MembershipRecord { incarnation, known: known.clone() })?;
-        write_all_at(&*file, &bytes, (sequence % 2) * SLOT_LENGTH as u64)?;
-        self.newest = Some((sequence, incarnation));
-        Ok(file)
+        let incarnation = self.incarnation.ok_or(io::ErrorKind::InvalidData)?;
+        self.slots.write(&encode(incarnation, known)?)
     }
 }
 
-/// Makes `member` the only member of its membership, so that it can lead without the others. Use
-/// this if the disks of a majority are lost: the others then start with empty directories, and copy
-/// this member's log. The member must not be running. Blocks.
+/// Makes `member` the only member of its membership, so that it can lead without the others. The
+/// member must not be running. Blocks.
+///
+/// The log keeps its identity, so members with their old directories are not refused afterwards.
+/// To recover a cluster, use [`crate::identity::keep_log`].
 ///
 /// # Errors
 /// An I/O error, or the directory has no valid `membership.dat`.
@@ -218,65 +192,36 @@ pub fn from_rows(
     (known, own)
 }
 
-fn encode(sequence: u64, record: &MembershipRecord) -> io::Result<Vec<u8>> {
-    let rows = to_rows(&record.known, None);
+fn encode(incarnation: Incarnation, known: &KnownMemberships) -> io::Result<Vec<u8>> {
+    let rows = to_rows(known, None);
     // Cluster id, candidate term and the list of members are used only in messages.
     let introduction = Introduction {
         cluster_id: 0,
-        incarnation: record.incarnation.0,
+        incarnation: incarnation.0,
         candidate_term_id: -1,
         seats: rows.as_slice().into(),
         members: b"",
     };
-    let length = introduction.encoded_length();
-    if SLOT_HEADER_LENGTH + length > SLOT_LENGTH {
-        return Err(io::Error::other(format!("{FILE_NAME}: content too long: {length} bytes")));
-    }
-    let mut bytes = vec![0; SLOT_HEADER_LENGTH + length];
-    introduction.encode(&mut bytes[SLOT_HEADER_LENGTH..]).map_err(io::Error::other)?;
-    let length = u32::try_from(length).map_err(io::Error::other)?;
-    bytes[..8].copy_from_slice(&sequence.to_le_bytes());
-    bytes[8..12].copy_from_slice(&length.to_le_bytes());
-    let sum = checksum(&bytes);
-    bytes[12..16].copy_from_slice(&sum.to_le_bytes());
+    let mut bytes = vec![0; introduction.encoded_length()];
+    introduction.encode(&mut bytes).map_err(io::Error::other)?;
     Ok(bytes)
 }
 
-/// CRC-32C of a slot without its checksum field.
-fn checksum(slot: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&slot[..12]), &slot[SLOT_HEADER_LENGTH..])
-}
-
-fn read_slot(file: &dyn File, number: usize) -> io::Result<Option<(u64, MembershipRecord)>> {
-    let mut bytes = vec![0; SLOT_LENGTH];
-    let offset = (number * SLOT_LENGTH) as u64;
-    if file.length()? < offset + SLOT_LENGTH as u64 {
-        return Ok(None);
-    }
-    read_exact_at(file, &mut bytes, offset)?;
-    Ok(decode(&bytes))
-}
-
-fn decode(slot: &[u8]) -> Option<(u64, MembershipRecord)> {
-    let sequence = u64::from_le_bytes(*slot.first_chunk()?);
-    let length = u32::from_le_bytes(*slot.get(8..)?.first_chunk()?);
-    let sum = u32::from_le_bytes(*slot.get(12..)?.first_chunk()?);
-    let slot = slot.get(..SLOT_HEADER_LENGTH.checked_add(usize::try_from(length).ok()?)?)?;
-    if length == 0 || checksum(slot) != sum {
-        return None;
-    }
-    let introduction = Introduction::decode(&slot[SLOT_HEADER_LENGTH..]).ok()??;
+fn decode(bytes: &[u8]) -> Option<MembershipRecord> {
+    let introduction = Introduction::decode(bytes).ok()??;
     let (known, _) = from_rows(introduction.seats.iter());
-    Some((sequence, MembershipRecord { incarnation: Incarnation(introduction.incarnation), known }))
+    Some(MembershipRecord { incarnation: Incarnation(introduction.incarnation), known })
 }
 
 #[cfg(test)]
 mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
+    use runtime::files::write_all_at;
     use sim::World;
 
     use super::*;
+    use crate::slot_file::SLOT_LENGTH;
 
     fn files() -> (World, Arc<dyn Files>) {
         let mut world = World::new(3);

@@ -14,6 +14,7 @@ mod corruption;
 mod event_log;
 mod events;
 mod heartbeats;
+mod identity;
 mod monitoring;
 mod progress;
 mod replacement;
@@ -55,6 +56,7 @@ use crate::storage::StorageWatch;
 use corruption::ReportTimer;
 use event_log::LoggedState;
 use heartbeats::HeartbeatWatch;
+pub(crate) use identity::IdentityKeeper;
 use progress::ProgressState;
 pub(crate) use snapshot_join::SnapshotJoinState;
 use state_hashes::StateHashes;
@@ -91,6 +93,7 @@ pub(crate) struct Module {
     pub(crate) statistics: Statistics,
     pub(crate) recovery: RecoveryCounter,
     pub(crate) snapshot_join: SnapshotJoinState,
+    pub(crate) identity: IdentityKeeper,
     pub(crate) persister: Persister,
     pub(crate) retention: Retention,
     pub(crate) authenticator: Box<dyn Authenticator>,
@@ -233,6 +236,7 @@ impl Module {
             }
             self.core.handle(now, Input::Tick);
         }
+        work = work.and(self.advance_identity(is_full_pass, now)?);
         work = work.and(Work::done(self.perform_actions(now)?)).due(self.next_timer(now));
         work = work.and(Work::done(self.perform_transfer_actions())).due(self.core.transfer_due());
         work = work.due(self.core.tick_due().unwrap_or(now.mono + SHORT_TICK_INTERVAL));

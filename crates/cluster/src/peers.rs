@@ -13,6 +13,7 @@
 
 pub mod codec;
 mod contact;
+mod identities;
 mod introduction;
 mod machines;
 mod progress;
@@ -46,6 +47,7 @@ use crate::channels;
 use crate::config::{ChannelsConfig, Settings};
 use crate::log_follower::is_compatible;
 use crate::retention::status::Status;
+use identities::Identities;
 pub(crate) use machines::MachineEvent;
 use machines::MachineState;
 use proofs::Proofs;
@@ -117,6 +119,7 @@ pub struct Peers {
     differences: BTreeMap<MemberId, String>,
     proofs: Proofs,
     machines: MachineState,
+    pub(crate) identities: Identities,
     /// Messages of backups and standbys that the caller has not taken yet.
     from_backups: VecDeque<FromBackup>,
     /// Messages for a transfer of leadership that the caller has not taken yet.
@@ -174,6 +177,7 @@ impl Peers {
             differences: BTreeMap::new(),
             proofs: Proofs::new(settings.cluster_id, settings.own.id, other_ids),
             machines: MachineState::default(),
+            identities: Identities::default(),
             from_backups: VecDeque::new(),
             transfer_messages: VecDeque::new(),
             state_hashes: VecDeque::new(),
@@ -196,6 +200,9 @@ impl Peers {
     /// repeats the request after a delay.
     pub fn advance(&mut self, now: Now, mut on_error: impl FnMut(PeerError)) {
         self.machines.advance(now.mono);
+        while let Some(text) = self.identities.next_warning() {
+            on_error(PeerError::Options(text));
+        }
         for (&member, (channel, link)) in &mut self.links {
             match link {
                 Link::Requested(pending) => match pending.poll() {
@@ -230,16 +237,20 @@ impl Peers {
     ///
     /// Both methods drop a message if its introduction shows that the sender belongs to another
     /// cluster, or lists the same hosts with different member ids. They also drop messages that
-    /// lack a valid proof (HMAC) although one is required, and those of a second machine with the
-    /// same member id.
+    /// lack a valid proof (HMAC) although one is required, those of a second machine with the same
+    /// member id, and those of a member with another history (docs/log-identity.md).
     pub fn receive_introduced(
         &mut self,
         mut on_message: impl FnMut(Option<(MemberId, Introduction)>, PeerMessage),
         mut on_error: impl FnMut(PeerError),
     ) -> usize {
         let Self { assembler, subscription, app_version, options, differences, links, .. } = self;
-        let Self { from_backups, proofs, machines, transfer_messages, read_messages, .. } = self;
-        let Self { snapshot_statuses: statuses, state_hashes, progress_reports, .. } = self;
+        let Self { from_backups, proofs, machines, read_messages, identities, .. } = self;
+        let Self { transfer_messages, snapshot_statuses, state_hashes, progress_reports, .. } =
+            self;
+        let mut inbox =
+            Inbox { transfer_messages, snapshot_statuses, state_hashes, progress_reports };
+        identities.withdrawn.clear();
         subscription.poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment(fragment, |message| {
                 let (bytes, session_id) = (message.payload(), message.session_id());
@@ -249,24 +260,18 @@ impl Peers {
                     proofs.accept_from(Some(member), bytes, session_id, report)
                         && machines.accepts(session_id)
                 };
-                if let Ok(Some(message)) = MemberTransfer::decode(bytes) {
-                    let has_room = transfer_messages.len() < transfer::RECEIVED_MAX;
-                    let should_queue = accepts_from(transfer::sender(&message)) && has_room;
-                    return transfer_messages.extend(should_queue.then_some(message));
+                if let Some(report) = identities::decode(bytes, cluster_id) {
+                    let from = MemberId(report.member_id);
+                    if links.contains_key(&from) && accepts_from(from) {
+                        identities.on_report(session_id, &report);
+                    }
+                    return;
                 }
-                if let Some(status) = Status::decode(bytes, cluster_id) {
-                    let should_queue =
-                        links.contains_key(&status.member) && accepts_from(status.member);
-                    return statuses.extend(should_queue.then_some((status.member, status)));
+                if !identities.accepts(session_id) && !introduction::may_be_present(bytes) {
+                    return;
                 }
-                if let Some(hash) = state_hash::decode(bytes) {
-                    let has_room = state_hashes.len() < state_hash::RECEIVED_MAX;
-                    let should_queue = accepts_from(MemberId(hash.member_id)) && has_room;
-                    return state_hashes.extend(should_queue.then_some(hash));
-                }
-                if let Some((from, report)) = progress::decode(bytes, cluster_id) {
-                    let should_keep = links.contains_key(&from) && accepts_from(from);
-                    return progress_reports.extend(should_keep.then_some((from, report)));
+                if inbox.receive(bytes, cluster_id, |id| links.contains_key(&id), accepts_from) {
+                    return;
                 }
                 if machines::is_notice(bytes) {
                     let report = |text| on_error(PeerError::Options(text));
@@ -292,18 +297,19 @@ impl Peers {
                     }
                     return;
                 };
-                match introduction::decode(bytes, from, options) {
-                    Ok((introduction, difference)) => {
-                        let is_other_cluster =
-                            difference.as_ref().is_some_and(|it| it.is_other_cluster);
-                        let text = difference.map(|it| it.text).unwrap_or_default();
-                        report_if_new(differences, from, text, &mut on_error);
-                        let report = |text| on_error(PeerError::Options(text));
-                        if !is_other_cluster && machines.admit((from, session_id), bytes, report) {
-                            on_message(Some((from, introduction)), message);
-                        }
-                    }
-                    Err(error) => on_error(error.into()),
+                let (introduction, difference) = match introduction::decode(bytes, from, options) {
+                    Ok(decoded) => decoded,
+                    Err(error) => return on_error(error.into()),
+                };
+                let is_other_cluster = difference.as_ref().is_some_and(|it| it.is_other_cluster);
+                report_if_new(differences, from, difference, &mut on_error);
+                let report = |text| on_error(PeerError::Options(text));
+                if !is_other_cluster
+                    && machines.admit((from, session_id), bytes, report)
+                    && (!links.contains_key(&from)
+                        || identities.admit((from, session_id), bytes, &introduction))
+                {
+                    on_message(Some((from, introduction)), message);
                 }
             });
         })
@@ -365,6 +371,11 @@ impl Peers {
             introduction.filter(|_| introduction::introduced_sender(message).is_some())
         {
             length += introduction::encode(introduction, &self.options, &mut self.buffer, length)?;
+            let trailer = self.identities.trailer();
+            let end = length + trailer.len();
+            self.buffer.resize(end.max(self.buffer.len()), 0);
+            self.buffer[length..end].copy_from_slice(trailer);
+            length = end;
         }
         self.send_encoded(to, length);
         Ok(())
@@ -388,14 +399,54 @@ impl Peers {
     }
 }
 
-/// Stores `text`, which describes how the options of member `from` differ from this member's
-/// options. Reports the text as an error, unless it is empty or the same as last time.
+/// Where the messages of Coracle's extensions wait for the caller.
+struct Inbox<'a> {
+    transfer_messages: &'a mut VecDeque<MemberTransfer>,
+    snapshot_statuses: &'a mut BTreeMap<MemberId, Status>,
+    state_hashes: &'a mut VecDeque<StateHash>,
+    progress_reports: &'a mut BTreeMap<MemberId, ProgressReport>,
+}
+
+impl Inbox<'_> {
+    /// Keeps or drops the message. Returns false if it is of another type.
+    #[inline]
+    fn receive(
+        &mut self,
+        bytes: &[u8],
+        cluster_id: i32,
+        is_listed: impl Fn(MemberId) -> bool,
+        mut accepts_from: impl FnMut(MemberId) -> bool,
+    ) -> bool {
+        if let Ok(Some(message)) = MemberTransfer::decode(bytes) {
+            let has_room = self.transfer_messages.len() < transfer::RECEIVED_MAX;
+            let should_queue = accepts_from(transfer::sender(&message)) && has_room;
+            self.transfer_messages.extend(should_queue.then_some(message));
+        } else if let Some(status) = Status::decode(bytes, cluster_id) {
+            let should_keep = is_listed(status.member) && accepts_from(status.member);
+            self.snapshot_statuses.extend(should_keep.then_some((status.member, status)));
+        } else if let Some(hash) = state_hash::decode(bytes) {
+            let has_room = self.state_hashes.len() < state_hash::RECEIVED_MAX;
+            let should_queue = accepts_from(MemberId(hash.member_id)) && has_room;
+            self.state_hashes.extend(should_queue.then_some(hash));
+        } else if let Some((from, report)) = progress::decode(bytes, cluster_id) {
+            let should_keep = is_listed(from) && accepts_from(from);
+            self.progress_reports.extend(should_keep.then_some((from, report)));
+        } else {
+            return false;
+        }
+        true
+    }
+}
+
+/// Stores how the options of member `from` differ from this member's options. Reports the
+/// difference as an error, unless it is the same as last time.
 fn report_if_new(
     differences: &mut BTreeMap<MemberId, String>,
     from: MemberId,
-    text: String,
+    difference: Option<introduction::Difference>,
     on_error: impl FnOnce(PeerError),
 ) {
+    let text = difference.map(|it| it.text).unwrap_or_default();
     let before = differences.insert(from, text.clone()).unwrap_or_default();
     if !text.is_empty() && text != before {
         on_error(PeerError::Options(text));

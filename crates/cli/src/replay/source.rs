@@ -9,6 +9,7 @@ use coracle::NodeOptions;
 use coracle::archive::catalog::{CatalogReader, Recording};
 use coracle::archive::tools::{self, FrameReader};
 use coracle::archive::writer::Store;
+use coracle::cluster::identity;
 use coracle::cluster::recording_log::{FILE_NAME, RecordingLog};
 use coracle::consensus::SnapshotEntry;
 use coracle::replay::ReplayStart;
@@ -76,6 +77,7 @@ impl Source {
             .map_err(|error| format!("{}: {error}", cluster.display()))?;
         let recordings = valid_recordings(&archive)
             .map_err(|error| format!("archive {}: {error}", archive.display()))?;
+        identity::check_archive(&files, &cluster, &archive)?;
         let find = |id: i64| recordings.iter().find(|recording| recording.id == id).cloned();
         let id = recording_log.recording_id().ok_or("the member has no log yet")?.0;
         let log = find(id).ok_or_else(|| {

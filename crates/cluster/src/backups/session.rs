@@ -58,6 +58,12 @@ impl Session {
         self.id
     }
 
+    /// Whether this session answers a request with the same id and channel.
+    pub(super) fn is_for(&self, request: &Request) -> bool {
+        self.request.correlation_id == request.correlation_id
+            && self.request.response_channel == request.response_channel
+    }
+
     pub(super) const fn correlation_id(&self) -> i64 {
         self.correlation_id
     }

@@ -1,7 +1,7 @@
 //! Decides what a backup has to copy. Does no I/O.
 
 use client::CounterId;
-use consensus::{LeadershipTermId, RecordingId, SnapshotEntry, TermRecord};
+use consensus::{LeadershipTermId, RecordingId, SnapshotEntry, SourceIdentity, TermRecord};
 use wire::cluster::backup::BackupResponse;
 use wire::position::Position;
 
@@ -20,6 +20,7 @@ pub(crate) struct Source {
     pub(super) commit_position: CounterId,
     pub(super) last_term: TermRecord,
     pub(crate) snapshots: Vec<Snapshot>,
+    pub(crate) identity: SourceIdentity,
 }
 
 /// One recording of a snapshot.
@@ -69,6 +70,7 @@ impl Source {
                 base: Position(response.last_term_base_log_position),
             },
             snapshots: snapshots.collect(),
+            identity: SourceIdentity::Unreported,
         })
     }
 

@@ -2,7 +2,6 @@
 
 use client::{ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription};
 use runtime::{Nanos, Now};
-use wire::cluster::CLIENT_PROTOCOL_VERSION;
 use wire::cluster::backup::{BackupQuery, BackupReply};
 use wire::cluster::egress::EventCode;
 use wire::cluster::ingress::ChallengeResponse;
@@ -13,6 +12,7 @@ use wire::uri::ChannelUri;
 use super::plan::Source;
 use super::{BackupError, Config};
 use crate::channels::destination;
+use crate::identity;
 
 /// Maximum number of fragments that one pass reads.
 const FRAGMENT_LIMIT: usize = 10;
@@ -72,7 +72,7 @@ impl Query {
         let query = BackupQuery {
             correlation_id,
             response_stream_id: stream_id.0,
-            version: CLIENT_PROTOCOL_VERSION,
+            version: identity::QUERY_VERSION,
             // Asks for the newest snapshot.
             log_position: Some(i64::MAX),
             response_channel: response_channel.as_bytes(),
@@ -136,7 +136,8 @@ impl Query {
         let Some(reply) = BackupReply::decode(message)? else { return Ok(None) };
         match reply {
             BackupReply::BackupResponse(it) if it.correlation_id == self.correlation_id => {
-                Ok(Some(Reply::Source(Box::new(Source::new(&it)?))))
+                let source = Source { identity: identity::of_reply(message), ..Source::new(&it)? };
+                Ok(Some(Reply::Source(Box::new(source))))
             }
             BackupReply::Challenge(it) if it.correlation_id == self.correlation_id => {
                 Ok(Some(Reply::Challenge(it.cluster_session_id)))

@@ -23,6 +23,8 @@ pub(crate) enum Absence {
     OtherSecret,
     /// The member has another cluster id, or another list of members.
     OtherOptions,
+    /// The member has the log of another cluster, or of another branch of this one.
+    OtherHistory,
     /// The member is not in this member's configuration.
     Unlisted,
     /// The member takes part, but not with the directory that the membership names.
@@ -58,6 +60,10 @@ impl Absence {
             }
             Self::OtherOptions => {
                 "runs with another list of members or cluster id: give all members the same"
+            }
+            Self::OtherHistory => {
+                "runs with a log of another history: start the member whose directory is wrong \
+                 with its own directory or with an empty one (docs/log-identity.md)"
             }
             Self::Unlisted => {
                 "is not in this member's list of members: correct the list, or continue the change \
@@ -157,7 +163,7 @@ mod tests {
     use super::Absence::*;
     use super::*;
 
-    const ALL: [Absence; 9] = [
+    const ALL: [Absence; 10] = [
         Silent,
         Mute,
         NotReached,
@@ -165,6 +171,7 @@ mod tests {
         Unresolved,
         OtherSecret,
         OtherOptions,
+        OtherHistory,
         Unlisted,
         NewDirectory,
     ];

@@ -20,9 +20,9 @@ pub enum LaunchError {
     /// See [`DirectoryError`].
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// The file `machines.dat` cannot be read, or `coracle.cluster.replace` is set and the other
-    /// members cannot send to one of this machine's endpoints. Errors of other files are reported
-    /// as [`LaunchError::Directory`].
+    /// The file `machines.dat` or `log-identity.dat` cannot be read, the archive belongs to another
+    /// log, or `coracle.cluster.replace` is set and the other members cannot send to one of this
+    /// machine's endpoints. Errors of other files are reported as [`LaunchError::Directory`].
     #[error(transparent)]
     Io(#[from] io::Error),
 }

@@ -109,6 +109,11 @@ impl ConsensusModule {
         let handle = client.handle();
         let mut peers = Peers::new(&handle, peers, &startup.settings, channels, version)
             .with_access(&startup.authenticator.member_access());
+        peers.update_claim(|claim| {
+            let (recovery, _) = startup.directory.recovery(0, None);
+            claim.set_directories(recovery.incarnation, &recovery.known.unwrap_or_default());
+            (claim.state, claim.term) = (startup.identity.state(), None);
+        });
         startup.replacements.update_peers(&mut peers, &startup.settings, channels);
         let resources = Resources { client, startup, services, peers, gauges };
         if !resources.startup.replacements.is_requesting() {

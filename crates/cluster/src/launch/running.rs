@@ -14,7 +14,7 @@ use crate::egress::codec::Announcement;
 use crate::ingress::Ingress;
 use crate::log_archive::LogArchive;
 use crate::members;
-use crate::module::{Module, RecoveryCounter, SnapshotJoinState, State};
+use crate::module::{IdentityKeeper, Module, RecoveryCounter, SnapshotJoinState, State};
 use crate::queries::Queries;
 use crate::retention::Retention;
 use crate::session_counters::SessionCounters;
@@ -36,6 +36,7 @@ impl ConsensusModule {
         let Resources { client, startup, services, peers, gauges } = resources;
         let StartupContext {
             mut directory,
+            identity,
             authenticator,
             settings,
             archive: archive_config,
@@ -82,6 +83,7 @@ impl ConsensusModule {
                 progress,
                 archive_config,
             ),
+            identity: IdentityKeeper::new(identity, &self.ports, now),
             persister,
             retention,
             authenticator,

@@ -8,7 +8,9 @@
 //! again while it runs.
 
 use archive_client::{ArchiveClient, Recording};
-use consensus::{Consensus, Introduction, LeadershipTermId, PeerMessage};
+use consensus::{
+    Consensus, IdentityRole, Introduction, LeadershipTermId, PeerMessage, next_identity,
+};
 use runtime::{Nanos, Now, Work};
 use wire::cluster::snapshot_join::JoinPhase;
 
@@ -109,7 +111,9 @@ impl ConsensusModule {
     ) -> Result<Work, StartError> {
         let mut work = stage.resources.step(now)?.and(stage.archive.poll(now)?);
         work = work.and(Work::done(stage.receive_from_members(now)));
+        let is_writing = stage.store_identity()?;
         let next = match stage.step {
+            _ if is_writing => Next::Continue,
             Step::List(..) | Step::Delete(_) => stage.complete_journal(&self.config, now)?,
             Step::Search(_) | Step::Fetch(_) => stage.fetch(&self.config, now),
         };
@@ -151,6 +155,25 @@ impl SnapshotJoin {
         // and a member may send the same invalid message many times until then.
         findings.dedup();
         fragments
+    }
+
+    /// Stores the leader's identity before a snapshot of its log is copied. Returns whether that
+    /// write is under way.
+    fn store_identity(&mut self) -> Result<bool, StartError> {
+        let (store, claims) =
+            (&mut self.resources.startup.identity, &self.resources.peers.identities);
+        store.poll()?;
+        if let Step::Fetch(fetch) = &self.step
+            && fetch.is_needed()
+            && !store.is_writing()
+            && store.state().established().is_none()
+        {
+            let role = IdentityRole::Follower(fetch.leader());
+            if let Some(state) = next_identity(claims.own(), role, claims.reporting()) {
+                store.store(state)?;
+            }
+        }
+        Ok(store.is_writing())
     }
 
     /// Installs the snapshot that the journal names, deletes the recordings that are no longer

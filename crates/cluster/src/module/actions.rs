@@ -25,7 +25,7 @@ impl Module {
     }
 
     fn perform_peer_actions(&mut self, now: Now) -> Result<usize, Halt> {
-        let Self { core, persister, peers, log, state, settings, events, .. } = self;
+        let Self { core, persister, peers, log, state, settings, events, identity, .. } = self;
         let recording_id = log.recording_id().unwrap_or(RecordingId(-1));
         let timestamp = settings.consensus.time_unit.from_nanos(now.epoch.0);
         let mut failure = None;
@@ -34,6 +34,8 @@ impl Module {
         let introduction = core.due_introduction();
         let introduction = introduction.as_ref();
         let done = core.drain_peers(|action| match action {
+            // The directory must name the log before it has a part of that log.
+            PeerAction::Persist(_) if identity.store.is_writing() => Outcome::BackPressured,
             PeerAction::Persist(record) => {
                 match persister.perform(now, record, recording_id, timestamp) {
                     Ok(outcome) => {

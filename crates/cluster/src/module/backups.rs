@@ -37,7 +37,7 @@ impl Module {
         if !is_active {
             self.state.backups.retain_member_requests();
         }
-        if self.state.backups.is_empty() {
+        if self.state.backups.is_empty() || self.identity.is_awaited {
             return Work::NONE;
         }
         let counter = self.gauges.get_mut(Gauge::CommitPosition).map_or(-1, |it| it.id().0);
@@ -52,6 +52,7 @@ impl Module {
             recording_log: self.persister.recording_log(),
         };
         let (backups, warnings) = (&mut self.state.backups, &mut self.state.warnings);
+        backups.identity = self.identity.store.state();
         let done =
             backups.advance(&member, &mut *self.authenticator, now, |text| warnings.push(text));
         let next = if backups.is_empty() { Nanos::MAX } else { now.mono + SHORT_TICK_INTERVAL };

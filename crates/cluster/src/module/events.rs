@@ -81,6 +81,9 @@ impl Module {
     /// Passes the messages of other members to the core. Returns the number of fragments read.
     fn receive_from_members(&mut self, now: Now) -> usize {
         let Self { core, peers, state, settings, events, snapshot_join, .. } = self;
+        while let Some(member) = peers.identities.next_withdrawn() {
+            core.forget_member(member);
+        }
         let mut heartbeat_warnings = Vec::new();
         let fragments = peers.receive_introduced(
             |introduction, message| {
@@ -128,7 +131,7 @@ impl Module {
         now: Now,
     ) -> Result<Work, Halt> {
         let due = if is_full_pass { self.advance_clients(now) } else { Nanos::MAX };
-        if !self.ingress.is_open() {
+        if !self.ingress.is_open() || self.identity.is_awaited && self.core.is_leading() {
             return Ok(Work::NONE.due(due));
         }
         let work = self.poll_ingress(now)?;

@@ -21,6 +21,7 @@ impl Peers {
         let has_other_options = self.differences.get(&member).is_some_and(|it| !it.is_empty());
         match (is_heard, is_connected) {
             (_, true) if self.proofs.has_refused(member) => Absence::OtherSecret,
+            (_, true) if self.identities.is_excluded(member) => Absence::OtherHistory,
             (_, true) if has_other_options => Absence::OtherOptions,
             (true, true) => Absence::NotCanvassing,
             (true, false) => Absence::NotReached,

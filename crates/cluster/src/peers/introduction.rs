@@ -44,6 +44,16 @@ pub(super) fn introduced_sender(message: &PeerMessage) -> Option<MemberId> {
     }
 }
 
+/// Whether an encoded message is of a type that may have an introduction.
+pub(super) fn may_be_present(message: &[u8]) -> bool {
+    use wire::cluster::peer::Peer::{self, CanvassPosition, NewLeadershipTerm, RequestVote, Vote};
+    let message = Peer::decode(message);
+    matches!(
+        message,
+        Ok(Some(CanvassPosition(_) | RequestVote(_) | Vote(_) | NewLeadershipTerm(_)))
+    )
+}
+
 /// Encodes an introduction into `buffer` from `at` on. Returns its length.
 pub(super) fn encode(
     introduction: &Introduction,

@@ -152,6 +152,11 @@ impl Proofs {
         false
     }
 
+    /// The cluster id and the member id of this member.
+    pub(super) const fn sender(&self) -> (i32, MemberId) {
+        (self.cluster_id, self.own_id)
+    }
+
     pub(super) const fn cluster_id(&self) -> i32 {
         self.cluster_id
     }

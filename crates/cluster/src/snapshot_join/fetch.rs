@@ -88,6 +88,10 @@ impl Fetch {
         Self { leader, log_end, failed_attempts, step: Step::Begin }
     }
 
+    pub(crate) const fn leader(&self) -> MemberId {
+        self.leader.leader_member_id
+    }
+
     /// Whether the fetch has found that the leader no longer has the part of the log that this
     /// member needs.
     pub(crate) const fn is_needed(&self) -> bool {

@@ -135,6 +135,9 @@ impl SnapshotSearch {
         let member = *member;
         let reason = match query.poll(replies, &mut self.assembler, secret, handle, now) {
             Ok(None) => return Ok(None),
+            Ok(Some(reply)) if !context.peers.identities.may_copy_from(member, reply.identity) => {
+                format!("member {} has another history", member.0)
+            }
             Ok(Some(reply)) => {
                 let entries: Vec<SnapshotEntry> =
                     reply.snapshots.iter().map(|snapshot| snapshot.entry).collect();

@@ -10,6 +10,7 @@ mod corruption;
 mod elections;
 mod exactly_once;
 mod failed_sync;
+mod identity;
 mod joining_nodes;
 mod joins;
 mod lasting_faults;
