@@ -292,6 +292,15 @@ impl ClusterClient {
         self.open_session().and_then(Session::longest_message)
     }
 
+    /// The identity of the cluster's log when the session was opened. If its id differs from that
+    /// of an earlier session, the history has branched or begun anew, and messages that were
+    /// answered may be lost (docs/log-identity.md). `None` if no session is open, or if the leader
+    /// has reported none.
+    #[must_use]
+    pub fn log_identity(&self) -> Option<crate::LogIdentity> {
+        self.open_session()?.log_identity
+    }
+
     /// The id of the session; `None` if none is open.
     #[must_use]
     pub fn session_id(&self) -> Option<i64> {

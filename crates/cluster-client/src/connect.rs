@@ -289,6 +289,7 @@ impl Connect {
                 leader_member_id,
                 leader_heartbeat_timeout_ns,
                 longest_message,
+                log_identity,
             } => {
                 let opened = SessionOpened {
                     session_id,
@@ -296,6 +297,7 @@ impl Connect {
                     leader_member_id,
                     leader_heartbeat_timeout: leader_heartbeat_timeout_ns.map(Nanos),
                     longest_message,
+                    log_identity,
                     image,
                 };
                 return Ok((*self).open(opened, request.route, context.config, now));

@@ -2,6 +2,7 @@
 
 use client::{Action, CorrelationId, FragmentAssembler, Subscription};
 use wire::cluster::egress::{AdminResponseCode, Egress, EventCode};
+use wire::cluster::identity::LogIdentity;
 use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::transfer::TransferNotice;
 use wire::message::Message as _;
@@ -126,6 +127,7 @@ pub(crate) enum Answer {
         leader_heartbeat_timeout_ns: Option<i64>,
         /// The longest payload in bytes that the cluster accepts, if its leader reports it.
         longest_message: Option<usize>,
+        log_identity: Option<LogIdentity>,
     },
     Redirect {
         leadership_term_id: i64,
@@ -157,6 +159,7 @@ pub(crate) fn decode_answer(message: &[u8], correlation_id: i64) -> Option<Answe
                     leader_member_id: event.leader_member_id,
                     leader_heartbeat_timeout_ns: event.leader_heartbeat_timeout_ns,
                     longest_message: longest_message(&detail),
+                    log_identity: LogIdentity::from_detail(&detail),
                 }),
                 EventCode::Redirect => Some(Answer::Redirect {
                     leadership_term_id: event.leadership_term_id,
@@ -298,6 +301,7 @@ mod tests {
             leader_member_id: 1,
             leader_heartbeat_timeout_ns: Some(7),
             longest_message,
+            log_identity: None,
         };
         assert_eq!(decode_answer(&event(EventCode::Ok, b""), 9), Some(opened(None)));
         let with_limit = event(EventCode::Ok, b"longest-message=8160");

@@ -49,3 +49,4 @@ pub use numbered::SubmitError;
 pub use query::{QueryAnswer, QueryClient, QueryFailure, QueryOptions};
 pub use transport::Transport;
 pub use wire::cluster::egress::AdminResponseCode;
+pub use wire::cluster::identity::LogIdentity;

@@ -66,6 +66,7 @@ pub(crate) struct SessionOpened {
     pub(crate) leader_heartbeat_timeout: Option<Nanos>,
     /// The longest payload in bytes that the cluster accepts, if the leader reported it.
     pub(crate) longest_message: Option<usize>,
+    pub(crate) log_identity: Option<crate::LogIdentity>,
     /// The egress image on which the answer arrived: that of the leader.
     pub(crate) image: CorrelationId,
 }
@@ -93,6 +94,7 @@ pub(crate) struct Session {
     /// opened the session did not report it. The limit stays the same when the leader changes,
     /// because it depends only on the length of the log's term buffers.
     longest_message: usize,
+    pub(crate) log_identity: Option<crate::LogIdentity>,
     /// Id of the leader's last notice about a leadership transfer, until the client has
     /// acknowledged the notice.
     unsent_ack: Option<i64>,
@@ -171,6 +173,7 @@ impl Session {
                 .new_leader_timeout
                 .unwrap_or(heartbeat_timeout + heartbeat_timeout),
             longest_message: opened.longest_message.unwrap_or(usize::MAX),
+            log_identity: opened.log_identity,
             unsent_ack: None,
             is_pause_requested: false,
             inquiry: opened.longest_message.map(|_| Box::new(Inquiry::new(config))),

@@ -192,6 +192,12 @@ impl ClusterSession {
         lock(&self.session).cluster().longest_message()
     }
 
+    /// See [`cluster_client::ClusterClient::log_identity`].
+    #[must_use]
+    pub fn log_identity(&self) -> Option<cluster_client::LogIdentity> {
+        lock(&self.session).cluster().log_identity()
+    }
+
     /// The session's id in the cluster; `None` while no session is open.
     #[must_use]
     pub fn session_id(&self) -> Option<i64> {

@@ -236,6 +236,14 @@ impl ClusterConnection {
         self.mailbox.longest_message()
     }
 
+    /// The identity of the cluster's log, as the last leader that opened a session has reported it.
+    /// Compare it after [`Received::NewSession`]: if the id has changed, the history has branched
+    /// or begun anew, and messages that were answered may be lost (docs/log-identity.md).
+    #[must_use]
+    pub fn log_identity(&self) -> Option<cluster_client::LogIdentity> {
+        self.mailbox.log_identity()
+    }
+
     fn block_until_accepted<T>(
         &self,
         accepted: impl Future<Output = Result<T, ConnectionError>>,

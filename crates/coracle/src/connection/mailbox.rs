@@ -12,6 +12,8 @@ use std::mem;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 
+use cluster_client::LogIdentity;
+
 use super::inbox::Inbox;
 use super::query::QueryTable;
 use super::reports::ReportProgress;
@@ -21,6 +23,7 @@ use super::{ConnectionError, ConnectionStatus, Received};
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum WorkerEvent {
     Status(ConnectionStatus),
+    LogIdentity(LogIdentity),
     /// The connection can take messages of up to this many bytes.
     Open {
         longest_message: usize,
@@ -44,6 +47,7 @@ struct State {
     status: ConnectionStatus,
     /// In bytes; `None` until the connection is open.
     longest_message: Option<usize>,
+    log_identity: Option<LogIdentity>,
     /// Why the connection has ended.
     ended: Option<ConnectionError>,
     /// Accepted messages that the worker has not taken yet.
@@ -77,6 +81,7 @@ impl Mailbox {
         let state = State {
             status: ConnectionStatus::Closed,
             longest_message: None,
+            log_identity: None,
             ended: None,
             outgoing: VecDeque::new(),
             last_number: 0,
@@ -97,6 +102,10 @@ impl Mailbox {
 
     pub(super) fn status(&self) -> ConnectionStatus {
         self.with_state(|state| state.status.clone())
+    }
+
+    pub(super) fn log_identity(&self) -> Option<LogIdentity> {
+        self.with_state(|state| state.log_identity)
     }
 
     pub(super) fn longest_message(&self) -> usize {
@@ -165,6 +174,7 @@ impl State {
         match event {
             WorkerEvent::Status(status) if self.ended.is_none() => self.status = status,
             WorkerEvent::Status(_) => {}
+            WorkerEvent::LogIdentity(identity) => self.log_identity = Some(identity),
             WorkerEvent::Open { longest_message } => {
                 self.longest_message = Some(longest_message);
                 self.wake_all();

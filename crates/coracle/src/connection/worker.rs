@@ -287,6 +287,7 @@ impl Worker {
         if self.leadership_term_id != session.leadership_term_id() {
             self.leadership_term_id = session.leadership_term_id();
             exchange.on_new_leader();
+            exchange.events.extend(session.log_identity().map(WorkerEvent::LogIdentity));
             let status = ConnectionStatus::Connected { session_id, leader_member_id };
             exchange.events.push(WorkerEvent::Status(status));
             if !self.has_session && self.connect_deadline.is_none() {
