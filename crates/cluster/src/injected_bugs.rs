@@ -3,7 +3,7 @@
 use consensus::{Consensus, ProgressRule};
 
 /// The name of each bug, and the rule that it switches off.
-const BUGS: [(&str, ProgressRule); 8] = [
+const BUGS: [(&str, ProgressRule); 10] = [
     ("leads-without-recording", ProgressRule::GiveWayForRecording),
     ("leads-without-replication", ProgressRule::GiveWayForReplication),
     ("leads-without-service", ProgressRule::GiveWayForService),
@@ -12,6 +12,8 @@ const BUGS: [(&str, ProgressRule); 8] = [
     ("leads-with-other-state", ProgressRule::GiveWayForState),
     ("stalled-member-stands", ProgressRule::StandAside),
     ("veto-without-limit", ProgressRule::LimitVeto),
+    ("gives-way-to-equals", ProgressRule::CompareWithOthers),
+    ("waits-for-lost-leader", ProgressRule::LeaveMissedLeader),
 ];
 
 /// Does nothing without the feature `points` of `runtime`.

@@ -84,6 +84,8 @@ pub enum ProgressRule {
     GiveWayForState,
     StandAside,
     LimitVeto,
+    CompareWithOthers,
+    LeaveMissedLeader,
 }
 
 /// This member's progress, and what the others have reported of theirs.

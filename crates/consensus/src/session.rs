@@ -39,6 +39,9 @@ pub(crate) struct Session {
     /// A service closed the session. The services of all members do so at the same log position.
     pub(crate) is_closed_by_service: bool,
     last_activity: Nanos,
+    /// This member has taken over the session as a new leader, and has neither reached its client
+    /// nor heard from it since.
+    is_missing: bool,
     /// Whether this node has sent the OK event to the client. Also true for a session from a
     /// snapshot. If false for an open session, this node sends the event when it becomes leader.
     is_ok_sent: bool,
@@ -115,6 +118,8 @@ pub(crate) struct Sessions {
     max: usize,
     /// How long a client may be silent, and how long it may take to accept its last event.
     timeout: Nanos,
+    /// From this time on, a session whose client is missing yields its place to a new one.
+    missing_deadline: Nanos,
     pub(crate) timed_out: u64,
     /// Number of clients that were refused because of `max`.
     pub(crate) over_limit: u64,
@@ -137,6 +142,7 @@ impl Sessions {
             refusal: None,
             max,
             timeout,
+            missing_deadline: Nanos::MAX,
             timed_out: 0,
             over_limit: 0,
         }
@@ -230,7 +236,7 @@ impl Sessions {
             Some(alloc::format!("invalid client version {major}.{minor}.{patch}, cluster is 0.3.0"))
         } else if let Some(refusal) = &self.refusal {
             Some(refusal.clone())
-        } else if self.sessions.len() >= self.max {
+        } else if self.sessions.len() >= self.max && !self.close_missing(now) {
             let property = "aeron.cluster.max.sessions";
             let max = self.max;
             self.over_limit += 1;
@@ -252,6 +258,7 @@ impl Sessions {
             stage: Stage::Pending,
             is_closed_by_service: false,
             last_activity: now,
+            is_missing: false,
             is_ok_sent: false,
         };
         self.sessions.insert(id, session);
@@ -328,7 +335,7 @@ impl Sessions {
 
     pub(crate) fn touch(&mut self, id: ClusterSessionId, now: Nanos) {
         if let Some(session) = self.sessions.get_mut(&id) {
-            session.last_activity = now;
+            (session.last_activity, session.is_missing) = (now, false);
         }
     }
 
@@ -527,6 +534,7 @@ impl Session {
             stage: Stage::Open,
             is_closed_by_service: false,
             last_activity: now,
+            is_missing: false,
             is_ok_sent: false,
         }
     }

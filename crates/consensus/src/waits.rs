@@ -63,6 +63,9 @@ pub(crate) enum Wait {
     /// If the leader has sent no heartbeat for this long, a canvass position from it means that it
     /// no longer leads.
     CanvassingLeader,
+    /// Replaces [`Wait::Heartbeat`] for a silent leader if another member has no leader either. It
+    /// does not grow with failed elections.
+    MissedLeader,
     /// If the leader's host refuses messages to the leader (ICMP port unreachable), the leader
     /// counts as dead once it has been silent for this long. The wait is needed because its last
     /// messages may arrive a little later than the refusal.
@@ -102,6 +105,8 @@ pub(crate) enum Wait {
     /// How long a member lets others stand first. They may need a heartbeat timeout to find that
     /// there is no leader, and another one for their nomination.
     StandAside,
+    /// A new leader has reached the running clients of the open sessions after this time.
+    ClientsReached,
     /// A duty cycle of this length is slow. That of an idle member takes one heartbeat interval.
     SlowCycle,
     /// A member keeps up as long as its work waits less than this.
@@ -147,6 +152,7 @@ impl Waits {
             Wait::HeartbeatInterval => timeouts.leader_heartbeat_interval,
             Wait::CatchupRequest => Nanos(self.length(Wait::Heartbeat).0 / 2),
             Wait::CanvassingLeader => times(timeouts.leader_heartbeat_interval, 2),
+            Wait::MissedLeader => self.pauses.heartbeat_timeout(),
             Wait::UnreachableLeader => {
                 Nanos::from_millis(20).min(self.length(Wait::UnreachableRunningLeader))
             }
@@ -171,6 +177,7 @@ impl Waits {
             }
             Wait::JoinSyncs => times(self.vote_sync_time.min(Nanos::from_secs(3)), 20),
             Wait::StandAside => times(self.pauses.heartbeat_timeout(), 3),
+            Wait::ClientsReached => times(self.pauses.heartbeat_timeout(), 2),
             Wait::SlowCycle => {
                 let interval = timeouts.leader_heartbeat_interval;
                 Nanos((interval.0 / 2 * 3).max(timeouts.leader_heartbeat_timeout.0 / 16 * 3))

@@ -213,3 +213,26 @@ fn a_ballot_ends_after_the_configured_time_if_a_candidate_missed_its_request() {
     bench.tick(2);
     assert_eq!(bench.core.election_state(), ElectionState::Canvass);
 }
+
+#[test]
+fn a_follower_with_a_grown_timeout_leaves_a_leader_that_another_member_misses_too() {
+    let table = [(0, 0), (1, 64)];
+    let recovery =
+        Recovery { terms: bench::records(&table), recorded: Position(64), ..Recovery::empty() };
+    let mut bench = Bench::with(3, &recovery, |config| {
+        config.timeouts.leader_heartbeat_timeout = wire::time::Nanos::from_millis(400);
+    });
+    for _ in 0..4 {
+        bench.receive(new_leadership_term(&table, 1, 1));
+        assert_eq!(bench.core.leader(), Some(ONE));
+        bench.on_archive(ArchiveInput::Failed);
+        bench.on_archive(ArchiveInput::LogLeft { recorded: Position(64) });
+    }
+    bench.receive(new_leadership_term(&table, 1, 1));
+    bench.tick(399);
+    bench.receive(canvass(TWO, 1, 64));
+    bench.tick(3_000);
+    assert_eq!(bench.core.leader(), Some(ONE), "its own timeout has grown to 6.4 s");
+    bench.receive(canvass(TWO, 1, 64));
+    assert_eq!(bench.core.election_state(), ElectionState::Init);
+}

@@ -135,6 +135,7 @@ fn a_missing_rule_of_progress_is_found() {
         (InjectedBug::LeadsWithoutService, FaultKind::HungService, "I-36"),
         (InjectedBug::LeadsWithOtherState, FaultKind::OtherState, "I-39"),
         (InjectedBug::VetoWithoutLimit, FaultKind::OneNeighbour, "I-36"),
+        (InjectedBug::WaitsForLostLeader, FaultKind::LateFollowers, "I-36"),
     ];
     for (bug, kind, invariant) in cases {
         let draw = |seed| Scenario::draw_with(seed, &[kind]).with_only_lasting_faults();

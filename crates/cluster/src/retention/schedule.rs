@@ -28,6 +28,9 @@ const WRITING_TIMEOUT: Nanos = Nanos::from_secs(30 * 60);
 const COPY_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// Shortest time from a failed snapshot to the next automatic one.
 const FAILURE_PAUSE: Nanos = Nanos::from_secs(5);
+/// Shortest time from an election to an automatic snapshot by all members. A snapshot is often due
+/// after an outage, and clients that have waited through it must not wait for the snapshot too.
+const ELECTION_PAUSE: Nanos = Nanos::from_secs(2);
 
 /// What the leader knows now.
 pub(super) struct LeaderState<'a> {
@@ -102,6 +105,8 @@ pub(super) struct Schedule {
     /// Cluster time from which the interval counts, unless a snapshot is newer.
     interval_start: Option<Nanos>,
     paused_until: Nanos,
+    /// When this leader's first step was.
+    began_at: Option<Nanos>,
 }
 
 impl Schedule {
@@ -141,7 +146,9 @@ impl Schedule {
         let Nanos(interval) = config.interval.0;
         let is_old = interval > 0 && age >= interval && growth > 0;
         let is_long = config.log_length > 0 && growth >= config.log_length;
-        let is_due = (is_old || is_long) && state.now >= self.paused_until;
+        let is_too_early = state.now < *self.began_at.get_or_insert(state.now) + ELECTION_PAUSE
+            && config.by == SnapshotBy::All;
+        let is_due = (is_old || is_long) && state.now >= self.paused_until && !is_too_early;
         if !state.accepts_requests || !(is_due || state.is_requested) {
             return None;
         }
@@ -302,6 +309,15 @@ mod tests {
         assert_eq!(leader.decide(60, &[&status(1, 1_000)]), None);
         assert_eq!(leader.decide(60, &[&status(1, 968)]), Some(Decision::AskAll));
         assert_eq!(Leader::new(&[]).decide(1_000_000, &[]), None);
+    }
+
+    #[test]
+    fn a_new_leader_serves_its_clients_before_a_snapshot_stops_them() {
+        let mut leader = Leader::new(&[("log.length", "1000")]);
+        assert_eq!(
+            [7, 8, 9].map(|at| leader.decide(at, &[])),
+            [None, None, Some(Decision::AskAll)]
+        );
     }
 
     #[test]

@@ -269,8 +269,12 @@ impl Follower {
                 self.on_other_leader(ctx, m.leader_member_id, m.leadership_term_id)
             }
             PeerMessage::CanvassPosition(m) => {
-                m.follower_member_id == self.leader
-                    && self.has_leader_left(ctx, m.log_leadership_term_id)
+                let is_leader_lost = if m.follower_member_id == self.leader {
+                    self.has_leader_left(ctx, m.log_leadership_term_id)
+                } else {
+                    self.is_leader_missed(ctx)
+                };
+                is_leader_lost
                     && !self.is_terminating(ctx)
                     && ctx.is_plausible(m.log_leadership_term_id)
             }

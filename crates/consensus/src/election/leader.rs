@@ -218,6 +218,7 @@ impl Leader {
         }
         let info = ctx.leadership.cluster_info(&ctx.config);
         ctx.state.sessions.begin_leadership(self.is_startup, info, now);
+        ctx.state.sessions.expect_clients_by(now + ctx.wait(Wait::ClientsReached));
         ctx.history.is_node_start = false;
         ctx.leadership.last_update = now;
     }

@@ -134,7 +134,8 @@ impl Context {
             ),
         ];
         let holds = |&(cause, rule, is_stalled): &(StallCause, ProgressRule, bool)| {
-            is_stalled && progress.follows(rule) && self.could_others_lead(cause)
+            let compares = || progress.follows(ProgressRule::CompareWithOthers);
+            is_stalled && progress.follows(rule) && (self.could_others_lead(cause) || !compares())
         };
         reasons.into_iter().find(holds).map(|(cause, ..)| cause)
     }
@@ -165,6 +166,9 @@ impl Context {
 
     /// How the other members fare with the work at which this one fails for `cause`.
     pub(super) fn others(&self, cause: StallCause) -> Others {
+        if !self.progress.follows(ProgressRule::CompareWithOthers) {
+            return Others::KeepUp;
+        }
         match self.peers().filter_map(|member| self.does_keep_up(member, cause)).max() {
             Some(true) => Others::KeepUp,
             Some(false) => Others::Lag,

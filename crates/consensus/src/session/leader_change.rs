@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use wire::position::Position;
 use wire::time::Nanos;
 
-use super::{ClusterInfo, Sessions, Stage, is_pending};
+use super::{ClusterInfo, Session, Sessions, Stage, is_pending};
 use crate::action::{ClientAction, EventCode};
 use crate::close_reason::CloseReason;
 use crate::id::{ClusterSessionId, CorrelationId};
@@ -72,7 +72,7 @@ impl Sessions {
         let ids: Vec<ClusterSessionId> = self.sessions.keys().copied().collect();
         for id in ids {
             let Some(session) = self.sessions.get_mut(&id) else { continue };
-            session.last_activity = now;
+            (session.last_activity, session.is_missing) = (now, true);
             // A session may have timed out in an earlier term of this leader, and its close event
             // may never have been committed. Such a session is treated as open, because its client
             // may have been active under another leader since.
@@ -98,6 +98,28 @@ impl Sessions {
                 self.push(id, ClientAction::NewLeader { leadership_term_id: info.term });
             }
         }
+    }
+
+    /// Sets the time until which a new leader expects to reach the clients that still run.
+    pub(crate) const fn expect_clients_by(&mut self, deadline: Nanos) {
+        self.missing_deadline = deadline;
+    }
+
+    /// Makes room for a new session: closes the oldest one whose client is missing. Returns false
+    /// if there is none.
+    ///
+    /// A session stays behind if its client opens or closes it just when a leader fails. Each
+    /// election restarts its timeout, so a series of elections can fill the limit with such
+    /// sessions. The close event comes before the open event of the new session, because events are
+    /// appended in the order of the ids.
+    pub(super) fn close_missing(&mut self, now: Nanos) -> bool {
+        let is_missing =
+            |session: &&mut Session| session.is_missing && session.stage == Stage::Open;
+        let session = self.sessions.values_mut().find(is_missing);
+        let Some(session) = session.filter(|_| self.missing_deadline <= now) else { return false };
+        session.stage = Stage::Closing(CloseReason::Timeout);
+        self.timed_out += 1;
+        true
     }
 
     /// Disconnects each client whose session has ended, but whose last event is still queued.

@@ -280,3 +280,24 @@ fn the_deadline_of_a_client_does_not_disconnect_the_next_client_with_its_id() {
     sessions.expire_leaving(NOW + TIMEOUT);
     assert_eq!(codes(&mut sessions), [EventCode::Ok]);
 }
+
+#[test]
+fn a_session_whose_client_a_new_leader_cannot_reach_makes_room_for_a_new_one() {
+    let mut sessions = Sessions::new(3, TIMEOUT);
+    let [reached, missing, heard] = [64, 128, 192].map(|position| open(&mut sessions, position));
+    sessions.on_commit(Position(192));
+    sessions.roll_back(Position(192), CLUSTER, NOW);
+    sessions.begin_leadership(false, CLUSTER, NOW);
+    let deadline = NOW + Nanos(800);
+    sessions.expect_clients_by(deadline);
+    sessions.on_connected(reached, NOW);
+    sessions.touch(heard, NOW);
+    // The end of a snapshot is no sign of a client.
+    sessions.touch_all(NOW);
+    assert_eq!(sessions.connect(&request(768), CLUSTER, deadline - Nanos(1)), None);
+    let new = sessions.connect(&request(768), CLUSTER, deadline).unwrap();
+    assert_eq!(sessions.connect(&request(768), CLUSTER, deadline), None);
+    sessions.on_verdict(new, Verdict::Accepted { principal: b"p" }, CLUSTER, deadline);
+    assert_eq!(sessions.next_to_append().unwrap().0, missing);
+    assert!(sessions.is_open(reached) && sessions.is_open(heard));
+}

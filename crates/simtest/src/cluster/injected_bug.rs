@@ -43,6 +43,12 @@ named! {
         StalledMemberStands: "stalled-member-stands",
         /// One vote against defeats a quorum in every ballot.
         VetoWithoutLimit: "veto-without-limit",
+        /// A stalled leader gives way although the others are as slow.
+        GivesWayToEquals: "gives-way-to-equals",
+        /// A follower waits for a lost leader as long as its failed joins have made it wait.
+        WaitsForLostLeader: "waits-for-lost-leader",
+        /// A leader stays although it hears no quorum.
+        LeadsWithoutQuorum: "leads-without-quorum",
     }
 }
 
@@ -58,6 +64,7 @@ impl InjectedBug {
             Self::CopyWithForeignIds => rules.copy_has_own_recording_ids = false,
             Self::HandOverUndrained => rules.drain_before_hand_over = false,
             Self::ReadUnconfirmed => rules.confirm_leadership_for_reads = false,
+            Self::LeadsWithoutQuorum => rules.l4_step_down = false,
             _ => {}
         }
         rules

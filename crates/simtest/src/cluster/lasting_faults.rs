@@ -32,6 +32,10 @@ const FIRST_NUMBER: u64 = 1_000_000;
 /// Events that occur while faults last. They cause elections and new sessions.
 const DISTURBANCES: [FaultKind; 4] =
     [FaultKind::Kill, FaultKind::Sigterm, FaultKind::TransferLeadership, FaultKind::RestartClient];
+/// Faults of the leader that begin with faults of other members, so they are always the first.
+const PREPARED_FAULTS: [FaultKind; 2] = [FaultKind::OneNeighbour, FaultKind::LateFollowers];
+/// In this time, the timeouts of a follower that cannot join the log grow to several seconds.
+const FAILED_JOINS_TIME: Nanos = Nanos::from_secs(10);
 /// Faults under which a member may begin a replay from another one, and never finish it.
 const REPLAY_FAULTS: [FaultKind; 5] = [
     FaultKind::DropLong,
@@ -87,7 +91,7 @@ pub(super) fn schedule(scenario: &mut Scenario, requested: &[FaultKind]) {
     let mut events = vec![(1_000, first)];
     let concerns_all = |kind| matches!(kind, FaultKind::LongStep | FaultKind::AllSyncsSlow);
     if !concerns_all(first) {
-        kinds.retain(|&kind| !concerns_all(kind) && kind != FaultKind::OneNeighbour);
+        kinds.retain(|&kind| !concerns_all(kind) && !PREPARED_FAULTS.contains(&kind));
         if scenario.plan.members == 5 && !kinds.is_empty() && rng.chance(0.4) {
             events.push((1_000 + rng.below(5_000), pick(&mut rng, &kinds)));
         }
@@ -162,7 +166,7 @@ impl SimulationRun {
         if sound.len() <= self.plan.quorum() {
             return Ok(());
         }
-        let hits_leader = rng.chance(0.5) || kind == FaultKind::OneNeighbour;
+        let hits_leader = rng.chance(0.5) || PREPARED_FAULTS.contains(&kind);
         let leader = self.checker.leader().filter(|it| hits_leader && sound.contains(it));
         self.begin_lasting_fault(kind, leader.unwrap_or_else(|| pick(rng, &sound)), rng)
     }
@@ -203,6 +207,7 @@ impl SimulationRun {
                 "from its next hash on".to_string()
             }
             FaultKind::OneNeighbour => self.leave_one_neighbour(member, rng)?,
+            FaultKind::LateFollowers => self.cut_off_after_failed_joins(member, rng)?,
             FaultKind::DropIngress => self.drop_ingress(member, rng),
             _ => self.break_links(kind, member, rng),
         };
@@ -331,6 +336,28 @@ impl SimulationRun {
             self.world.cut(other, pair[0]);
         }
         Ok(format!("reaches only member {}", links[0].1))
+    }
+
+    /// Keeps the log from as many followers as the leader can do without. Then repairs their links,
+    /// and cuts the leader off from all hosts, so that the others need a vote of those followers.
+    fn cut_off_after_failed_joins(
+        &mut self,
+        leader: usize,
+        rng: &mut Rng,
+    ) -> Result<String, Failure> {
+        let mut late: Vec<_> = (0..self.members.len()).filter(|&it| it != leader).collect();
+        rng.shuffle(&mut late);
+        late.truncate(self.members.len() - self.plan.quorum());
+        let from = self.members[leader].host;
+        for &member in &late {
+            let faults = LinkFaults { mtu: SHORT_MTU, ..Default::default() };
+            self.world.set_link(from, self.members[member].host, faults);
+        }
+        let end = self.world.elapsed() + FAILED_JOINS_TIME;
+        self.operate_until(|it| it.world.elapsed() >= end)?;
+        self.world.set_links(LinkFaults::default());
+        self.world.partition(&[from]);
+        Ok(format!("members {late:?} were late"))
     }
 
     /// Forgets all lasting faults, so that the next repair of links and hosts ends them. This

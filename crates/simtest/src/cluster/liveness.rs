@@ -17,8 +17,9 @@ use crate::lock;
 
 /// Longest time that a message may wait for its answer.
 const WAIT_MAX: Nanos = Nanos::from_secs(5);
-/// The same if a service is sick, or a disk is slow. Members are more patient with a service, and
-/// so with a snapshot, which takes about ten syncs in a row: see docs/progress.md.
+/// The same if a service is sick, a disk is slow, or a disk hangs during a snapshot. Members are more
+/// patient with a service, and so with a snapshot, which takes about ten syncs in a row: see
+/// docs/progress.md.
 const PATIENT_WAIT_MAX: Nanos = Nanos::from_secs(10);
 /// A run goes on for at most this time after its last event, unless it waits for purges.
 const OBSERVATION_TIME_MAX: Nanos = Nanos::from_secs(27);
@@ -38,6 +39,8 @@ pub(super) struct Liveness {
     wait_max: Nanos,
     /// Since when a sound majority has run without a further lasting fault.
     majority_since: Option<Nanos>,
+    /// When a leader with a sick disk was last seen in a snapshot.
+    sick_snapshot_at: Option<Nanos>,
     /// The leader and its term, if all members are equally slow.
     steady_leader: Option<(usize, i64)>,
     /// Times at which all sound members had the snapshots for a purge, and up to which position.
@@ -108,7 +111,12 @@ impl SimulationRun {
         let now = self.world.elapsed();
         let running = self.sound_members().into_iter().filter(|&it| self.members[it].id.is_some());
         let has_majority = running.count() >= self.plan.quorum();
+        let is_in_sick_snapshot = self.checker.leader().is_some_and(|leader| {
+            self.lasting.has_host_fault(leader) && self.checker.views()[leader].is_in_snapshot
+        });
         let liveness = &mut self.liveness;
+        liveness.sick_snapshot_at =
+            liveness.sick_snapshot_at.max(is_in_sick_snapshot.then_some(now));
         liveness.majority_since = has_majority.then(|| liveness.majority_since.unwrap_or(now));
         let oracle = lock(&self.oracle);
         let message = (oracle.clients.oldest_unanswered().unwrap_or(now), "message");
@@ -118,7 +126,8 @@ impl SimulationRun {
         if !self.lasting.sick.is_empty() {
             liveness.longest_wait = liveness.longest_wait.max(Some(wait));
         }
-        (wait > liveness.wait_max).then(|| {
+        let is_patient = liveness.sick_snapshot_at >= Some(submitted);
+        (wait > liveness.wait_max && (!is_patient || wait > PATIENT_WAIT_MAX)).then(|| {
             format!(
                 "I-36: no answer to a {request} for {} ms from a sound majority",
                 wait.as_millis()

@@ -44,6 +44,7 @@ pub(super) struct CoreView {
     pub(super) is_leading: bool,
     /// Whether the member has read its log and its snapshot, and its services have started.
     pub(super) is_recovered: bool,
+    pub(super) is_in_snapshot: bool,
     pub(super) election: ElectionState,
     /// Id of the leadership term in which the member follows or leads, or did so last; -1 if there
     /// was none.
@@ -67,6 +68,7 @@ impl Default for CoreView {
         Self {
             is_leading: false,
             is_recovered: false,
+            is_in_snapshot: false,
             election: ElectionState::Init,
             term: -1,
             commit: 0,
@@ -102,6 +104,7 @@ fn observer(
         *lock(&view) = CoreView {
             is_leading: core.is_leading(),
             is_recovered: core.module_state() != ModuleState::Init,
+            is_in_snapshot: core.module_state() == ModuleState::Snapshot,
             election: core.election_state(),
             term: core.leadership_term_id().0,
             commit: core.commit_position().0,

@@ -155,6 +155,8 @@ named! {
         /// The old leader has the longest log and reaches only one follower, whose log is longer
         /// than those of the remaining members.
         OneNeighbour: "one-neighbour",
+        /// Followers fail to join the log for a long time, and then the leader is cut off.
+        LateFollowers: "late-followers",
         /// Messages of clients do not reach a member: none, or no long ones.
         DropIngress: "drop-ingress",
         /// The service of a member does not return from an event.
@@ -207,6 +209,7 @@ impl FaultKind {
         Self::OneWay,
         Self::PartialPartition,
         Self::OneNeighbour,
+        Self::LateFollowers,
         Self::DropIngress,
         Self::HungService,
         Self::SlowService,

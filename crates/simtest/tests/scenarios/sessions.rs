@@ -183,3 +183,21 @@ fn leaders_that_die_in_the_middle_of_long_messages_are_replaced() {
         }
     }
 }
+
+#[test]
+fn a_session_that_is_left_over_from_an_election_does_not_keep_a_new_client_out() {
+    let mut fixture = Script::new(1, 3, "option aeron.cluster.max.sessions 1");
+    let mut client = fixture.connect();
+    assert_eq!(fixture.ask(&mut client, b"hello"), 1);
+    fixture.run(500);
+    let leader = fixture.leader();
+    fixture.kill(leader);
+    drop(client);
+    fixture.restart_client_driver(64 << 10).unwrap();
+    let killed_at = fixture.elapsed();
+    let mut client = fixture.connect();
+    let waited = fixture.elapsed() - killed_at;
+    // The session timeout is 5 s.
+    assert!(waited < Nanos::from_secs(3), "{waited:?}");
+    assert_eq!(fixture.ask(&mut client, b"again"), 2);
+}
