@@ -33,25 +33,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use wire::time::EpochNanos;
-
 use crate::files::{
     File, Files, SyncKind, read_exact_at, sync_and_drop_cache, sync_or_write_again, write_all_at,
 };
 
 mod log;
+mod repair;
 
 use log::{Change, Log, ReplayedLog};
 
 /// Number of bytes that a disk writes atomically. Changes are logged and compared in such sectors.
 const SECTOR: usize = 512;
-/// Longest time in nanoseconds that normally passes between writing a change to the log and writing
-/// it to the file. Only the sync of the log lies between the two writes.
-///
-/// If the last change was not completed, a file that is newer than the log by more than this time
-/// counts as changed by other software. This does not apply if a torn write explains the
-/// differences, because a disk may also stall for longer than this time.
-const APPLY_DELAY_MAX_NS: i64 = 10_000_000_000;
 
 /// Why a file cannot be used with its log.
 #[derive(Debug, thiserror::Error)]
@@ -126,6 +118,9 @@ struct Wal {
     pending: Change,
     /// Changes that are in the log, but not in the file yet.
     logged: Option<Change>,
+    /// Whether a write to the log or to the file has failed. The next start can complete only the
+    /// last change, so no other may follow it.
+    has_failed: bool,
 }
 
 /// What the caller of [`WalFile::log`] must sync before [`WalFile::apply`].
@@ -293,74 +288,9 @@ impl WalFile {
         }
         let log = Log::create(&*self.files, &self.path, &content, next_sequence)?;
         let pending = Change::default();
-        self.wal = Some(Wal { log, content, pending, logged: None });
+        self.wal = Some(Wal { log, content, pending, logged: None, has_failed: false });
         self.on_durable()?;
         Ok(findings)
-    }
-
-    /// Repairs the file. If other software has changed it, `review` decides whether it is kept.
-    /// `content` is the content of the file, which this function updates. `modified` is the file's
-    /// modification time. Returns a message for each problem found.
-    fn repair(
-        &mut self,
-        replayed: &ReplayedLog,
-        content: &mut Vec<u8>,
-        modified: EpochNanos,
-        review: impl FnOnce(&[u8], &[u8]) -> ForeignChange,
-    ) -> Result<Vec<String>, WalError> {
-        let name = name(&self.path);
-        if replayed.content == *content {
-            return Ok(Vec::new());
-        }
-        let count = replayed.content.len().max(content.len()).div_ceil(SECTOR);
-        let mut differing: Vec<usize> = (0..count).collect();
-        differing.retain(|&index| {
-            sector_bytes(&replayed.content, index) != sector_bytes(content, index)
-        });
-        // If the last change was completed, a torn write cannot be the cause.
-        let is_torn = replayed.applied.is_none()
-            && differing
-                .iter()
-                .all(|&index| replayed.may_be_torn(index, sector_bytes(content, index)));
-        let is_foreign_change = match replayed.applied {
-            Some(applied) => modified > applied,
-            // If a record is corrupt, the old bytes may be unknown. `is_torn` may then also be true
-            // after a change by other software, so only the modification time decides.
-            None if is_torn && !replayed.has_corrupt_record => false,
-            None => modified.0 > replayed.modified.0.saturating_add(APPLY_DELAY_MAX_NS),
-        };
-        if is_foreign_change {
-            let is_log_intact = !replayed.has_corrupt_end && !replayed.has_corrupt_record;
-            return match review(content, &replayed.content) {
-                ForeignChange::Keep => {
-                    Ok(vec![format!("{name} was changed by other software: used as it is")])
-                }
-                ForeignChange::Restore(corruption) if is_log_intact => {
-                    content.clone_from(&replayed.content);
-                    self.replace(content)?;
-                    Ok(vec![format!("{corruption}: restored from {name}.sum")])
-                }
-                ForeignChange::Restore(corruption) | ForeignChange::Refuse(corruption) => {
-                    Err(CorruptChange { name, corruption }.into())
-                }
-            };
-        }
-        // If a sector has neither its old nor its new bytes, the log may be an old copy.
-        if replayed.has_corrupt_end || replayed.applied.is_none() && !is_torn {
-            return Err(WalError::Doubtful(name));
-        }
-        let finding = if is_torn {
-            format!("{name}: completed a torn write of the last change")
-        } else {
-            let corrupt: Vec<usize> = differing.iter().map(|sector| sector * SECTOR).collect();
-            format!("{name} was corrupt at {corrupt:?}: restored from {name}.sum")
-        };
-        content.clone_from(&replayed.content);
-        // Replaces the file as a whole. A write in place could be torn, or fail to reach the disk.
-        // The file would then be corrupt, but have a new modification time. So the next start would
-        // take the corrupt bytes for a change by other software.
-        self.replace(content)?;
-        Ok(vec![finding])
     }
 
     /// The open file, for the caller to sync.
@@ -470,8 +400,21 @@ impl WalFile {
     /// crash could tear two changes, and the log can complete only the last one.
     ///
     /// # Errors
-    /// Any I/O error. The writes since the last call may be lost.
+    /// Any I/O error. The writes since the last call may be lost, and all later changes fail.
     pub fn log(&mut self) -> io::Result<Option<PendingSync>> {
+        self.unless_failed(Self::log_pending)
+    }
+
+    /// Runs a step of a change, unless an earlier step has failed.
+    fn unless_failed<T>(&mut self, step: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
+        if self.wal.as_ref().is_some_and(|wal| wal.has_failed) {
+            let text = format!("an earlier change of {} has failed", name(&self.path));
+            return Err(io::Error::other(text));
+        }
+        step(self).inspect_err(|_| self.wal.iter_mut().for_each(|wal| wal.has_failed = true))
+    }
+
+    fn log_pending(&mut self) -> io::Result<Option<PendingSync>> {
         let Some(wal) = self.wal.as_mut().filter(|wal| !wal.pending.is_empty()) else {
             return Ok(None);
         };
@@ -498,8 +441,12 @@ impl WalFile {
     /// Writes the logged changes to the file. The caller must sync the file afterwards.
     ///
     /// # Errors
-    /// Any I/O error. These changes may be lost.
+    /// Any I/O error. These changes may be lost, and all later ones fail.
     pub fn apply(&mut self) -> io::Result<()> {
+        self.unless_failed(Self::apply_logged)
+    }
+
+    fn apply_logged(&mut self) -> io::Result<()> {
         let Some(change) = self.wal.as_mut().and_then(|wal| wal.logged.take()) else {
             return Ok(());
         };
@@ -517,12 +464,12 @@ impl WalFile {
     /// changes by other software.
     ///
     /// # Errors
-    /// Any I/O error.
+    /// Any I/O error. All later changes fail.
     pub fn on_durable(&mut self) -> io::Result<()> {
-        match &mut self.wal {
-            Some(wal) if wal.logged.is_none() => wal.log.on_applied(self.file.modified()?),
+        self.unless_failed(|it| match &mut it.wal {
+            Some(wal) if wal.logged.is_none() => wal.log.on_applied(it.file.modified()?),
             _ => Ok(()),
-        }
+        })
     }
 
     /// Makes all writes durable. Blocks.
@@ -533,8 +480,12 @@ impl WalFile {
         // The previous change must be durable in the file before `log` appends the next one.
         if self.wal.is_some() {
             self.file.sync(SyncKind::All)?;
+            self.on_durable()?;
         }
-        if let Some(pending_sync) = self.log()? {
+        // The caller may have logged a change, and not have waited for its sync.
+        let earlier = self.wal.as_ref().filter(|wal| wal.logged.is_some());
+        let earlier = earlier.map(|wal| wal.log.whole_sync());
+        for pending_sync in earlier.into_iter().chain(self.log()?) {
             for file in pending_sync.files {
                 file.sync(SyncKind::All)?;
             }

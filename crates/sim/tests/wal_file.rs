@@ -385,3 +385,42 @@ fn an_old_copy_of_the_log_is_refused() {
     assert!(matches!(fixture.open(), Err(WalError::Doubtful(_))));
     assert_eq!(fixture.raw()[100], 6);
 }
+
+#[test]
+fn no_change_follows_one_that_has_failed() {
+    let fixture = Fixture::new();
+    let (mut file, _) = fixture.open().unwrap();
+    file.write(&[2; 10], 0).unwrap();
+    file.log().unwrap().unwrap();
+    fixture.world.disk_faults(fixture.host).fail_writes(1);
+    assert!(file.apply().is_err());
+    // An owner that closes tries to store what it has.
+    assert!(file.settle().is_err());
+    file.write(&[3; 10], 0).unwrap();
+    assert!(file.log().is_err());
+    let (_, findings) = fixture.open().unwrap();
+    assert_eq!(findings, ["file: completed a torn write of the last change"]);
+    assert_eq!(fixture.raw()[..10], [2; 10]);
+}
+
+#[test]
+fn settling_syncs_a_change_that_was_only_logged() {
+    for seed in 0..20 {
+        let mut world = World::new(seed);
+        let host = world.add_host("a", &[IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1))]);
+        let process = world.spawn(host, |_| Vec::new());
+        let mut fixture = Fixture::on(world, host, process);
+        fixture.files.sync_directory(Path::new("/")).unwrap();
+        let (mut file, _) = fixture.open().unwrap();
+        file.write(&[2; 10], 0).unwrap();
+        file.settle().unwrap();
+        file.write(&[3; 10], 0).unwrap();
+        file.log().unwrap().unwrap();
+        file.settle().unwrap();
+        fixture.world.power_cut(host);
+        let process = fixture.world.spawn(host, |_| Vec::new());
+        fixture.files = fixture.world.ports(process).files;
+        fixture.open().unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        assert_eq!(fixture.raw()[..10], [3; 10], "seed {seed}");
+    }
+}

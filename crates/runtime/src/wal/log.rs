@@ -162,6 +162,12 @@ impl Log {
         files.rename(&new_path(&self.file_path), &path(&self.file_path))
     }
 
+    /// What must be synced for all records to be durable, whatever was synced before.
+    pub(super) fn whole_sync(&self) -> PendingSync {
+        let directories = vec![directory(&self.file_path).to_path_buf()];
+        PendingSync { files: vec![self.file.clone()], directories }
+    }
+
     /// Whether the log is long enough to be replaced by a new one.
     pub(super) fn is_too_long(&self, content_length: usize) -> bool {
         self.end > content_length as u64 + EXTRA_LENGTH_MAX
