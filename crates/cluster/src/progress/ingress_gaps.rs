@@ -20,11 +20,16 @@ const CLIENT_SILENCE: Nanos = Nanos::from_secs(2);
 /// Up to where an image is received without a gap, and with gaps.
 type Positions = (i64, i64);
 
+/// The counters of an image: its positions, and the number of its NAKs.
+type Reading = (Positions, i64);
+
 struct Image {
     positions: Positions,
+    naks: i64,
     /// When something last arrived. `None` if nothing has since the first search.
     active_at: Option<Nanos>,
-    /// Since when the same gap is there.
+    /// Since when the same gap is there, and the driver asks for it. It stops asking a client that
+    /// has died with a datagram under way.
     gap_since: Option<Nanos>,
 }
 
@@ -53,15 +58,17 @@ impl IngressGaps {
         self.median_gap(now)
     }
 
-    fn update(&mut self, found: BTreeMap<i64, Positions>, now: Nanos) {
+    fn update(&mut self, found: BTreeMap<i64, Reading>, now: Nanos) {
         let mut before = std::mem::take(&mut self.images);
-        for (id, positions @ (received, highest)) in found {
+        for (id, (positions @ (received, highest), naks)) in found {
             let last = before.remove(&id);
-            let last = last.unwrap_or(Image { positions, active_at: None, gap_since: None });
+            let last =
+                last.unwrap_or(Image { positions, naks: 0, active_at: None, gap_since: None });
             let active_at = if last.positions == positions { last.active_at } else { Some(now) };
             let same_gap = last.gap_since.filter(|_| last.positions.0 == received);
-            let gap_since = (received < highest).then(|| same_gap.unwrap_or(now));
-            self.images.insert(id, Image { positions, active_at, gap_since });
+            let gap_since =
+                (received < highest && naks > last.naks).then(|| same_gap.unwrap_or(now));
+            self.images.insert(id, Image { positions, naks, active_at, gap_since });
         }
     }
 
@@ -76,16 +83,20 @@ impl IngressGaps {
     }
 }
 
-/// The positions of all images of a stream, by registration id.
-fn search(handle: &Handle, stream_id: i32) -> BTreeMap<i64, Positions> {
-    let (all, mut found) = (handle.counters(), BTreeMap::<i64, Positions>::new());
-    let types = [Some(CounterTypeId::RECEIVER_POSITION), Some(CounterTypeId::RECEIVER_HWM)];
+/// The counters of all images of a stream, by registration id.
+fn search(handle: &Handle, stream_id: i32) -> BTreeMap<i64, Reading> {
+    use CounterTypeId as Type;
+    let (all, mut found) = (handle.counters(), BTreeMap::<i64, Reading>::new());
+    let types = [Type::RECEIVER_POSITION, Type::RECEIVER_HWM, Type::NAKS_SENT].map(Some);
     let records =
         all.ids().filter(|&id| types.contains(&all.type_id(id))).filter_map(|id| all.record(id));
     for record in records.filter(|record| is_of_stream(&record.key, stream_id)) {
-        let (received, highest) = found.entry(record.registration_id).or_default();
-        *(if record.type_id == CounterTypeId::RECEIVER_HWM { highest } else { received }) =
-            record.value;
+        let ((received, highest), naks) = found.entry(record.registration_id).or_default();
+        *match record.type_id {
+            Type::RECEIVER_POSITION => received,
+            Type::RECEIVER_HWM => highest,
+            _ => naks,
+        } = record.value;
     }
     found
 }
@@ -98,9 +109,21 @@ mod tests {
     fn gap_ms(clients: &[[Positions; 2]]) -> i64 {
         let mut gaps = IngressGaps::default();
         for (search, now) in [Nanos(0), Nanos::from_secs(1)].into_iter().enumerate() {
-            gaps.update((0..).zip(clients.iter().map(|it| it[search])).collect(), now);
+            let readings = clients.iter().map(|it| (it[search], 1 + search as i64));
+            gaps.update((0..).zip(readings).collect(), now);
         }
         gaps.median_gap(Nanos::from_secs(1)).as_millis()
+    }
+
+    #[test]
+    fn the_gap_of_a_client_that_has_died_does_not_count() {
+        let mut gaps = IngressGaps::default();
+        let durations = [(0, 1), (1, 9), (2, 9)].map(|(seconds, naks)| {
+            let now = Nanos::from_secs(seconds);
+            gaps.update([(0, ((32, 96), naks))].into(), now);
+            gaps.median_gap(now).as_millis()
+        });
+        assert_eq!(durations, [0, 1_000, 0]);
     }
 
     #[test]

@@ -26,6 +26,10 @@ use crate::system::SystemCounters;
 pub(crate) use clean::WRITTEN_AHEAD_MAX;
 use status::StatusPlan;
 
+/// No NAKs go to a sender that has been silent for this long. One that runs sends a heartbeat every
+/// 100 ms, and one that has died would get 10,000 NAKs a second until the image times out.
+const SENDER_SILENCE: Nanos = Nanos::from_millis(500);
+
 /// Sends frames back to the sender of an image.
 pub(crate) trait Feedback {
     /// Sends one frame to one of the image's connections.
@@ -404,7 +408,9 @@ impl ReceiverImage {
             self.counters.rebuild.set_release(rebuilt);
             done += 1;
         }
-        let gap_status = self.loss.on_scan(gap, now.mono);
+        let is_pointless =
+            self.settings.is_reliable && now.mono - self.last_packet > SENDER_SILENCE;
+        let gap_status = self.loss.on_scan(gap.filter(|_| !is_pointless), now.mono);
         if let Some(gap) = gap_status.due {
             self.reporter.on_gap(&gap, report, now.epoch);
             self.on_loss(gap, feedback, now.mono);

@@ -242,9 +242,26 @@ fn a_gap_reduces_the_window_once_although_its_nak_is_repeated() {
     // CUBIC reduces the window by 20 % after a loss.
     assert_eq!(window_counter(&image), i64::from(8 * SHAPE.mtu));
     let is_nak = |frame: &Vec<u8>| matches!(decode(frame), Ok(Frame::Nak(_)));
+    receive(&mut image, 64, Nanos::from_secs(1));
     assert!(work(&mut image, Nanos::from_secs(1)).iter().any(is_nak));
     // CUBIC raises the window with time.
     assert_eq!(window_counter(&image), i64::from(10 * SHAPE.mtu));
+}
+
+#[test]
+fn a_silent_sender_gets_no_naks_until_it_is_heard_again() {
+    let mut counters = counters_manager();
+    let mut image = image(&mut counters, 0);
+    subscribe(&mut image, &mut counters, 0);
+    let sends_nak = |image: &mut ReceiverImage, millis| {
+        let frames = work(image, Nanos::from_millis(millis));
+        frames.iter().any(|frame| matches!(decode(frame), Ok(Frame::Nak(_))))
+    };
+    receive(&mut image, 64, Nanos(0));
+    sends_nak(&mut image, 0);
+    assert_eq!([500, 600, 900].map(|at| sends_nak(&mut image, at)), [true, false, false]);
+    receive(&mut image, 64, Nanos::from_secs(1));
+    assert!(sends_nak(&mut image, 1_000) || sends_nak(&mut image, 1_100));
 }
 
 #[test]
