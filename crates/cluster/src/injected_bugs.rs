@@ -13,7 +13,7 @@ const BUGS: [(&str, ProgressRule); 10] = [
     ("stalled-member-stands", ProgressRule::StandAside),
     ("veto-without-limit", ProgressRule::LimitVeto),
     ("gives-way-to-equals", ProgressRule::CompareWithOthers),
-    ("waits-for-lost-leader", ProgressRule::LeaveMissedLeader),
+    ("waits-for-lost-leader", ProgressRule::EndBackoff),
 ];
 
 /// Does nothing without the feature `points` of `runtime`.

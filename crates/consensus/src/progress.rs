@@ -85,7 +85,7 @@ pub enum ProgressRule {
     StandAside,
     LimitVeto,
     CompareWithOthers,
-    LeaveMissedLeader,
+    EndBackoff,
 }
 
 /// This member's progress, and what the others have reported of theirs.

@@ -52,20 +52,19 @@ pub(crate) enum Wait {
     UnanimousVotes,
     /// Longest time of a ballot. It grows with each failed election.
     Ballot,
-    /// A member that sends no message for this long counts as failed. An attempt to join or copy
-    /// the log also fails after this long without progress. The wait is longer than the configured
-    /// timeout if recent pauses between heartbeats were long ([`HeartbeatPauses`]). It also grows
-    /// with each failed election. Otherwise no election would succeed on a machine with an
-    /// overloaded disk or processor.
+    /// A member that sends no message for this long counts as failed. The wait is longer than the
+    /// configured timeout if recent pauses between heartbeats were long ([`HeartbeatPauses`]). It
+    /// also grows with each failed election. Otherwise no election would succeed on a machine with
+    /// an overloaded disk or processor.
     Heartbeat,
+    /// An attempt to join or copy the log fails after this long without progress. It grows like
+    /// [`Wait::Heartbeat`], and also with attempts that fail under a leader that serves.
+    Join,
     /// Time between messages of a leader, and of a follower, when nothing has changed.
     HeartbeatInterval,
     /// If the leader has sent no heartbeat for this long, a canvass position from it means that it
     /// no longer leads.
     CanvassingLeader,
-    /// Replaces [`Wait::Heartbeat`] for a silent leader if another member has no leader either. It
-    /// does not grow with failed elections.
-    MissedLeader,
     /// If the leader's host refuses messages to the leader (ICMP port unreachable), the leader
     /// counts as dead once it has been silent for this long. The wait is needed because its last
     /// messages may arrive a little later than the refusal.
@@ -117,8 +116,10 @@ pub(crate) enum Wait {
 #[derive(Clone, Debug)]
 pub(crate) struct Waits {
     timeouts: Timeouts,
-    /// Failed elections since this member last completed one.
+    /// Failed elections since this member last completed one, or heard a leader that serves.
     failures: u32,
+    /// Failed elections since this member last completed one.
+    own_failures: u32,
     /// The pauses between messages from the leader, or from the followers.
     pub(crate) pauses: HeartbeatPauses,
     /// How long the sync of the candidate term took in the last ballot of this member.
@@ -131,6 +132,7 @@ impl Waits {
         Self {
             timeouts,
             failures: 0,
+            own_failures: 0,
             pauses: HeartbeatPauses::new(timeouts.leader_heartbeat_timeout),
             vote_sync_time: Nanos(0),
             random: Random::new(seed),
@@ -149,10 +151,10 @@ impl Waits {
             Wait::ForcedElection | Wait::UnanimousVotes => timeouts.election_timeout,
             Wait::Ballot => self.with_backoff(timeouts.election_timeout),
             Wait::Heartbeat => self.with_backoff(self.pauses.heartbeat_timeout()),
+            Wait::Join => doubled(self.pauses.heartbeat_timeout(), self.own_failures),
             Wait::HeartbeatInterval => timeouts.leader_heartbeat_interval,
-            Wait::CatchupRequest => Nanos(self.length(Wait::Heartbeat).0 / 2),
+            Wait::CatchupRequest => Nanos(self.length(Wait::Join).0 / 2),
             Wait::CanvassingLeader => times(timeouts.leader_heartbeat_interval, 2),
-            Wait::MissedLeader => self.pauses.heartbeat_timeout(),
             Wait::UnreachableLeader => {
                 Nanos::from_millis(20).min(self.length(Wait::UnreachableRunningLeader))
             }
@@ -198,9 +200,17 @@ impl Waits {
         let is_after_ballot = (E::LeaderLogReplication..E::Closed).contains(&before);
         if is_ballot && after == E::Canvass || is_after_ballot && after == E::Init {
             self.failures = (self.failures + 1).min(FAILURES_MAX);
+            self.own_failures = (self.own_failures + 1).min(FAILURES_MAX);
         } else if after == E::Closed {
-            self.failures = 0;
+            (self.failures, self.own_failures) = (0, 0);
         }
+    }
+
+    /// Called when a leader has committed an entry of its term. The cluster's election has then
+    /// succeeded, even if this member fails to join. The next one may need its vote, and must not
+    /// wait for timeouts that have grown in those attempts.
+    pub(crate) const fn on_serving_leader(&mut self) {
+        self.failures = 0;
     }
 
     /// Delay until this member becomes candidate. Two candidates at the same time would split the

@@ -215,7 +215,7 @@ fn a_ballot_ends_after_the_configured_time_if_a_candidate_missed_its_request() {
 }
 
 #[test]
-fn a_follower_with_a_grown_timeout_leaves_a_leader_that_another_member_misses_too() {
+fn failed_joins_under_a_serving_leader_do_not_lengthen_the_wait_for_that_leader() {
     let table = [(0, 0), (1, 64)];
     let recovery =
         Recovery { terms: bench::records(&table), recorded: Position(64), ..Recovery::empty() };
@@ -229,10 +229,9 @@ fn a_follower_with_a_grown_timeout_leaves_a_leader_that_another_member_misses_to
         bench.on_archive(ArchiveInput::LogLeft { recorded: Position(64) });
     }
     bench.receive(new_leadership_term(&table, 1, 1));
+    bench.receive(commit(ONE, 1, 128));
     bench.tick(399);
-    bench.receive(canvass(TWO, 1, 64));
-    bench.tick(3_000);
-    assert_eq!(bench.core.leader(), Some(ONE), "its own timeout has grown to 6.4 s");
-    bench.receive(canvass(TWO, 1, 64));
+    assert_eq!(bench.core.leader(), Some(ONE));
+    bench.tick(1);
     assert_eq!(bench.core.election_state(), ElectionState::Init);
 }

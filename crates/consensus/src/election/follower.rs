@@ -22,6 +22,7 @@ use crate::input::{ArchiveInput, Input};
 use crate::leadership::VerifiedLeader;
 use crate::loss;
 use crate::message::{AppendPosition, CatchupPosition, NewLeadershipTerm, PeerMessage};
+use crate::progress::ProgressRule;
 use crate::waits::{Pace, Wait, is_due, is_heartbeat_due};
 
 mod adoption;
@@ -269,12 +270,8 @@ impl Follower {
                 self.on_other_leader(ctx, m.leader_member_id, m.leadership_term_id)
             }
             PeerMessage::CanvassPosition(m) => {
-                let is_leader_lost = if m.follower_member_id == self.leader {
-                    self.has_leader_left(ctx, m.log_leadership_term_id)
-                } else {
-                    self.is_leader_missed(ctx)
-                };
-                is_leader_lost
+                m.follower_member_id == self.leader
+                    && self.has_leader_left(ctx, m.log_leadership_term_id)
                     && !self.is_terminating(ctx)
                     && ctx.is_plausible(m.log_leadership_term_id)
             }
@@ -318,6 +315,9 @@ impl Follower {
         let is_following = matches!(self.step, Step::Following);
         if is_following {
             ctx.waits.pauses.on_heartbeat(now - self.last_message_at, now);
+        }
+        if commit > self.base && ctx.progress.follows(ProgressRule::EndBackoff) {
+            ctx.waits.on_serving_leader();
         }
         self.last_message_at = now;
         ctx.leadership.last_update = now;
@@ -417,7 +417,7 @@ impl Follower {
 
     pub(crate) fn advance(mut self, ctx: &mut Context) -> Election {
         let now = ctx.mono();
-        let timeout = ctx.wait(Wait::Heartbeat);
+        let timeout = ctx.wait(Wait::Join);
         if self.leader_deadline(ctx) <= now {
             if self.is_leader_unreachable(ctx) {
                 ctx.leadership.closed_leader = Some(self.leader);

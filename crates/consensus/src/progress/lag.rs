@@ -7,6 +7,8 @@ use wire::time::Nanos;
 
 /// A member that was as slow as all others is excused for at most this long.
 const EXCUSE_MAX: Nanos = Nanos::from_secs(60);
+/// At most this much of an excuse is left for the next lag. It shrinks by half of the time between.
+const CARRIED_EXCUSE_MAX: Nanos = Nanos::from_secs(10);
 
 /// How long something has not changed although it has work.
 #[derive(Clone, Copy, Debug, Default)]
@@ -74,6 +76,10 @@ impl Deficit {
     /// A `lag` below `usual` is not compared, because the others do not report such lags.
     pub(super) fn observe(&mut self, lag: Nanos, usual: Nanos, others: Others, span: Nanos) {
         self.0 = match others {
+            // Members that are all slow do not lag at the same moments: one may be a sync ahead.
+            _ if lag < usual && self.0 < Nanos(0) => {
+                Nanos(self.0.0.max(-CARRIED_EXCUSE_MAX.0) + span.0 / 2)
+            }
             _ if lag < usual => lag,
             Others::KeepUp => (self.0 + span).min(lag),
             Others::Lag => Nanos((self.0.0 - span.0).max(-EXCUSE_MAX.0)),
@@ -109,6 +115,16 @@ mod tests {
             lag.duration().0
         });
         assert_eq!(durations, [0, 10, 20, 20, 20, 10, 10, 0]);
+    }
+
+    #[test]
+    fn an_excuse_outlasts_a_short_time_without_a_lag() {
+        let (mut deficit, usual) = (Deficit::default(), Nanos(5));
+        (0..4).for_each(|_| deficit.observe(Nanos(50), usual, Others::Lag, SPAN));
+        deficit.observe(Nanos(0), usual, Others::KeepUp, SPAN);
+        assert_eq!(deficit.0, Nanos(-35));
+        (0..8).for_each(|_| deficit.observe(Nanos(0), usual, Others::KeepUp, SPAN));
+        assert_eq!(deficit.0, Nanos(0));
     }
 
     #[test]

@@ -35,8 +35,10 @@ pub(super) struct Measures {
     /// cycles are slow while the member records, and shrinks by half of that in which they
     /// are not slow.
     slow_writes: Nanos,
-    /// The end of the recording and the wall clock at the last observation.
-    last_cycle: (Position, EpochNanos),
+    /// The end of the recording at the last observation.
+    last_recorded: Position,
+    /// The wall clock at the last observation, and whether the duty cycle before it was slow.
+    last_cycle: (EpochNanos, bool),
     pub(super) disk_deficit: Deficit,
     /// Up to where all services have executed the log.
     pub(super) service_position: Position,
@@ -116,8 +118,12 @@ impl Context {
     /// Updates all measures.
     pub(super) fn measure(&mut self, election: &Election) {
         let span = self.progress.span;
+        let (length, is_slow_again) = self.measure_cycle(span);
+        self.measure_slow_writes(span, length);
         self.measure_disk(election, span);
-        self.measure_services(election, span);
+        // One pause is no fault of the services. But if slow writes make one cycle after the other a
+        // pause, clients wait for the real time, above all during a snapshot.
+        self.measure_services(election, if is_slow_again { length } else { span });
         self.measure_reception(election, span);
         self.measure_leadership(election, span);
         let is_out_of_memory = self.progress.observation.is_out_of_memory;
@@ -126,7 +132,6 @@ impl Context {
 
     fn measure_disk(&mut self, election: &Election, span: Nanos) {
         let (usual, others) = (self.wait(Wait::UsualLag), self.others(StallCause::Recording));
-        self.measure_slow_writes(span);
         let (log, measures) = (&self.log, &mut self.progress.measures);
         measures.recordable = match election {
             Election::Leader(_) => log.published,
@@ -152,14 +157,21 @@ impl Context {
         measures.disk_deficit.observe(measures.disk_wait(), usual, others, span);
     }
 
-    fn measure_slow_writes(&mut self, span: Nanos) {
-        let (slow_cycle, timeout) = (self.wait(Wait::SlowCycle), self.wait(Wait::Stall));
-        let (recorded, now, measures) =
-            (self.log.recorded, self.now.epoch, &mut self.progress.measures);
-        let (last_recorded, last) = core::mem::replace(&mut measures.last_cycle, (recorded, now));
+    /// The real length of the last duty cycle, and whether both it and the one before were slow.
+    fn measure_cycle(&mut self, span: Nanos) -> (Nanos, bool) {
+        let (now, is_slow) = (self.now.epoch, span >= self.wait(Wait::SlowCycle));
+        let length_max = span.0.max(self.wait(Wait::Stall).0 / 2);
+        let (last, was_slow) =
+            core::mem::replace(&mut self.progress.measures.last_cycle, (now, is_slow));
         // The monotonic time of a node leaves out most of a long pause, and a write that blocks is
         // one. The limit keeps a single pause, or a step of the wall clock, from being a stall.
-        let length = now.0.saturating_sub(last.0).clamp(span.0, span.0.max(timeout.0 / 2));
+        (Nanos(now.0.saturating_sub(last.0).clamp(span.0, length_max)), is_slow && was_slow)
+    }
+
+    fn measure_slow_writes(&mut self, span: Nanos, Nanos(length): Nanos) {
+        let (slow_cycle, timeout) = (self.wait(Wait::SlowCycle), self.wait(Wait::Stall));
+        let (recorded, measures) = (self.log.recorded, &mut self.progress.measures);
+        let last_recorded = core::mem::replace(&mut measures.last_recorded, recorded);
         let change = match last_recorded < recorded || recorded < measures.recordable {
             _ if span < slow_cycle => -span.0 / 2,
             true => length / 2,

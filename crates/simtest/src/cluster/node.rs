@@ -275,7 +275,8 @@ impl SecondProcess {
 /// the plan, and a short linger of closed publications.
 pub(super) fn driver_config(plan: &Plan) -> driver::Config {
     let mut config = driver::Config::small(DRIVER_DIRECTORY);
-    config.buffers.counters_values_length = 128 << 10;
+    // A follower that takes ten snapshots a second needs more than 1,024 counters.
+    config.buffers.counters_values_length = 512 << 10;
     config.terms.term_length = plan.term_length;
     config.terms.ipc_term_length = plan.term_length;
     config.terms.receiver_window = plan.receiver_window;

@@ -18,7 +18,7 @@ use super::checker::MemberChecker;
 use super::lasting_faults::LastingFaults;
 use super::leaks::{DriverResources, QUERY_GROWTH, RETENTION_GROWTH};
 use super::liveness::Liveness;
-use super::node::{CoreView, DRIVER_DIRECTORY, driver_config};
+use super::node::{self, CoreView, DRIVER_DIRECTORY, driver_config};
 use super::oracle::{Oracle, Phase};
 use super::plan::{FaultKind, Plan};
 use super::processes::{ClientSlot, Member};
@@ -468,7 +468,11 @@ impl SimulationRun {
     }
 
     pub(super) fn failure(&self, description: String) -> Failure {
-        let history = lock(&self.oracle).history.iter().cloned().collect();
+        let mut history: Vec<_> = lock(&self.oracle).history.iter().cloned().collect();
+        for (index, member) in self.members.iter().enumerate() {
+            let errors = node::errors(&self.world.ports(member.observer));
+            history.extend(errors.lines().map(|error| format!("error of member {index}: {error}")));
+        }
         let seed = self.scenario.seed;
         Failure { seed, at: self.world.elapsed(), description, history }
     }

@@ -9,7 +9,6 @@ use wire::time::Nanos;
 use super::{Follower, Step};
 use crate::context::Context;
 use crate::id::LeadershipTermId;
-use crate::progress::ProgressRule;
 use crate::waits::Wait;
 
 impl Follower {
@@ -24,15 +23,6 @@ impl Follower {
     pub(super) fn has_leader_left(&self, ctx: &Context, log_term: LeadershipTermId) -> bool {
         let timeout = ctx.wait(Wait::CanvassingLeader);
         log_term >= self.term && self.last_message_at + timeout <= ctx.mono()
-    }
-
-    /// Whether a canvass position of another member means that the leader is lost.
-    ///
-    /// This member's heartbeat timeout may have grown to many seconds in its own failed attempts to
-    /// join, while the leader was sound. The others must not wait that long for its vote.
-    pub(super) fn is_leader_missed(&self, ctx: &Context) -> bool {
-        self.last_message_at + ctx.wait(Wait::MissedLeader) <= ctx.mono()
-            && ctx.progress.follows(ProgressRule::LeaveMissedLeader)
     }
 
     /// Whether the leader's host refuses messages to the leader. A refusal counts only if it came
