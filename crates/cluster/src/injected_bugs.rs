@@ -1,5 +1,6 @@
 //! Bugs that simulation tests inject into the core: see [`runtime::point::is_bug_injected`].
 
+use consensus::storage::{StorageRule, StorageRules};
 use consensus::{Consensus, ProgressRule};
 
 /// The name of each bug, and the rule that it switches off.
@@ -15,6 +16,19 @@ const BUGS: [(&str, ProgressRule); 10] = [
     ("gives-way-to-equals", ProgressRule::CompareWithOthers),
     ("waits-for-lost-leader", ProgressRule::EndBackoff),
 ];
+
+const STORAGE_BUGS: [(&str, StorageRule); 4] = [
+    ("copies-over-a-gap", StorageRule::NoGap),
+    ("installs-without-loss", StorageRule::LossBeforeInstall),
+    ("copy-outside-the-log", StorageRule::CopyWithinLog),
+    ("purges-beyond-own-snapshot", StorageRule::PurgeWithinOwnSnapshot),
+];
+
+/// All rules, unless a simulation test has injected a bug.
+pub(crate) fn storage_rules() -> StorageRules {
+    let bug = STORAGE_BUGS.into_iter().find(|(name, _)| runtime::point::is_bug_injected(name));
+    bug.map_or_else(StorageRules::default, |(_, rule)| StorageRules::without(rule))
+}
 
 /// Does nothing without the feature `points` of `runtime`.
 pub(crate) fn apply(core: &mut Consensus) {

@@ -6,11 +6,10 @@
 //!
 //! - the leader's `schedule` decides when a snapshot is due, and which members take it;
 //! - a member that lacks the newest snapshot makes a `copy`;
-//! - each member computes a position (`limit`), and removes the snapshots and the log before it
-//!   (`removal`).
+//! - each member removes old snapshots and the log before them (`removal`).
 //!
-//! None of this affects elections or commits, so it is outside the core (crate `consensus`). The
-//! core implements only the snapshot that a single follower takes.
+//! The crate `consensus` decides whether a copy may be used and how much may be removed, and
+//! implements the snapshot that a single follower takes.
 
 pub mod config;
 mod copy;
@@ -22,6 +21,7 @@ mod session;
 pub(crate) mod status;
 
 use client::Handle;
+use consensus::storage::{CopiedSnapshot, Purge, StorageRule, StorageRules};
 use consensus::{
     Consensus, Control, ElectionState, Input, MemberId, ModuleState, Outcome, SnapshotSet, Toggle,
 };
@@ -29,6 +29,7 @@ use runtime::{Nanos, Now, Work};
 use wire::position::Position;
 
 use crate::config::Settings;
+use crate::injected_bugs::storage_rules;
 use crate::log_archive::LogArchive;
 use crate::peers::Peers;
 use crate::persist::{PersistError, Persister};
@@ -308,19 +309,29 @@ impl Retention {
             return Ok(());
         };
         let others = self.statuses.active_in_term(term, now.mono);
-        let newest = others.iter().copied().chain([own]).map(Status::snapshot_position);
+        let other_snapshots: Vec<_> = others.iter().map(|it| it.snapshot_position()).collect();
+        let own_snapshots: Vec<_> = self.snapshots.iter().map(|set| set.position).collect();
         let consensus = &context.settings.consensus;
+        let purge = Purge {
+            own_snapshots: &own_snapshots,
+            keep: self.keep(),
+            other_snapshots: &other_snapshots,
+            quorum: consensus.quorum(),
+            committed: context.core.commit_position(),
+        };
         // Only tests switch this rule off.
-        let quorum = if consensus.rules.purge_within_quorum { consensus.quorum() } else { 1 };
-        let limit = limit::oldest_kept(&self.snapshots, self.keep())
-            .min(limit::covered_by_quorum(newest, quorum))
-            .min(context.core.commit_position());
+        let allowed = purge.limits(if consensus.rules.purge_within_quorum {
+            storage_rules()
+        } else {
+            StorageRules::without(StorageRule::PurgeWithinQuorum)
+        });
         let log_start = Position(self.counters.get(SnapshotCounter::LogStart));
-        let floor = log_start.max(Position(limit.0 - HELD_LOG_LENGTH_MAX));
+        let floor = log_start.max(Position(allowed.log.0 - HELD_LOG_LENGTH_MAX));
         let needed = self.statuses.needed(floor, now.mono);
-        let log = needed.iter().copied().fold(limit, Position::min);
+        let log = needed.iter().copied().fold(allowed.log, Position::min);
         let may_purge_unlisted = !own.is_taking_snapshot && !own.is_copying;
-        let limits = Limits { log_recording, snapshots: limit, needed, log, may_purge_unlisted };
+        let limits =
+            Limits { log_recording, snapshots: allowed.snapshots, needed, log, may_purge_unlisted };
         self.session.open(now);
         let Some(archive) = self.session.archive() else { return Ok(()) };
         match self.removal.step(archive, context.persister, &limits, now.mono)? {
@@ -371,16 +382,15 @@ impl Retention {
         else {
             return Ok(());
         };
-        let position = copy.original.position;
-        // If the source has other recordings for this position now, it has lost its files since the
-        // copy began. The recordings that were copied may then hold other data.
         let source = others.iter().find(|status| status.member == copy.member);
-        let newest = source.and_then(|status| status.newest.as_ref());
-        let is_replaced =
-            newest.is_some_and(|(set, _)| set.position <= position && set != copy.original);
-        let log_start = self.counters.get(SnapshotCounter::LogStart);
-        let is_in_log = (log_start..=committed.0).contains(&position.0);
-        if is_replaced || !is_in_log || position <= own.snapshot_position() {
+        let copied = CopiedSnapshot {
+            original: copy.original,
+            newest_at_source: source.and_then(|it| it.newest.as_ref()).map(|(set, _)| set),
+            own_snapshot: own.snapshot_position(),
+            log_start: Position(self.counters.get(SnapshotCounter::LogStart)),
+            committed,
+        };
+        if !copied.is_usable(storage_rules()) {
             self.copier.discard(archive, now);
             return Ok(());
         }

@@ -118,6 +118,8 @@ mod snapshot;
 mod snapshot_report;
 mod state;
 mod status;
+#[doc(hidden)]
+pub mod storage;
 mod term;
 mod timer;
 mod transfer;

@@ -72,8 +72,9 @@ impl Module {
     fn perform_archive_actions(&mut self, now: Now) -> Result<usize, Halt> {
         let Self { core, log, state, settings, events, snapshot_join, .. } = self;
         let mut failure = None;
+        let applied = core.log_position();
         let done = core.drain_archive(|action| {
-            if snapshot_join.must_delay(action, log, now) {
+            if snapshot_join.must_delay(action, (log, applied), now) {
                 return Outcome::BackPressured;
             }
             log.perform(action, now).unwrap_or_else(|error| {

@@ -5,6 +5,7 @@
 //! Once the snapshot is fetched, the module and its services start again: see
 //! `launch/restarting.rs`.
 
+use consensus::storage::{LeaderLog, Replication, ReplicationVerdict};
 use consensus::{ArchiveAction, ElectionState, ModuleState, NewLeadershipTerm, PeerMessage};
 use runtime::{Nanos, Now, Ports};
 use wire::cluster::snapshot_join::JoinPhase;
@@ -12,6 +13,7 @@ use wire::position::Position;
 
 use super::Module;
 use crate::config::Config;
+use crate::injected_bugs::storage_rules;
 use crate::log_archive::LogArchive;
 use crate::snapshot_join::{Fetch, FetchResult, JoinContext, JournalFile, Progress};
 
@@ -72,17 +74,32 @@ impl SnapshotJoinState {
             || self.progress.phase == JoinPhase::Restarting
     }
 
-    /// Whether an action of the core has to wait. Only an action that copies the leader's log can
-    /// be delayed. It waits while a snapshot is being fetched.
-    ///
-    /// If this member's recording is empty, the action also waits until a fetch has checked where
-    /// the leader's log begins. The copy would begin there, and so would leave a gap if the leader
-    /// has purged its log.
-    pub(super) fn must_delay(&self, action: &ArchiveAction, log: &LogArchive, now: Now) -> bool {
-        let is_checked = now.mono < self.checked_until;
+    /// Whether an action of the core has to wait. Only a copy of the leader's log can be delayed.
+    pub(super) fn must_delay(
+        &self,
+        action: &ArchiveAction,
+        (log, applied): (&LogArchive, Position),
+        now: Now,
+    ) -> bool {
         matches!(action, ArchiveAction::Replicate { .. })
             && self.is_enabled
-            && (self.fetch.as_ref().is_some_and(Fetch::is_needed) || is_empty(log) && !is_checked)
+            && self.decide_replication(log, applied, now) != ReplicationVerdict::Copy
+    }
+
+    fn decide_replication(
+        &self,
+        log: &LogArchive,
+        applied: Position,
+        now: Now,
+    ) -> ReplicationVerdict {
+        let leader_log = match &self.fetch {
+            Some(fetch) if fetch.is_needed() => LeaderLog::Purged,
+            _ if now.mono < self.checked_until => LeaderLog::Sufficient,
+            _ => LeaderLog::Unchecked,
+        };
+        let recording_start = log.stopped_range().map(|(start, _)| start);
+        Replication { recording_start, is_empty: is_empty(log), applied, leader_log }
+            .decide(storage_rules())
     }
 
     pub(super) fn on_message(&mut self, message: &PeerMessage, now: Now) {
@@ -128,10 +145,7 @@ impl Module {
 
     fn begin_fetch_if_stalled(&mut self, now: Now) {
         let Self { core, log, snapshot_join: join, .. } = self;
-        if log.stopped_range().is_some_and(|(start, _)| start > core.log_position()) {
-            // The leader has purged its log just before a copy into an empty recording began. So
-            // the recording begins after a gap, and the module must restart. At its start it finds
-            // no snapshot from which this log continues, and fetches one.
+        if join.decide_replication(log, core.log_position(), now) == ReplicationVerdict::Restart {
             join.progress.phase = JoinPhase::Restarting;
             return;
         }

@@ -7,12 +7,12 @@
 //!   +----> ByAll --> Idle
 //! ```
 
+use consensus::storage::covered_by_quorum;
 use consensus::{MemberId, SnapshotResult};
 use runtime::Nanos;
 use wire::position::Position;
 
 use super::config::{SnapshotBy, SnapshotConfig};
-use super::limit::covered_by_quorum;
 use super::status::Status;
 
 /// How long the leader waits for a follower that can take the snapshot.

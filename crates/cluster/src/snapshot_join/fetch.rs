@@ -1,6 +1,7 @@
 //! [`Fetch`]: one attempt to get everything that this member needs to start from a snapshot.
 
 use archive_client::{ArchiveClient, Connecting, NoCredentials, Recording};
+use consensus::storage::LeaderLog;
 use consensus::{MemberId, NewLeadershipTerm, SnapshotSet, TermRecord};
 use runtime::Now;
 use wire::cluster::snapshot_join::JoinPhase;
@@ -185,7 +186,7 @@ impl Fetch {
 
     /// Decides from the description of the leader's log whether this member needs a snapshot.
     fn on_leader_log(&self, log: Recording, context: &mut JoinContext<'_>) -> Step {
-        if self.log_end.is_some_and(|end| end >= log.start_position) {
+        if LeaderLog::judge(log.start_position, self.log_end) == LeaderLog::Sufficient {
             return Step::Finished(FetchResult::Unnecessary);
         }
         context.progress.begin();

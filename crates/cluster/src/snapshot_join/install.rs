@@ -1,22 +1,14 @@
 //! Replaces this member's log and snapshots by a snapshot that was fetched.
 //!
-//! One atomic change of recording.log switches from the old state to the new one. The writes before
-//! it keep the old state valid. Votes, incarnation and memberships stay as they are.
-//!
-//! The log is committed up to the snapshot's position. There are three cases:
-//!
-//! - That position lies beyond the end of the old log. The member gives up the old log: the
-//!   snapshot covers everything that the member has acknowledged and that can still be committed.
-//! - The old log continues from the snapshot. The member keeps that log, and only adds the
-//!   snapshot.
-//! - Otherwise the member records a loss before it gives up the old log. It then does not vote
-//!   until it has recovered the lost part of the log (rules H1 to H4 in docs/election.md).
+//! [`StoredLog::install`] decides which writes that takes. The last one is an atomic change of
+//! recording.log.
 
 use std::io;
 use std::path::Path;
 
 use archive_client::Recording;
-use consensus::{LeadershipTermId, SnapshotEntry, TermTable};
+use consensus::storage::{InstallStep, StoredLog};
+use consensus::{Recovery, SnapshotEntry};
 use runtime::Now;
 use runtime::files::{Entry, Files, SyncKind};
 use wire::archive::catalog;
@@ -27,6 +19,7 @@ use super::journal::{FetchedSnapshot, Journal, JournalFile};
 use super::progress::Progress;
 use crate::config::{Config, Settings};
 use crate::directory::Directory;
+use crate::injected_bugs::storage_rules;
 
 /// The end of the usable part of this member's log; 0 if it has no log. `None` if the member
 /// cannot start from its log, because it has no snapshot from which that log continues.
@@ -35,11 +28,14 @@ pub(crate) fn usable_log_end(
     log: Option<&Recording>,
     settings: &Settings,
 ) -> Option<Position> {
-    let Some(log) = log else { return Some(Position(0)) };
-    let (_, set) = directory.recovery(settings.consensus.service_count, None);
-    let end = log.stop_position.unwrap_or(log.start_position);
-    let cut = directory.loss.and_then(|loss| loss.cut).unwrap_or(end);
-    (set.map_or(Position(0), |set| set.position) >= log.start_position).then_some(end.min(cut))
+    let (directory, _) = directory.recovery(settings.consensus.service_count, None);
+    stored_log(&directory, log).usable_end()
+}
+
+fn stored_log<'a>(directory: &'a Recovery, log: Option<&Recording>) -> StoredLog<'a> {
+    let range =
+        |log: &Recording| (log.start_position, log.stop_position.unwrap_or(log.start_position));
+    StoredLog { directory, recording: log.map(range) }
 }
 
 /// Installs the snapshot that `journal` describes, unless its copy is incomplete or the member has
@@ -56,9 +52,10 @@ pub(crate) fn install(
     let Some(&SnapshotEntry { term, position, .. }) = fetched.snapshots.first() else {
         return Ok(false);
     };
-    let usable_end = usable_log_end(directory, log, settings);
+    let (stored, _) = directory.recovery(settings.consensus.service_count, None);
+    let steps = stored_log(&stored, log).install((term, position), storage_rules());
     let is_installed = directory.recording_id() == Some(fetched.log);
-    if is_installed || usable_end >= Some(position) {
+    if is_installed || steps.is_empty() {
         return Ok(false);
     }
     let Some(bytes) = stored_length(&fetched, all, position) else { return Ok(false) };
@@ -67,57 +64,30 @@ pub(crate) fn install(
     if let Some(storage) = &config.archive_storage {
         sync_copies(file.files(), &storage.path, &fetched)?;
     }
-    if let Some(term_base) = log.and_then(|log| base_in_own_log(directory, log, term, position)) {
-        directory.recording_log.append_snapshot(term_base, &fetched.snapshots)?;
-        directory.recording_log.settle()?;
-    } else {
-        prepare_new_log(directory, log, (term, position), now)?;
-        let older_terms = fetched.terms.len().saturating_sub(1);
-        let skipped = if config.joins_without_older_terms { older_terms } else { 0 };
-        let (terms, time) = (&fetched.terms[skipped..], now.epoch_millis());
-        directory.recording_log.begin_at_snapshot(fetched.log, terms, &fetched.snapshots, time)?;
+    for step in steps {
+        match step {
+            InstallStep::RecordLoss { position, end } => directory.record_loss(position, end)?,
+            InstallStep::ClearTruncation => directory.clear_pending_truncation()?,
+            InstallStep::RaiseCandidateTerm(term) => {
+                directory.node_state.store(term, position, now.epoch_millis())?;
+                directory.node_state.settle()?;
+            }
+            InstallStep::AddSnapshot(term_base) => {
+                directory.recording_log.append_snapshot(term_base, &fetched.snapshots)?;
+                directory.recording_log.settle()?;
+            }
+            InstallStep::ReplaceLog => {
+                let older_terms = fetched.terms.len().saturating_sub(1);
+                let skipped = if config.joins_without_older_terms { older_terms } else { 0 };
+                let (terms, time) = (&fetched.terms[skipped..], now.epoch_millis());
+                let snapshots = &fetched.snapshots;
+                directory.recording_log.begin_at_snapshot(fetched.log, terms, snapshots, time)?;
+            }
+        }
     }
     (progress.phase, progress.source) = (JoinPhase::Installing, fetched.source);
     (progress.position, progress.bytes_copied, progress.bytes_total) = (position, bytes, bytes);
     Ok(true)
-}
-
-/// Where `term` begins, if this member's log is intact and continues from the snapshot at
-/// `position` in that term.
-fn base_in_own_log(
-    directory: &Directory,
-    log: &Recording,
-    term: LeadershipTermId,
-    position: Position,
-) -> Option<Position> {
-    let end = log.stop_position.filter(|_| directory.loss.is_none_or(|it| it.cut.is_none()))?;
-    let (terms, _) = TermTable::load(&directory.recording_log.terms(), end, true).ok()?;
-    let (base, term_end) = (terms.base_of(term)?, terms.end_of(term).unwrap_or(end));
-    (log.start_position <= position && base < position && position <= term_end).then_some(base)
-}
-
-/// Stores what must be on disk before the old log is given up for the snapshot at `position`.
-fn prepare_new_log(
-    directory: &mut Directory,
-    old_log: Option<&Recording>,
-    (term, position): (LeadershipTermId, Position),
-    now: Now,
-) -> io::Result<()> {
-    // Giving up the old log may lose acknowledged entries after `position`. The loss is recorded
-    // even if that log ends exactly at `position`: a later leadership term may begin there, and the
-    // member may have acknowledged the start of that term, which counts as an entry.
-    if let Some(end) = old_log.and_then(|log| log.stop_position).filter(|&end| end >= position) {
-        directory.record_loss(position, end)?;
-    }
-    // A pending truncation of the old log must not be applied to the new log. If the member crashes
-    // before the switch, the archive reports any corrupt part of the old log again.
-    directory.clear_pending_truncation()?;
-    // A member stores a term before it follows the leader of that term (rule P1).
-    if directory.node_state.candidate_term() < term {
-        directory.node_state.store(term, position, now.epoch_millis())?;
-        directory.node_state.settle()?;
-    }
-    Ok(())
 }
 
 /// Syncs the new recordings and the catalog in the archive's directory, because the archive may be

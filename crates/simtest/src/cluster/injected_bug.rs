@@ -49,6 +49,14 @@ named! {
         WaitsForLostLeader: "waits-for-lost-leader",
         /// A leader stays although it hears no quorum.
         LeadsWithoutQuorum: "leads-without-quorum",
+        /// A member with an empty log copies the leader's log from wherever that begins.
+        CopiesOverAGap: "copies-over-a-gap",
+        /// A member gives up acknowledged entries for a snapshot, and goes on voting.
+        InstallsWithoutLoss: "installs-without-loss",
+        /// A member uses a copied snapshot that lies outside its committed log.
+        CopyOutsideTheLog: "copy-outside-the-log",
+        /// A member purges what the snapshots of others cover, but not its own.
+        PurgesBeyondOwnSnapshot: "purges-beyond-own-snapshot",
     }
 }
 
