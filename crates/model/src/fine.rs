@@ -55,6 +55,7 @@ impl World {
         ];
         let events = events.into_iter().filter(|(is_possible, _)| *is_possible);
         let keys = events.map(|(_, key)| key).chain(self.next_log_event(state, member));
+        let keys = keys.chain(self.storage_events(state, member));
         for key in keys.chain(self.corruption_events(state, member)) {
             self.expand_fine_event(out, state, member, key, &[], 0);
         }

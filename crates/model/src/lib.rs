@@ -23,5 +23,6 @@ pub mod node;
 mod run;
 pub mod search;
 pub mod setup;
+pub mod storage;
 pub mod walk;
 pub mod world;

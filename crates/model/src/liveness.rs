@@ -182,6 +182,11 @@ impl Cluster {
             (Some(EventKey::Join), Some(source)) if self.conditions.connects(source, member) => {
                 self.handle(member, &Event::Join)?;
             }
+            (None, Some(source)) if records && self.conditions.carries_log(source, member) => {
+                if let Some(install) = self.nodes[member].needed_install(&self.nodes[source]) {
+                    self.handle(member, &Event::Storage(install))?;
+                }
+            }
             _ => {}
         }
         let node = &self.nodes[member];

@@ -34,8 +34,9 @@ struct Arguments {
     #[arg(long, default_value_t = 0)]
     late: usize,
     /// Switch off this rule: p1 to p3, l1 to l4, f1 to f6, v1 to v3 or h1 to h4 (docs/election.md),
-    /// or commit, vote, known, store, settle, disk, link, service, state, aside or veto
-    /// (docs/model-check.md). May be repeated. With --mutations: test only these rules.
+    /// or commit, vote, known, store, settle, disk, link, service, state, aside, veto, gap, loss,
+    /// term, copy, own or quorum (docs/model-check.md). May be repeated. With --mutations: test
+    /// only these rules.
     #[arg(long)]
     without: Vec<String>,
     /// Members do not crash.
@@ -47,6 +48,12 @@ struct Arguments {
     /// Members take snapshots.
     #[arg(long)]
     snapshots: bool,
+    /// Members restart, and install a snapshot of any committed position.
+    #[arg(long)]
+    installs: bool,
+    /// Members also take and copy snapshots, and purge their logs.
+    #[arg(long)]
+    purges: bool,
     /// Maximum number of lost disks. The member gets an empty disk and does not notice the change,
     /// as with Aeron.
     #[arg(long, default_value_t = 0)]
@@ -112,6 +119,10 @@ impl Arguments {
         setup.has_crashes = !self.no_crashes;
         setup.has_image_closures = self.closes;
         setup.has_snapshots = self.snapshots;
+        setup.has_installs = self.installs;
+        if self.purges {
+            setup = setup.with_purges();
+        }
         setup.lost_disks = self.lost_disks;
         setup.replaced_disks = self.replaced_disks;
         setup.has_growth = self.growth;

@@ -8,7 +8,7 @@ use consensus::{LeadershipTermId, Loss, MemberId};
 use wire::position::Position;
 
 use crate::hash::{Renaming, hash_words};
-use crate::node::{ENTRY, Entry, Node, position_of};
+use crate::node::{ENTRY, Entry, Node, index_of, position_of};
 use crate::setup::Setup;
 
 /// The complete state of a member, with values that are derived from it once.
@@ -80,7 +80,7 @@ impl MemberState {
             let entry = |entry: &Entry| i64::from(entry.term) * 16 + new_id(entry.leader as usize);
             disk.log.iter().for_each(|known| word(entry(known)));
             let (term, position) = disk.snapshot.unwrap_or((-1, -1));
-            [-4, term, position].into_iter().for_each(&mut *word);
+            [-4, term, position, disk.log_start as i64].into_iter().for_each(&mut *word);
             if let Some(Loss { cut, term, acknowledged }) = disk.loss {
                 let cut = cut.map_or(-1, |position| position.0);
                 [-6, cut, term.0, acknowledged.0].into_iter().for_each(&mut *word);
@@ -185,7 +185,11 @@ impl MemberState {
                 after.disk
             ));
         }
-        if setup.checks_term_records { after.term_mismatch() } else { None }
+        after
+            .disk
+            .gap()
+            .or_else(|| after.snapshot_mismatch())
+            .or_else(|| if setup.checks_term_records { after.term_mismatch() } else { None })
     }
 }
 
@@ -195,6 +199,18 @@ impl Node {
     fn base_of(&self, term: LeadershipTermId) -> Option<Position> {
         let record = self.disk.terms.iter().filter(|record| record.term >= term);
         record.min_by_key(|record| record.term).map(|record| record.base)
+    }
+
+    /// Describes a snapshot from which the log does not continue, or whose term is not stored. After
+    /// a loss, the log may end before the snapshot.
+    fn snapshot_mismatch(&self) -> Option<String> {
+        let (disk, (term, position)) = (&self.disk, self.disk.snapshot?);
+        let last = disk.log.get(index_of(Position(position)).checked_sub(1)?);
+        if !last.map_or(disk.loss.is_some(), |entry| i64::from(entry.term) == term) {
+            return Some(format!("the snapshot at {position} is not of the log {:?}", disk.log));
+        }
+        (disk.candidate_term < term)
+            .then(|| format!("P1: has a snapshot of term {term}, but has not stored that term"))
     }
 
     /// Describes how the term records contradict the recording, if they do.

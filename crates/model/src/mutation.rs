@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use consensus::storage::StorageRules;
 use consensus::{ProgressRule, Rules};
 
 use crate::fault::{Conditions, Fault};
@@ -103,11 +104,22 @@ fn mutants() -> Vec<Mutant> {
         mutant("state", ExpectedFailure::StuckState, 1, 2),
         mutant("aside", ExpectedFailure::StuckState, 1, 2),
         mutant("veto", ExpectedFailure::StuckState, 1, 2),
+        mutant("loss", ExpectedFailure::Violation, 1, 2),
+        mutant("term", ExpectedFailure::Violation, 1, 1),
+        mutant("gap", ExpectedFailure::Violation, 2, 1),
+        mutant("copy", ExpectedFailure::Violation, 1, 2),
+        mutant("own", ExpectedFailure::Violation, 1, 1),
+        mutant("quorum", ExpectedFailure::Violation, 1, 1),
     ];
     for mutant in &mut mutants {
         // F5 matters only after a disk was lost, and H1 to H4 only after a recording was corrupt.
         mutant.setup.lost_disks = u32::from(mutant.rule == "f5");
         mutant.setup.corruptions = u32::from(mutant.rule.starts_with('h'));
+        if mutant.setup.storage_rules != StorageRules::default() {
+            mutant.setup = mutant.setup.with_purges();
+            // Only a member without a usable snapshot gives up entries that it has acknowledged.
+            mutant.setup.corruptions = u32::from(mutant.rule == "loss");
+        }
         if mutant.rule == "veto" {
             // Of three members, the one that reaches both others is a quorum with each.
             mutant.setup.members = 5;
@@ -198,7 +210,8 @@ pub fn test_rule(rule: &str, clock: impl Fn() -> Duration) -> Option<MutantResul
     let samples = |count| expects_stuck_state.then_some((count, conditions.as_slice()));
     let mutated = run_check(mutant.setup, samples(SAMPLES.0), LIMITS, &clock);
     let limits = Limits { states: mutated.states.max(CONTROL_MIN), ..LIMITS };
-    let all = Setup { rules: Rules::default(), switched_off: None, ..mutant.setup };
+    let (rules, storage_rules) = (Rules::default(), StorageRules::default());
+    let all = Setup { rules, storage_rules, switched_off: None, ..mutant.setup };
     let control = run_check(all, samples(SAMPLES.1), limits, &clock);
     let Setup { members, terms, entries, .. } = mutant.setup;
     let seconds = clock().as_secs_f64();

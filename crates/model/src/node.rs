@@ -12,6 +12,7 @@ use wire::time::{EpochNanos, Nanos, Now};
 use crate::message::Message;
 use crate::run::Run;
 use crate::setup::Setup;
+use crate::storage::StorageEvent;
 
 /// Length of a log entry, in bytes. Log positions in Aeron are multiples of 32.
 pub const ENTRY: i64 = 32;
@@ -45,6 +46,8 @@ pub struct Disk {
     pub candidate_term: i64,
     /// The recorded entries of the log.
     pub log: Vec<Entry>,
+    /// The entries before this index are purged: see [`crate::storage`].
+    pub log_start: usize,
     /// Leadership term id and log position of the newest snapshot.
     pub snapshot: Option<(i64, i64)>,
     /// The part of the recording that was lost and is not recovered yet.
@@ -54,6 +57,23 @@ pub struct Disk {
     /// The stored memberships that may be in force: see docs/membership.md. `None` stands for the
     /// initial membership: all configured members, each with its original disk.
     pub memberships: Option<KnownMemberships>,
+}
+
+impl Disk {
+    /// The state from which the core starts.
+    pub(crate) fn recovery(&self) -> Recovery {
+        Recovery {
+            terms: self.terms.clone(),
+            candidate_term: LeadershipTermId(self.candidate_term),
+            recorded: position_of(self.log.len()),
+            recording_id: RecordingId(0),
+            // The cluster time of the snapshot is 0.
+            snapshot: self.snapshot.map(|(term, to)| (LeadershipTermId(term), Position(to), 0)),
+            loss: self.loss,
+            incarnation: Incarnation(Incarnation::FIRST.0 + i64::from(self.replacements)),
+            known: self.memberships.clone(),
+        }
+    }
 }
 
 /// The log publication of a leader.
@@ -150,6 +170,8 @@ pub enum Event {
     Corrupt(usize),
     /// A snapshot at the commit position becomes durable.
     Snapshot,
+    /// A purge, or a snapshot of another member.
+    Storage(StorageEvent),
     /// The member, as leader, appends a client's message.
     Append,
     /// The member, as leader, records the next entry of its own publication.
@@ -240,17 +262,7 @@ impl Node {
     #[must_use]
     pub fn start(setup: &Setup, id: usize, is_alone: bool, mut disk: Disk) -> Self {
         disk.terms.sort_by_key(|record| record.term);
-        let recovery = Recovery {
-            terms: disk.terms.clone(),
-            candidate_term: LeadershipTermId(disk.candidate_term),
-            recorded: position_of(disk.log.len()),
-            recording_id: RecordingId(0),
-            // The cluster time of the snapshot is 0.
-            snapshot: disk.snapshot.map(|(term, to)| (LeadershipTermId(term), Position(to), 0)),
-            loss: disk.loss,
-            incarnation: Incarnation(Incarnation::FIRST.0 + i64::from(disk.replacements)),
-            known: disk.memberships.clone(),
-        };
+        let recovery = disk.recovery();
         // Any start time will do, because the core only compares times.
         let now = TIMEOUT.0 * 4;
         // Each member has its own seed, so that random waits differ.
@@ -345,6 +357,9 @@ impl Node {
     /// the search.
     #[must_use]
     pub fn handle(&self, setup: &Setup, event: &Event) -> Steps {
+        if let Event::Storage(event) = event {
+            return self.handle_storage_event(setup, *event);
+        }
         let mut run = Run::new(setup, self.clone());
         if !run.handle(event) {
             return Vec::new();

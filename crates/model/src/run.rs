@@ -95,11 +95,13 @@ impl<'a> Run<'a> {
             }
             Event::LoseDisk => self.node = Node::with_empty_disk(self.setup, self.node.id),
             Event::Corrupt(from) => {
-                if *from >= self.node.disk.log.len() {
+                if !(self.node.disk.log_start..self.node.disk.log.len()).contains(from) {
                     return false;
                 }
                 self.handle_archive_input(ArchiveInput::Rotten { position: position_of(*from) });
             }
+            // The core takes no part in these.
+            Event::Storage(_) => return false,
             Event::Snapshot => return self.take_snapshot(),
             Event::Append => return self.append_message(),
             Event::RecordOwn => return self.record_own_entry(),

@@ -360,6 +360,9 @@ impl Search {
                 node.disk.log.len(),
                 node.commit_position()
             );
+            if let Some((_, position)) = node.disk.snapshot {
+                text += &format!("snapshot {} start {} | ", position / 32, node.disk.log_start);
+            }
             if setup.has_introductions() {
                 text += &memberships(node);
             }

@@ -3,8 +3,10 @@
 //! Ids such as P1 or H4 are rules of docs/election.md. For the other rule names, and for invariants
 //! such as I-17, see docs/model-check.md.
 
+use consensus::storage::{StorageRule, StorageRules};
 use consensus::{ProgressRule, Rules};
 
+use crate::storage::SNAPSHOT_ENTRIES_MAX;
 use crate::world::{MEMBERS_MAX, SLOT_COUNT};
 
 /// Bounds, faults and rules of a search.
@@ -28,6 +30,10 @@ pub struct Setup {
     pub has_image_closures: bool,
     /// Members take snapshots at their commit position, and restart from them.
     pub has_snapshots: bool,
+    /// Members purge their logs, and use copies of snapshots. Needs `has_snapshots`.
+    pub has_purges: bool,
+    /// Members restart, and install a snapshot of any committed position.
+    pub has_installs: bool,
     /// Maximum number of lost disks: the member gets an empty disk, and does not notice the change.
     pub lost_disks: u32,
     /// Maximum number of replaced disks: the member gets an empty disk, and all members notice that
@@ -54,6 +60,8 @@ pub struct Setup {
     pub has_even_time: bool,
     /// The rules of consensus that all members follow.
     pub rules: Rules,
+    /// The rules for purges and for snapshots of other members.
+    pub storage_rules: StorageRules,
     /// A rule of docs/progress.md that no member follows.
     pub switched_off: Option<ProgressRule>,
 }
@@ -71,6 +79,8 @@ impl Setup {
             has_crashes: true,
             has_image_closures: false,
             has_snapshots: false,
+            has_purges: false,
+            has_installs: false,
             lost_disks: 0,
             replaced_disks: 0,
             has_growth: false,
@@ -81,6 +91,7 @@ impl Setup {
             kept_per_fingerprint: 0,
             has_even_time: false,
             rules: Rules::default(),
+            storage_rules: StorageRules::default(),
             switched_off: None,
         }
     }
@@ -88,11 +99,18 @@ impl Setup {
     /// The same settings with one more rule switched off. `None` if no rule has this name.
     #[must_use]
     pub fn without(mut self, rule: &str) -> Option<Self> {
-        match progress_rule_named(rule) {
-            Some(rule) => self.switched_off = Some(rule),
-            None => *rule_named(&mut self.rules, rule)? = false,
+        match (progress_rule_named(rule), storage_rule_named(rule)) {
+            (Some(rule), _) => self.switched_off = Some(rule),
+            (_, Some(rule)) => self.storage_rules = StorageRules::without(rule),
+            _ => *rule_named(&mut self.rules, rule)? = false,
         }
         Some(self)
+    }
+
+    /// The same settings with purges, and with the snapshots and installations that these need.
+    #[must_use]
+    pub const fn with_purges(self) -> Self {
+        Self { has_snapshots: true, has_purges: true, has_installs: true, ..self }
     }
 
     /// Checks that a cluster state has room for the members and late messages.
@@ -103,6 +121,12 @@ impl Setup {
         let Self { members, late_messages, .. } = *self;
         if !(1..=MEMBERS_MAX).contains(&members) {
             return Err(format!("--members {members}: expected 1 to {MEMBERS_MAX}"));
+        }
+        if self.has_installs && self.entries > SNAPSHOT_ENTRIES_MAX {
+            let entries = self.entries;
+            return Err(format!(
+                "--entries {entries}: expected at most {SNAPSHOT_ENTRIES_MAX} with installs"
+            ));
         }
         // A cluster state has one slot for each member, one for the history of the cluster, and one
         // for each late message.
@@ -151,6 +175,18 @@ fn progress_rule_named(name: &str) -> Option<ProgressRule> {
         "state" => ProgressRule::GiveWayForState,
         "aside" => ProgressRule::StandAside,
         "veto" => ProgressRule::LimitVeto,
+        _ => return None,
+    })
+}
+
+fn storage_rule_named(name: &str) -> Option<StorageRule> {
+    Some(match name.to_ascii_lowercase().as_str() {
+        "gap" => StorageRule::NoGap,
+        "loss" => StorageRule::LossBeforeInstall,
+        "term" => StorageRule::TermBeforeInstall,
+        "copy" => StorageRule::CopyWithinLog,
+        "own" => StorageRule::PurgeWithinOwnSnapshot,
+        "quorum" => StorageRule::PurgeWithinQuorum,
         _ => return None,
     })
 }

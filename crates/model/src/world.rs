@@ -13,16 +13,17 @@
 //! events, such as a whole ballot: see `fine.rs` and `coarse.rs`.
 
 mod canonical;
+mod events;
 
-use consensus::{Incarnation, MemberId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::fingerprint_check::FingerprintCheck;
 use crate::hash::{Renaming, hash_words};
 use crate::member::{Ghost, MemberState};
 use crate::message::{Body, Message};
-use crate::node::{Entry, Event, Node};
+use crate::node::Node;
 use crate::setup::Setup;
+pub use events::{EventKey, next_log_event};
 
 /// Maximum number of members.
 pub const MEMBERS_MAX: usize = 5;
@@ -36,39 +37,6 @@ pub const UNUSED: u32 = u32::MAX;
 
 /// Approximate memory of a member state with its fingerprints, in bytes, as measured.
 const BYTES_PER_MEMBER_STATE: usize = 4_000;
-
-/// An [`Event`] at a member, with the number of a message instead of the message. It is a part of
-/// the key under which the results of the event are cached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum EventKey {
-    /// The message of this number arrives.
-    Deliver(u32),
-    /// The member records the next entry of another member's log.
-    RecordRemote(Entry),
-    /// The image of the log closes. True if the leader closed its publication in an orderly
-    /// shutdown.
-    Close(bool),
-    /// All timeouts of the member expire.
-    Expire,
-    /// The member crashes and restarts.
-    Restart,
-    /// The member restarts with an empty disk, and does not notice the change.
-    LoseDisk,
-    /// The member restarts with an empty disk, and all members notice that the disk was replaced.
-    ReplaceDisk,
-    /// The member restarts with the member list of a larger cluster.
-    Grow,
-    /// The archive finds that the log recording is corrupt from this log index on.
-    Corrupt(u8),
-    /// A snapshot at the commit position becomes durable.
-    Snapshot,
-    /// The member, as leader, appends a client's message.
-    Append,
-    /// The member, as leader, records the next entry of its own publication.
-    RecordOwn,
-    /// The image of the live log becomes available.
-    Join,
-}
 
 /// An event at one member, as a part of the path to a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -356,25 +324,6 @@ impl World {
         id
     }
 
-    /// The event that a key stands for.
-    pub(crate) fn event(&self, key: EventKey) -> Event {
-        match key {
-            EventKey::Deliver(id) => Event::Deliver(self.messages[id as usize].0.clone()),
-            EventKey::RecordRemote(entry) => Event::RecordRemote(entry),
-            EventKey::Close(is_orderly) => Event::Close(is_orderly),
-            EventKey::Expire => Event::Expire,
-            EventKey::Restart => Event::Restart,
-            EventKey::LoseDisk => Event::LoseDisk,
-            EventKey::ReplaceDisk => Event::ReplaceDisk,
-            EventKey::Grow => Event::Grow,
-            EventKey::Corrupt(from) => Event::Corrupt(usize::from(from)),
-            EventKey::Snapshot => Event::Snapshot,
-            EventKey::Append => Event::Append,
-            EventKey::RecordOwn => Event::RecordOwn,
-            EventKey::Join => Event::Join,
-        }
-    }
-
     /// The results of an event in a member state, as a range of effects. Computes them the first
     /// time.
     pub(crate) fn effects(&mut self, from: u32, key: EventKey) -> (u32, u32) {
@@ -395,9 +344,7 @@ impl World {
                 continue;
             }
             let is_disk_lost = matches!(key, EventKey::LoseDisk | EventKey::ReplaceDisk);
-            let is_restarted = crash_point > 0
-                || is_disk_lost
-                || matches!(key, EventKey::Restart | EventKey::Grow);
+            let is_restarted = crash_point > 0 || key.is_restart();
             let violation = step.violation.or_else(|| {
                 MemberState::violation(&self.setup, &before, &step.node, is_restarted, is_disk_lost)
             });
@@ -436,44 +383,6 @@ impl World {
         known
     }
 
-    /// The event with which this member gets further data from another member's log, if there is
-    /// one.
-    pub(crate) fn next_log_event(&self, state: &State, member: usize) -> Option<EventKey> {
-        next_log_event(|member| &self.member(state, member).node, member)
-    }
-
-    /// Whether the disk of a member may be replaced now. The first replacement may come at any time
-    /// if the cluster does not grow. Any other replacement has to wait until the other members have
-    /// recovered: each one that has stored a membership must have all committed entries, and its
-    /// settled (committed) membership must list it with its current disk. Without this wait, too
-    /// few members might still have the committed entries.
-    pub(crate) fn may_replace_disk(&self, state: &State, member: usize) -> bool {
-        let ghost = self.ghost(state);
-        let is_recovered = |other: usize| {
-            let node = &self.member(state, other).node;
-            let Some(known) = &node.disk.memberships else { return true };
-            let settled = known.settled.as_ref();
-            let incarnation = Incarnation(Incarnation::FIRST.0 + i64::from(node.disk.replacements));
-            let id = MemberId(other as i32);
-            let is_settled = settled.is_some_and(|own| own.incarnation_of(id) == Some(incarnation));
-            other == member || is_settled && node.disk.log.starts_with(&ghost.committed)
-        };
-        let is_first = ghost.replaced_disks == 0 && !self.setup.has_growth;
-        ghost.replaced_disks < self.setup.replaced_disks
-            && (is_first || (0..self.setup.members).all(is_recovered))
-    }
-
-    /// Events that make the recording of a member corrupt, one for each entry.
-    pub(crate) fn corruption_events(
-        &self,
-        state: &State,
-        member: usize,
-    ) -> impl Iterator<Item = EventKey> + use<> {
-        let may_corrupt = self.ghost(state).corruptions < self.setup.corruptions;
-        let entries = if may_corrupt { self.member(state, member).node.disk.log.len() } else { 0 };
-        (0..entries as u8).map(EventKey::Corrupt)
-    }
-
     /// Adds an effect at `member` to the history of the cluster in `after`. Returns the description
     /// of the violation, if there is one.
     pub(crate) fn apply(
@@ -487,6 +396,9 @@ impl World {
         if self.effects[effect as usize].is_violation {
             let text = self.violations.get(&effect).cloned().unwrap_or_default();
             return Some(format!("member {member}: {text}"));
+        }
+        if let Some(text) = self.check_purge(before, key) {
+            return Some(format!("member {member} {text}"));
         }
         match self.extend_ghost(before, after, member, key) {
             Ok(ghost) => {
@@ -547,8 +459,7 @@ impl World {
         let known = after[self.setup.members];
         let (old, new) = (self.member(before, member), self.member(after, member));
         let is_unchanged = new.commit_position == old.commit_position && new.leads == old.leads;
-        let (is_disk_lost, is_corrupt) =
-            (key == EventKey::LoseDisk, matches!(key, EventKey::Corrupt(_)));
+        let (is_disk_lost, is_corrupt) = (key == EventKey::LoseDisk, key.is_corruption());
         let is_replaced = key == EventKey::ReplaceDisk;
         if is_unchanged && !is_disk_lost && !is_replaced && !is_corrupt {
             return Ok(known);
@@ -569,32 +480,4 @@ impl World {
             (0..self.setup.members).map(|member| self.member(state, member)).collect();
         self.ghost(state).check(&self.setup, &cluster)
     }
-}
-
-/// The event with which `member` gets further data from another member's log, if there is one. The
-/// member records an entry, or joins the live log once it has caught up.
-pub fn next_log_event<'a>(nodes: impl Fn(usize) -> &'a Node, member: usize) -> Option<EventKey> {
-    let own = nodes(member);
-    let next = own.disk.log.len();
-    if let Some(replication) = own.agent.replication {
-        return nodes(replication.from)
-            .disk
-            .log
-            .get(next)
-            .map(|&entry| EventKey::RecordRemote(entry));
-    }
-    let image = own.agent.image.as_ref()?;
-    let source = nodes(image.leader);
-    let publication = source.agent.publication.as_ref().filter(|s| s.session == image.session)?;
-    if !image.is_joined {
-        let has_caught_up =
-            publication.end() as i64 * crate::node::ENTRY == own.core.log_position().0;
-        return (image.is_live && has_caught_up).then_some(EventKey::Join);
-    }
-    if !image.is_recorded {
-        return None;
-    }
-    let live = publication.entry(next).filter(|_| image.is_live);
-    let replayed = source.disk.log.get(next).copied().filter(|_| image.is_replayed);
-    live.or(replayed).map(EventKey::RecordRemote)
 }
