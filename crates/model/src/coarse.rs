@@ -161,7 +161,7 @@ impl World {
     /// The results of an event at one member: first that of the complete event, then one for each
     /// crash during the event.
     fn outcomes(&mut self, state: &State, member: usize, key: EventKey) -> Vec<Outcome> {
-        let (begin, end) = self.effects(state[member], key);
+        let (begin, end) = self.effects_in(state, member, key);
         let mut outcomes = Vec::with_capacity((end - begin) as usize);
         for index in begin..end {
             let (to, crash_point) = self.effect(index);

@@ -89,7 +89,7 @@ impl World {
             out.event_number += 1;
         }
         // The event has several effects if the member may crash during it.
-        let (begin, end) = self.effects(state[member], key);
+        let (begin, end) = self.effects_in(state, member, key);
         for index in begin..end {
             let (after, crash_point) = self.effect(index);
             let sent_once = self.sent_once(index).to_vec();

@@ -14,6 +14,7 @@ mod coarse;
 pub mod fault;
 mod fine;
 mod fingerprint_check;
+pub mod fork;
 pub mod hash;
 pub mod liveness;
 pub mod member;

@@ -35,8 +35,8 @@ struct Arguments {
     late: usize,
     /// Switch off this rule: p1 to p3, l1 to l4, f1 to f6, v1 to v3 or h1 to h4 (docs/election.md),
     /// or commit, vote, known, store, settle, disk, link, service, state, aside, veto, gap, loss,
-    /// term, copy, own or quorum (docs/model-check.md). May be repeated. With --mutations: test
-    /// only these rules.
+    /// term, copy, own, quorum or identity (docs/model-check.md). May be repeated. With
+    /// --mutations: test only these rules.
     #[arg(long)]
     without: Vec<String>,
     /// Members do not crash.
@@ -54,6 +54,9 @@ struct Arguments {
     /// Members also take and copy snapshots, and purge their logs.
     #[arg(long)]
     purges: bool,
+    /// An operator runs keep-log on one member, and may then empty the disk of another one.
+    #[arg(long, conflicts_with_all = ["live", "stalls", "purges", "installs", "growth", "replaced_disks"])]
+    fork: bool,
     /// Maximum number of lost disks. The member gets an empty disk and does not notice the change,
     /// as with Aeron.
     #[arg(long, default_value_t = 0)]
@@ -119,6 +122,7 @@ impl Arguments {
         setup.has_crashes = !self.no_crashes;
         setup.has_image_closures = self.closes;
         setup.has_snapshots = self.snapshots;
+        setup.has_fork = self.fork;
         setup.has_installs = self.installs;
         if self.purges {
             setup = setup.with_purges();

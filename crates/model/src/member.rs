@@ -7,6 +7,7 @@
 use consensus::{LeadershipTermId, Loss, MemberId};
 use wire::position::Position;
 
+use crate::fork::History;
 use crate::hash::{Renaming, hash_words};
 use crate::node::{ENTRY, Entry, Node, index_of, position_of};
 use crate::setup::Setup;
@@ -254,6 +255,8 @@ pub struct Ghost {
     pub replaced_disks: u32,
     /// How often a part of a recording became corrupt so far.
     pub corruptions: u32,
+    /// The history of each member after a fork; empty before it.
+    pub histories: Vec<History>,
 }
 
 impl Ghost {
@@ -268,6 +271,7 @@ impl Ghost {
             lost_disks: 0,
             replaced_disks: 0,
             corruptions: 0,
+            histories: Vec::new(),
         }
     }
 
@@ -289,15 +293,22 @@ impl Ghost {
             word(i64::from(self.lost_disks));
             word(i64::from(self.corruptions));
             word(i64::from(self.replaced_disks));
+            let histories = self.histories.iter().enumerate();
+            word(histories.map(|(member, &it)| (1 + it as i64) << (2 * new_id(member))).sum());
         })
     }
 
     /// Minimum number of disks that must have each committed entry: a quorum, less one if a disk
-    /// was replaced. If the cluster grows, one disk is enough, because at first there is only one
+    /// was replaced. If the cluster grows or forks, one disk is enough, because at first there is only one
     /// member.
     fn copies_min(&self, setup: &Setup) -> usize {
         let replaced = usize::from(self.replaced_disks > 0);
-        if setup.has_growth { 1 } else { setup.quorum() - replaced }
+        if setup.has_growth || !self.histories.is_empty() { 1 } else { setup.quorum() - replaced }
+    }
+
+    /// The members for which the invariants hold.
+    fn covered<'a>(&self, cluster: &[&'a MemberState]) -> Vec<&'a MemberState> {
+        cluster.iter().copied().filter(|member| self.covers(member.node.id)).collect()
     }
 
     /// Adds a step of `member` to the history, and checks these invariants:
@@ -325,7 +336,10 @@ impl Ghost {
             // that a member does not truncate what it committed itself.
             return Ok(self);
         }
-        let own = cluster[member];
+        if !self.covers(member) {
+            return Ok(self);
+        }
+        let (own, cluster) = (cluster[member], self.covered(cluster));
         let term = own.node.core.leadership_term_id();
         if own.leads && is_new_leader {
             let index = usize::try_from(term.0).unwrap_or(0);
@@ -368,7 +382,10 @@ impl Ghost {
                 ));
             };
             let copies = cluster.iter().filter(|other| other.counts_as_copy(index, entry)).count();
-            if copies < self.copies_min(setup) {
+            // A fork begins with one copy, but its new entries need a quorum too.
+            let required =
+                if self.histories.is_empty() { self.copies_min(setup) } else { setup.quorum() };
+            if copies < required {
                 return Err(format!(
                     "member {member} commits entry {index}, which is on {copies} disks"
                 ));
@@ -404,6 +421,7 @@ impl Ghost {
         if self.lost_disks > 0 {
             return Ok(());
         }
+        let cluster = self.covered(cluster);
         for (index, &entry) in self.committed.iter().enumerate() {
             let copies =
                 cluster.iter().filter(|member| member.counts_as_copy(index, entry)).count();

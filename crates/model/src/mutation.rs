@@ -110,6 +110,7 @@ fn mutants() -> Vec<Mutant> {
         mutant("copy", ExpectedFailure::Violation, 1, 2),
         mutant("own", ExpectedFailure::Violation, 1, 1),
         mutant("quorum", ExpectedFailure::Violation, 1, 1),
+        mutant("identity", ExpectedFailure::Violation, 2, 1),
     ];
     for mutant in &mut mutants {
         // F5 matters only after a disk was lost, and H1 to H4 only after a recording was corrupt.
@@ -120,6 +121,7 @@ fn mutants() -> Vec<Mutant> {
             // Only a member without a usable snapshot gives up entries that it has acknowledged.
             mutant.setup.corruptions = u32::from(mutant.rule == "loss");
         }
+        mutant.setup.has_fork = mutant.rule == "identity";
         if mutant.rule == "veto" {
             // Of three members, the one that reaches both others is a quorum with each.
             mutant.setup.members = 5;
@@ -211,7 +213,13 @@ pub fn test_rule(rule: &str, clock: impl Fn() -> Duration) -> Option<MutantResul
     let mutated = run_check(mutant.setup, samples(SAMPLES.0), LIMITS, &clock);
     let limits = Limits { states: mutated.states.max(CONTROL_MIN), ..LIMITS };
     let (rules, storage_rules) = (Rules::default(), StorageRules::default());
-    let all = Setup { rules, storage_rules, switched_off: None, ..mutant.setup };
+    let all = Setup {
+        rules,
+        storage_rules,
+        switched_off: None,
+        compares_identities: true,
+        ..mutant.setup
+    };
     let control = run_check(all, samples(SAMPLES.1), limits, &clock);
     let Setup { members, terms, entries, .. } = mutant.setup;
     let seconds = clock().as_secs_f64();

@@ -164,6 +164,8 @@ pub enum Event {
     /// The member crashes, and restarts with an empty disk that has a new [`Incarnation`]. So the
     /// other members learn that the disk was replaced.
     ReplaceDisk,
+    /// An operator runs `keep-log` on the member, and starts it again.
+    KeepLog,
     /// The member restarts with the member list of a larger cluster.
     Grow,
     /// The archive finds that the log recording is corrupt from this log index on.

@@ -78,6 +78,10 @@ impl<'a> Run<'a> {
                 self.node =
                     Node::start_and_tick(self.setup, self.node.id, self.node.is_alone, disk);
             }
+            Event::KeepLog => {
+                let disk = self.node.disk.clone().kept(self.node.id);
+                self.node = Node::start_and_tick(self.setup, self.node.id, false, disk);
+            }
             Event::Grow => {
                 let disk = self.node.disk.clone();
                 // `false`: the member list no longer names only this member.

@@ -34,6 +34,10 @@ pub struct Setup {
     pub has_purges: bool,
     /// Members restart, and install a snapshot of any committed position.
     pub has_installs: bool,
+    /// An operator runs `keep-log` on one member at any time: see [`crate::fork`].
+    pub has_fork: bool,
+    /// Members drop the messages of those with another history.
+    pub compares_identities: bool,
     /// Maximum number of lost disks: the member gets an empty disk, and does not notice the change.
     pub lost_disks: u32,
     /// Maximum number of replaced disks: the member gets an empty disk, and all members notice that
@@ -81,6 +85,8 @@ impl Setup {
             has_snapshots: false,
             has_purges: false,
             has_installs: false,
+            has_fork: false,
+            compares_identities: true,
             lost_disks: 0,
             replaced_disks: 0,
             has_growth: false,
@@ -102,6 +108,7 @@ impl Setup {
         match (progress_rule_named(rule), storage_rule_named(rule)) {
             (Some(rule), _) => self.switched_off = Some(rule),
             (_, Some(rule)) => self.storage_rules = StorageRules::without(rule),
+            _ if rule.eq_ignore_ascii_case("identity") => self.compares_identities = false,
             _ => *rule_named(&mut self.rules, rule)? = false,
         }
         Some(self)
@@ -157,7 +164,7 @@ impl Setup {
     /// new members, introductions never change, so the search leaves them out.
     #[must_use]
     pub fn has_introductions(&self) -> bool {
-        self.replaced_disks > 0 || self.has_growth
+        self.replaced_disks > 0 || self.has_growth || self.has_fork
     }
 
     /// The number of members that form a quorum.

@@ -324,6 +324,11 @@ impl World {
         id
     }
 
+    /// Like [`World::effects`] for a member of a cluster, which may drop a message.
+    pub(crate) fn effects_in(&mut self, state: &State, member: usize, key: EventKey) -> (u32, u32) {
+        if self.is_dropped(state, member, key) { (0, 0) } else { self.effects(state[member], key) }
+    }
+
     /// The results of an event in a member state, as a range of effects. Computes them the first
     /// time.
     pub(crate) fn effects(&mut self, from: u32, key: EventKey) -> (u32, u32) {
@@ -397,7 +402,9 @@ impl World {
             let text = self.violations.get(&effect).cloned().unwrap_or_default();
             return Some(format!("member {member}: {text}"));
         }
-        if let Some(text) = self.check_purge(before, key) {
+        if let Some(text) =
+            self.check_purge(before, key).or_else(|| self.check_source(before, member, key))
+        {
             return Some(format!("member {member} {text}"));
         }
         match self.extend_ghost(before, after, member, key) {
@@ -461,7 +468,8 @@ impl World {
         let is_unchanged = new.commit_position == old.commit_position && new.leads == old.leads;
         let (is_disk_lost, is_corrupt) = (key == EventKey::LoseDisk, key.is_corruption());
         let is_replaced = key == EventKey::ReplaceDisk;
-        if is_unchanged && !is_disk_lost && !is_replaced && !is_corrupt {
+        let is_forked = key == EventKey::KeepLog || !self.ghost(after).histories.is_empty();
+        if is_unchanged && !is_forked && !is_disk_lost && !is_replaced && !is_corrupt {
             return Ok(known);
         }
         let mut ghost = self.ghosts[known as usize].0.clone();
@@ -470,6 +478,7 @@ impl World {
         ghost.corruptions += u32::from(is_corrupt);
         let cluster: Vec<&MemberState> =
             (0..self.setup.members).map(|member| self.member(after, member)).collect();
+        ghost.update_histories(&cluster, member, key);
         let ghost = ghost.extended(&self.setup, &cluster, member, !old.leads)?;
         Ok(self.intern_ghost(ghost))
     }

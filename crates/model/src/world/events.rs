@@ -25,6 +25,8 @@ pub enum EventKey {
     LoseDisk,
     /// The member restarts with an empty disk, and all members notice that the disk was replaced.
     ReplaceDisk,
+    /// An operator runs `keep-log` on the member, and starts it again.
+    KeepLog,
     /// The member restarts with the member list of a larger cluster.
     Grow,
     /// The archive finds that the log recording is corrupt from this log index on.
@@ -48,6 +50,7 @@ impl EventKey {
             self,
             Self::Restart
                 | Self::Grow
+                | Self::KeepLog
                 | Self::LoseDisk
                 | Self::ReplaceDisk
                 | Self::Storage(StorageEvent::Install(..))
@@ -75,6 +78,7 @@ impl World {
             EventKey::Restart => Event::Restart,
             EventKey::LoseDisk => Event::LoseDisk,
             EventKey::ReplaceDisk => Event::ReplaceDisk,
+            EventKey::KeepLog => Event::KeepLog,
             EventKey::Grow => Event::Grow,
             EventKey::Corrupt(from) => Event::Corrupt(usize::from(from)),
             EventKey::Snapshot => Event::Snapshot,
