@@ -68,7 +68,7 @@ pub(super) enum Others {
 }
 
 /// The time for which this member has lagged while another one kept up, less the time for which
-/// all lagged. So after a step that took the others 20 s, this member has as long again.
+/// all lagged. So after a step that took the others 20 s, this member has twice as long again.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Deficit(pub(super) Nanos);
 
@@ -82,7 +82,12 @@ impl Deficit {
             }
             _ if lag < usual => lag,
             Others::KeepUp => (self.0 + span).min(lag),
-            Others::Lag => Nanos((self.0.0 - span.0).max(-EXCUSE_MAX.0)),
+            Others::Lag => {
+                // Unless it was behind before, a member may need two more rounds of what took all
+                // that long: its first sync may have covered less than theirs.
+                let rounds = if self.0 < usual + usual { -2 * lag.0 } else { i64::MAX };
+                Nanos((self.0.0 - span.0).min(rounds).max(-EXCUSE_MAX.0))
+            }
             Others::Unknown => self.0,
         };
     }
@@ -122,22 +127,22 @@ mod tests {
         let (mut deficit, usual) = (Deficit::default(), Nanos(5));
         (0..4).for_each(|_| deficit.observe(Nanos(50), usual, Others::Lag, SPAN));
         deficit.observe(Nanos(0), usual, Others::KeepUp, SPAN);
-        assert_eq!(deficit.0, Nanos(-35));
-        (0..8).for_each(|_| deficit.observe(Nanos(0), usual, Others::KeepUp, SPAN));
+        assert_eq!(deficit.0, Nanos(-125));
+        (0..26).for_each(|_| deficit.observe(Nanos(0), usual, Others::KeepUp, SPAN));
         assert_eq!(deficit.0, Nanos(0));
     }
 
     #[test]
-    fn a_member_is_excused_for_as_long_as_all_have_lagged() {
+    fn a_member_is_excused_for_twice_as_long_as_all_have_lagged() {
         let mut deficit = Deficit::default();
         let others = [[Others::Lag; 5], [Others::KeepUp; 5], [Others::KeepUp; 5]].concat();
         let deficits: Vec<_> = (1..)
             .zip(others)
             .map(|(step, others)| {
-                deficit.observe(Nanos(step * SPAN.0), Nanos(0), others, SPAN);
+                deficit.observe(Nanos(step * SPAN.0), Nanos(1), others, SPAN);
                 deficit.0.0
             })
             .collect();
-        assert_eq!([deficits[4], deficits[9], deficits[14]], [-50, 0, 50]);
+        assert_eq!([deficits[4], deficits[9], deficits[14]], [-100, -50, 0]);
     }
 }
