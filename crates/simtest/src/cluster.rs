@@ -29,6 +29,7 @@
 //! A stuck member must not stop the purges of the others (I-38).
 
 mod backup;
+mod careless_operator;
 mod checker;
 mod client_process;
 mod clients;

@@ -18,7 +18,7 @@ const EVERY_OPERATION: u32 = 1_000_000;
 const DOWN_TIME_MAX_MS: u64 = 3_000;
 
 /// The directories of a member on its disk. The files of its driver are in shared memory.
-const MEMBER_DIRECTORIES: [&str; 2] = [ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY];
+pub(super) const MEMBER_DIRECTORIES: [&str; 2] = [ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY];
 
 impl SimulationRun {
     /// Begins a fault of a member's disk, which ends after a random time. Does nothing if the

@@ -57,6 +57,10 @@ named! {
         CopyOutsideTheLog: "copy-outside-the-log",
         /// A member purges what the snapshots of others cover, but not its own.
         PurgesBeyondOwnSnapshot: "purges-beyond-own-snapshot",
+        /// Members do not compare the identities of their logs.
+        OtherLogAccepted: "other-log-accepted",
+        /// A member with an empty directory counts as the one that it was before.
+        NewDiskUnnoticed: "new-disk-unnoticed",
     }
 }
 

@@ -353,8 +353,7 @@ impl SimulationRun {
             let faults = LinkFaults { mtu: SHORT_MTU, ..Default::default() };
             self.world.set_link(from, self.members[member].host, faults);
         }
-        let end = self.world.elapsed() + FAILED_JOINS_TIME;
-        self.operate_until(|it| it.world.elapsed() >= end)?;
+        self.operate_for(FAILED_JOINS_TIME)?;
         self.world.set_links(LinkFaults::default());
         self.world.partition(&[from]);
         Ok(format!("members {late:?} were late"))

@@ -17,10 +17,12 @@ use crate::lock;
 
 /// Longest time that a message may wait for its answer.
 const WAIT_MAX: Nanos = Nanos::from_secs(5);
-/// The same if a service is sick, a disk is slow, or a disk hangs during a snapshot. Members are more
-/// patient with a service, and so with a snapshot, which takes about ten syncs in a row: see
+/// The same if a service is sick, or a disk is slow. Members are more patient with a service: see
 /// docs/progress.md.
 const PATIENT_WAIT_MAX: Nanos = Nanos::from_secs(10);
+/// Is added if a sick leader takes a snapshot during the wait. Members are as patient with a
+/// snapshot as with a service, and a slow service that was just within the limit starts afresh.
+const SNAPSHOT_MARGIN: Nanos = Nanos::from_secs(5);
 /// A run goes on for at most this time after its last event, unless it waits for purges.
 const OBSERVATION_TIME_MAX: Nanos = Nanos::from_secs(27);
 /// Longest time from the snapshots that allow a purge until the purge. A leader waits 10 s for the
@@ -39,7 +41,7 @@ pub(super) struct Liveness {
     wait_max: Nanos,
     /// Since when a sound majority has run without a further lasting fault.
     majority_since: Option<Nanos>,
-    /// When a leader with a sick disk was last seen in a snapshot.
+    /// When a sick leader was last seen in a snapshot.
     sick_snapshot_at: Option<Nanos>,
     /// The leader and its term, if all members are equally slow.
     steady_leader: Option<(usize, i64)>,
@@ -82,7 +84,9 @@ impl SimulationRun {
         let began = self.world.elapsed();
         let is_decided = |it: &Self| {
             let since = it.liveness.majority_since.map(|since| since.max(began));
-            it.liveness.faults.is_empty() || since.is_some_and(|at| it.world.elapsed() > at + span)
+            let margin = it.liveness.sick_snapshot_at.map_or(Nanos(0), |_| SNAPSHOT_MARGIN);
+            let is_over = |at| it.world.elapsed() > at + span + margin;
+            it.liveness.faults.is_empty() || since.is_some_and(is_over)
         };
         self.operate_until(|it| is_decided(it) || it.world.elapsed() > began + VERDICT_TIME_MAX)?;
         if is_decided(self) {
@@ -112,7 +116,7 @@ impl SimulationRun {
         let running = self.sound_members().into_iter().filter(|&it| self.members[it].id.is_some());
         let has_majority = running.count() >= self.plan.quorum();
         let is_in_sick_snapshot = self.checker.leader().is_some_and(|leader| {
-            self.lasting.has_host_fault(leader) && self.checker.views()[leader].is_in_snapshot
+            self.lasting.sick.contains(&leader) && self.checker.views()[leader].is_in_snapshot
         });
         let liveness = &mut self.liveness;
         liveness.sick_snapshot_at =
@@ -127,7 +131,8 @@ impl SimulationRun {
             liveness.longest_wait = liveness.longest_wait.max(Some(wait));
         }
         let is_patient = liveness.sick_snapshot_at >= Some(submitted);
-        (wait > liveness.wait_max && (!is_patient || wait > PATIENT_WAIT_MAX)).then(|| {
+        let margin = if is_patient { SNAPSHOT_MARGIN } else { Nanos(0) };
+        (wait > liveness.wait_max + margin).then(|| {
             format!(
                 "I-36: no answer to a {request} for {} ms from a sound majority",
                 wait.as_millis()

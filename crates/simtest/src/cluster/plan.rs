@@ -136,6 +136,12 @@ named! {
         /// The followers notice at once that they cannot reach the leader. The leader's clock is
         /// slow, so it goes on leading, and clients still reach it.
         DeposeLeader: "depose-leader",
+        /// A member runs for a while on the directory of another cluster.
+        ForeignDirectory: "foreign-directory",
+        /// The backup of a lost cluster runs for a while beside this one.
+        ForgottenBackup: "forgotten-backup",
+        /// An operator restores the cluster or runs `keep-log`, and forgets old directories.
+        Fork: "fork",
         /// No sync of a member returns.
         HungSync: "hung-sync",
         /// No read, write or sync of a member returns.
@@ -195,6 +201,9 @@ impl FaultKind {
         Self::ReplaceMachine,
         Self::RestartBackup,
         Self::DeposeLeader,
+        Self::ForeignDirectory,
+        Self::ForgottenBackup,
+        Self::Fork,
     ];
 
     /// Lasting faults: they begin when the cluster has recovered from all other faults, and the

@@ -110,6 +110,24 @@ pub(super) fn snapshot_positions(ports: &Ports) -> Vec<i64> {
     positions
 }
 
+/// The terms, the snapshots and the segments of the log, as bytes that only a change of the log
+/// changes.
+pub(super) fn log_content(ports: &Ports) -> Vec<u8> {
+    let records = recording_log(ports);
+    let numbers = |it: Entry<'_>| [it.leadership_term_id, it.term_base_log_position];
+    let mut bytes: Vec<u8> =
+        valid_entries(&records).flat_map(numbers).flat_map(i64::to_le_bytes).collect();
+    let (archive, prefix) =
+        (Path::new(ARCHIVE_DIRECTORY), format!("{}-", log_recording(ports).unwrap_or(-1)));
+    for entry in ports.files.list(archive).unwrap_or_default() {
+        if entry.name.starts_with(&prefix) && entry.name.ends_with(".rec") {
+            let segment = read_file(ports, &archive.join(&entry.name)).unwrap_or_default();
+            bytes.extend(segment.into_iter().filter(|&byte| byte != 0));
+        }
+    }
+    bytes
+}
+
 /// Position of the newest valid snapshot of the consensus module; 0 if there is none.
 pub(super) fn newest_snapshot(ports: &Ports) -> i64 {
     snapshot_positions(ports).first().copied().unwrap_or(0)

@@ -14,6 +14,7 @@ use sim::{HostId, LinkFaults, ProcessId, Verdict, World};
 use wire::counters::CounterTypeId;
 
 use super::backup::{Backup, BackupKind};
+use super::careless_operator::OtherCluster;
 use super::checker::MemberChecker;
 use super::lasting_faults::LastingFaults;
 use super::leaks::{DriverResources, QUERY_GROWTH, RETENTION_GROWTH};
@@ -58,6 +59,8 @@ pub(super) struct SimulationRun {
     pub(super) members: Vec<Member>,
     pub(super) clients: Vec<ClientSlot>,
     pub(super) backup: Option<Backup>,
+    /// Made when an event first needs it.
+    pub(super) other_cluster: Option<OtherCluster>,
     pub(super) client_hosts: Vec<HostId>,
     /// Per host of clients: the process of its driver.
     pub(super) client_drivers: Vec<ProcessId>,
@@ -85,7 +88,7 @@ pub(super) struct SimulationRun {
     pub(super) voter_rng: Rng,
 }
 
-fn new_oracle(seed: u64, plan: &Plan) -> Oracle {
+pub(super) fn new_oracle(seed: u64, plan: &Plan) -> Oracle {
     let has_standby = plan.backup == Some(BackupKind::Standby);
     let mut oracle = Oracle::new(seed, plan.members + usize::from(has_standby));
     (oracle.has_reports, oracle.has_state_hashes) = (plan.has_reports, plan.has_state_hashes);
@@ -154,6 +157,7 @@ impl SimulationRun {
             votes,
             members,
             backup: None,
+            other_cluster: None,
             client_hosts,
             client_drivers: Vec::new(),
             client_observers: Vec::new(),
