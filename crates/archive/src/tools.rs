@@ -17,7 +17,7 @@ use crate::catalog::{Catalog, CatalogError, FILE_NAME, Recording};
 use crate::checksum::Checksum;
 use crate::frame::{HEADER_LENGTH, Header, SESSION_ID_OFFSET, is_intact};
 use crate::header_checksums::{self, ChecksumReader, ChecksumWriter};
-use crate::recovery::{self, RecoveryError};
+use crate::recovery::{self, End, Recovered, RecoveryError};
 use crate::replayer::reader::{Part, Reader};
 use crate::segment::{self, Segment};
 use crate::writer::Store;
@@ -280,6 +280,31 @@ pub fn open_catalog(
         return Catalog::open_with_wal(files, directory, capacity, checksum);
     }
     Ok((Catalog::open(files, directory, capacity, checksum)?, Vec::new()))
+}
+
+/// Removes the frames of a recording from `position` on, where a frame must begin or the last one
+/// end. The change is durable when this returns. The caller then stores the stop position in the
+/// catalog.
+///
+/// # Errors
+/// Files cannot be changed. Some may already be changed.
+pub fn truncate_segments(
+    files: &dyn Files,
+    directory: &Path,
+    recording: &Recording,
+    position: i64,
+) -> Result<(), RecoveryError> {
+    let (id, base) = (recording.id, recording.layout().base(position));
+    let io_error = |source| RecoveryError::Io { recording_id: id, source };
+    // Outdated header checksums are not truncated, and would still name a later position as synced.
+    if ChecksumReader::open(files, directory, id, base).map_err(io_error)?.is_none() {
+        header_checksums::remove(files, directory, id, base).map_err(io_error)?;
+    }
+    let segments = segment::list(files, directory, id).map_err(io_error)?;
+    let later = segments.iter().rev().filter(|it| !it.is_deleted && it.base > base);
+    let end = if base == position { End::Full } else { End::Empty };
+    let beyond = later.map(|segment| segment.base).collect();
+    Recovered { stop_position: position, end, beyond }.apply(files, directory, recording).map(drop)
 }
 
 /// The segments outside of a recording: those that a client has detached but not deleted, and those
