@@ -9,22 +9,30 @@
 //! archive of the member -- snapshots --> archive of the backup, by replication
 //! archive of the member -- log --------> archive of the backup, up to the commit position
 //! ```
-//! The copy of the log follows the cluster all the time. Queries for new snapshots are repeated
-//! after [`Config::interval`]. If a query or a copy fails, the backup asks another member.
+//! The copy of the log follows the cluster all the time, from its leader if possible. Queries for
+//! new snapshots are repeated after [`Config::interval`]. If a copy fails, the backup takes another
+//! member.
 //!
 //! A standby is a backup that also runs services, which execute the copied log: see
 //! [`ClusterBackup::with_services`], and docs/backup.md.
 
+mod attempts;
+mod connection;
 mod gauges;
 mod log_copy;
 mod member_list;
+mod ownership;
 pub(crate) mod plan;
 mod pruning;
 pub(crate) mod query;
+mod recording_log_sync;
+mod round;
 mod running;
+mod search;
 mod service_feed;
 pub(crate) mod snapshots;
 pub(crate) mod source_archive;
+mod source_end;
 mod term_scan;
 
 use std::io;
@@ -34,24 +42,43 @@ use archive_client::{ArchiveClient, ArchiveError, NoCredentials, RequestError};
 use client::{AddError, Client, FragmentAssembler, OfferError, Pending, Subscription};
 use consensus::RecordingId;
 use runtime::event_log::EventLog;
-use runtime::files::{FileLock, Files};
+use runtime::files::Files;
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 use wire::bytes::{DecodeError, EncodeError};
-use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
 use wire::position::StreamId;
 use wire::uri::{ChannelUri, UriError, key};
 
-use crate::directory::LOCK_FILE_NAME;
+use crate::identity::{CopyIdentity, SourceRefusal};
 use crate::log_archive::LogFault;
 use crate::log_archive::environment::{Cleanup, POLL_INTERVAL};
 use crate::recording_log::{RecordingLog, RecordingLogError};
 use gauges::Gauges;
+pub use gauges::{COMPLETE_TIME_TYPE, ERRORS_TYPE, SOURCE_MEMBER_TYPE, SOURCE_POSITION_TYPE};
 use member_list::MemberList;
 pub(crate) use member_list::remove_member_list;
 pub use member_list::{MEMBERS_FILE_NAME, STOP_FILE_NAME, read_members};
+use ownership::Ownership;
 use plan::SourceError;
-use running::{Phase, Running};
+use recording_log_sync::RecordingLogSync;
+use running::{Phase, Running, SingleCopy};
 use service_feed::{FeedOptions, ServiceFeed};
+
+/// This file is in a cluster directory while `coracle backup restore` fills the directory.
+pub const RESTORING_FILE_NAME: &str = "restore.incomplete";
+
+/// Checks that no interrupted restore has left a part of a copy in this cluster directory.
+///
+/// # Errors
+/// One has, or an I/O error.
+pub fn check_restore_is_complete(files: &dyn Files, directory: &Path) -> io::Result<()> {
+    match files.entry(&directory.join(RESTORING_FILE_NAME))? {
+        None => Ok(()),
+        Some(_) => Err(io::Error::other(format!(
+            "the restore into {} is not complete: repeat `coracle backup restore`",
+            directory.display()
+        ))),
+    }
+}
 
 runtime::config! {
     /// Options of a backup, with the names that Aeron's `ClusterBackup` has for them.
@@ -80,7 +107,7 @@ runtime::config! {
         response_timeout: Nanos = Nanos::from_secs(5), "aeron.cluster.backup.response.timeout";
         /// How long a copy may make no progress.
         progress_timeout: Nanos = Nanos::from_secs(10), "aeron.cluster.backup.progress.timeout";
-        /// How long to wait after an error.
+        /// Longest pause after errors. The first pause is 50 ms, and each further error doubles it.
         cool_down: Nanos = Nanos::from_secs(30), "aeron.cluster.backup.cool.down.interval";
         /// How many snapshots to keep. Older ones, and the log before them, are deleted. 0 keeps
         /// everything.
@@ -176,16 +203,16 @@ pub enum LaunchError {
 /// Why a copy was given up.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BackupError {
-    #[error("no member is configured")]
-    NoMembers,
+    #[error("no member that replies is the leader")]
+    NoLeader,
     #[error("no reply from the member at {0}")]
     NoReply(String),
     #[error("the member at {endpoint} refused the query: {detail}")]
     Refused { endpoint: String, detail: String },
-    #[error("the reply names a different member or log recording than the one being copied")]
-    SourceChanged,
     #[error(transparent)]
     Source(#[from] SourceError),
+    #[error(transparent)]
+    Identity(#[from] SourceRefusal),
     #[error("invalid channel: {0}")]
     Channel(#[from] UriError),
     #[error("invalid reply of a member: {0}")]
@@ -226,13 +253,14 @@ pub(crate) enum BackupError {
     RecordingLog(#[from] io::Error),
 }
 
-/// A backup: an agent with its own client of the driver. It blocks for a few syncs whenever it
-/// writes `recording.log`: when its copies are complete, and every 10 s during a long copy.
+/// A backup: an agent with its own client of the driver.
 pub struct ClusterBackup {
     config: Config,
     archive_config: archive_client::Config,
     /// `None` unless this is a standby.
     services: Option<FeedOptions>,
+    /// See [`ClusterBackup::once`].
+    single_copy_timeout: Option<Nanos>,
     stage: Stage,
 }
 
@@ -249,7 +277,9 @@ enum Stage {
 struct StartupContext {
     members: MemberList,
     recording_log: RecordingLog,
-    lock: Box<dyn FileLock>,
+    recording_log_sync: RecordingLogSync,
+    identity: CopyIdentity,
+    ownership: Ownership,
     report: Report,
     events: EventLog,
 }
@@ -283,28 +313,32 @@ pub fn launch(
     config.check()?;
     let directory = config.directory.as_path();
     let failed = |source| LaunchError::Io { path: directory.to_path_buf(), source };
-    ports.files.create_directory(directory).map_err(failed)?;
-    let lock = ports.files.lock(&directory.join(LOCK_FILE_NAME)).map_err(failed)?;
-    let lock = lock.ok_or_else(|| LaunchError::Locked(directory.to_path_buf()))?;
-    if is_member_directory(&*ports.files, directory).map_err(failed)? {
-        return Err(LaunchError::Member(directory.to_path_buf()));
-    }
+    let mut ownership = Ownership::take(&config, &aeron.directory, ports, now)?;
     let has_wal = true;
     let (mut recording_log, mut findings) = RecordingLog::open(&ports.files, directory, has_wal)?;
     // Truncates the file at an incomplete entry, which a crash can leave.
     findings.extend(recording_log.cut().map_err(failed)?);
-    findings.iter().for_each(|finding| report(finding));
+    for finding in &findings {
+        report(finding);
+        ownership.mark_file.record_error(now, finding);
+    }
     let connecting = Client::connect(aeron, ports, now);
-    let members = MemberList::open(&ports.files, directory).map_err(failed)?;
-    let startup =
-        StartupContext { members, recording_log, lock, report, events: ports.event_log() };
-    let stage = Stage::ConnectingToDriver(Box::new((connecting, startup)));
-    Ok(ClusterBackup { config, archive_config: archive, services: None, stage })
-}
-
-/// Whether this is the directory of a member. A member creates `node-state.dat` at its first start.
-fn is_member_directory(files: &dyn Files, directory: &Path) -> io::Result<bool> {
-    Ok(files.entry(&directory.join(NODE_STATE_FILE))?.is_some())
+    let startup = StartupContext {
+        members: MemberList::open(ports, directory).map_err(failed)?,
+        recording_log,
+        recording_log_sync: RecordingLogSync::new(ports),
+        identity: CopyIdentity::open(ports, directory).map_err(failed)?,
+        ownership,
+        report,
+        events: ports.event_log(),
+    };
+    Ok(ClusterBackup {
+        config,
+        archive_config: archive,
+        services: None,
+        single_copy_timeout: None,
+        stage: Stage::ConnectingToDriver(Box::new((connecting, startup))),
+    })
 }
 
 fn failed(error: impl std::fmt::Display) -> Halt {
@@ -322,6 +356,15 @@ impl ClusterBackup {
             service_count: usize::try_from(member.member.service_count).unwrap_or(0),
             channels: member.channels.clone(),
         });
+        self
+    }
+
+    /// Lets the agent end with [`Halt::Terminated`] once the copy has all that the leader had
+    /// committed after the start. It ends with [`Halt::Failed`] if the members refuse it, if its
+    /// attempts keep failing, or if it can copy nothing from a leader for `timeout`.
+    #[must_use]
+    pub const fn once(mut self, timeout: Nanos) -> Self {
+        self.single_copy_timeout = Some(timeout);
         self
     }
 
@@ -372,13 +415,22 @@ impl ClusterBackup {
             client,
             startup,
             replies: Some(replies),
-            archive: Some(archive),
+            archive: Some(mut archive),
             ..
         } = *stage
         else {
             return Err(Halt::Terminated);
         };
-        let StartupContext { members, recording_log, lock, report, events } = startup;
+        let StartupContext {
+            members,
+            recording_log,
+            recording_log_sync,
+            identity,
+            ownership,
+            report,
+            events,
+        } = startup;
+        let earlier_copies = Some(log_copy::find_copies(&mut archive, &self.config));
         let gauges = Gauges::new(&client.handle(), self.config.cluster_id);
         let feed = self.services.clone().map(|options| ServiceFeed::new(options, &client.handle()));
         self.stage = Stage::Running(Box::new(Running {
@@ -392,16 +444,23 @@ impl ClusterBackup {
             gauges,
             report,
             events,
-            _lock: lock,
-            phase: Phase::Wait(now.mono),
+            recording_log_sync,
+            identity,
+            earlier_copies,
+            has_log: false,
+            ownership,
+            phase: Phase::Disconnected,
+            search: None,
+            next_search: now.mono,
+            known_session: None,
+            single_copy: self.single_copy_timeout.map(|timeout| SingleCopy::new(timeout, now)),
             connection: None,
             cleanup: Cleanup::default(),
-            next_member: 0,
             scanned_position: None,
             members,
             feed,
             pruning: pruning::Pruning::default(),
-            attempts: running::Attempts::default(),
+            attempts: attempts::Attempts::default(),
             next_stop_check: now.mono,
         }));
         Ok(Work::done(1))
@@ -438,6 +497,8 @@ impl Agent for ClusterBackup {
 
 #[cfg(test)]
 mod tests {
+    use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
+
     use super::*;
     use crate::testing;
 

@@ -5,6 +5,7 @@
 //! format in the directory of its archive, to notice an archive of another log. The decisions are
 //! those of [`consensus::next_identity`] and [`consensus::excluded_members`].
 
+mod copy;
 mod keep_log;
 pub(crate) mod report;
 mod store;
@@ -20,6 +21,7 @@ use wire::cluster::identity::{IdentityReport, IdentityStage};
 use wire::message::Message as _;
 
 use crate::slot_file::{Layout, SlotFile};
+pub(crate) use copy::CopyIdentity;
 pub use keep_log::keep_log;
 pub(crate) use store::{IdentityStore, complete_keep_log, mark_as_copy};
 
@@ -37,8 +39,6 @@ pub(crate) enum SourceRefusal {
     OtherLog { copied: LogIdentity, cluster: LogIdentity },
     #[error("this copy has {copied}, and the member does not know the identity of its own log yet")]
     Pending { copied: LogIdentity },
-    #[error("{FILE_NAME}: {0}")]
-    Io(#[from] io::Error),
 }
 
 /// The identity of the log in the directory of a member, a backup or a standby; `None` if it has
@@ -90,34 +90,6 @@ pub(crate) fn of_reply(message: &[u8]) -> SourceIdentity {
         return SourceIdentity::Unreported;
     };
     report::state_of(&report).established().map_or(SourceIdentity::Pending, SourceIdentity::Known)
-}
-
-/// Checks that the copy in `directory` may continue from a member, and stores the member's identity
-/// if the copy has none. `has_log` is false while the copy is empty. Blocks on file access.
-#[allow(dead_code)]
-pub(crate) fn admit_source(
-    files: &Arc<dyn Files>,
-    directory: &Path,
-    has_log: bool,
-    source: &SourceIdentity,
-) -> Result<(), SourceRefusal> {
-    let mut file = IdentityFile::new(files, directory);
-    let stored = file.read()?.and_then(|stored| stored.state.known());
-    let copied = stored.filter(|_| has_log);
-    let reported = match *source {
-        SourceIdentity::Known(identity) => Some(identity),
-        _ => None,
-    };
-    match (copied, reported) {
-        (Some(copied), Some(cluster)) if !source.may_continue(Some(copied)) => {
-            Err(SourceRefusal::OtherLog { copied, cluster })
-        }
-        (Some(copied), None) if !source.may_continue(Some(copied)) => {
-            Err(SourceRefusal::Pending { copied })
-        }
-        (None, _) if stored != reported => Ok(file.store(IdentityState::Copy(reported).into())?),
-        _ => Ok(()),
-    }
 }
 
 /// The content of the file.
@@ -173,27 +145,5 @@ impl IdentityFile {
         let content = stored.encode()?;
         self.0.store(&content)?;
         self.0.store(&content)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing;
-
-    #[test]
-    fn a_copy_keeps_the_first_identity_of_its_source() {
-        let (files, directory) = testing::directory();
-        let admit = |has_log, source| admit_source(&files, &directory, has_log, &source);
-        let [first, other] = [0xaa, 0xbb].map(LogIdentity::new);
-        admit(true, SourceIdentity::Pending).unwrap();
-        admit(true, SourceIdentity::Known(first)).unwrap();
-        let text = admit(true, SourceIdentity::Known(other)).unwrap_err().to_string();
-        assert!(text.contains("00aa") && text.contains("00bb"), "{text}");
-        assert!(admit(true, SourceIdentity::Pending).is_err());
-        admit(true, SourceIdentity::Unreported).unwrap();
-        assert_eq!(read(&files, &directory).unwrap(), Some(first));
-        admit(false, SourceIdentity::Known(other)).unwrap();
-        assert_eq!(read(&files, &directory).unwrap(), Some(other), "an empty copy begins anew");
     }
 }

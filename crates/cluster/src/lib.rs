@@ -54,3 +54,5 @@ mod testing;
 pub mod transfer;
 
 pub use launch::{ConsensusModule, LaunchError, launch};
+#[doc(hidden)]
+pub use replacement::has_replaced;

@@ -35,6 +35,19 @@ const SEND_INTERVAL: Nanos = Nanos::from_millis(250);
 /// reports a lost connection only after `aeron.publication.connection.timeout`.
 const DISCONNECTED_TIMEOUT: Nanos = Nanos::from_secs(1);
 
+/// Whether the members have consented that the machine with this cluster directory is the member
+/// `id`. No member may run in the directory. Blocks.
+///
+/// # Errors
+/// An I/O error.
+pub fn has_replaced(
+    ports: &runtime::Ports,
+    directory: &std::path::Path,
+    id: MemberId,
+) -> std::io::Result<bool> {
+    Ok(file::MachinesFile::open(ports, directory)?.1.get(id).is_some())
+}
+
 /// What the consensus module has to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {

@@ -4,9 +4,13 @@
 //! A backup uses the same directory layout as a node, so that a node can start from the backup's
 //! directories.
 
+use std::path::Path;
+
 use cluster::cluster_backup::{self, ClusterBackup, Report};
 use cluster::config::ConfigError;
+use cluster::directory::LOCK_FILE_NAME;
 use runtime::agent::Together;
+use runtime::files::lock_with_retries;
 use runtime::{Agent, Nanos, Now, Ports};
 
 use crate::config::Config;
@@ -84,8 +88,34 @@ pub fn launch_with(
     now: Now,
 ) -> Result<Together, BackupLaunchError> {
     let (driver, archive, backup) = launch_parts(config, backup, report, ports, now)?;
-    let parts: Vec<Box<dyn Agent>> = vec![driver, Box::new(archive), Box::new(backup)];
-    Ok(Together::new("backup", parts))
+    Ok(Together::new("backup", vec![driver, Box::new(archive), Box::new(backup)]))
+}
+
+/// Like [`launch_with`], but the agent ends after one complete copy. For `timeout` and the results,
+/// see [`ClusterBackup::once`].
+///
+/// # Errors
+/// See [`BackupLaunchError`].
+pub fn launch_once(
+    config: Config,
+    backup: cluster_backup::Config,
+    timeout: Nanos,
+    report: Report,
+    ports: &Ports,
+    now: Now,
+) -> Result<Together, BackupLaunchError> {
+    let (driver, archive, backup) = launch_parts(config, backup, report, ports, now)?;
+    Ok(Together::new("backup", vec![driver, Box::new(archive), Box::new(backup.once(timeout))]))
+}
+
+/// Refuses a second run before its driver starts, whose error would not name the directory.
+fn check_is_unused(directory: &Path, ports: &Ports) -> Result<(), cluster_backup::LaunchError> {
+    let (files, path) = (&*ports.files, directory.join(LOCK_FILE_NAME));
+    let exists = files.entry(&path).is_ok_and(|entry| entry.is_some());
+    if exists && matches!(lock_with_retries(files, &path), Ok(None)) {
+        return Err(cluster_backup::LaunchError::Locked(directory.to_path_buf()));
+    }
+    Ok(())
 }
 
 /// Launches the driver, the archive and the agent that makes the copies.
@@ -96,6 +126,7 @@ pub(crate) fn launch_parts(
     ports: &Ports,
     now: Now,
 ) -> Result<(Box<dyn Agent>, archive::Archive, ClusterBackup), BackupLaunchError> {
+    check_is_unused(&backup.directory, ports)?;
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, backup_client) = (client("archive"), client("backup"));
     let mut driver = driver::launch(config.driver, ports, now)?.together();

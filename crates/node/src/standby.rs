@@ -9,9 +9,8 @@ use crate::backup::{self, BackupLaunchError};
 use crate::config::Config;
 use crate::node::Node;
 
-/// How long a standby waits after an error before it tries to copy from the next member. The time
-/// is short because each election interrupts the copying of the log, and the services lag behind
-/// until the copying continues.
+/// The longest pause of a standby after errors. It is short, because the services lag behind until
+/// the copying continues.
 const COOL_DOWN: Nanos = Nanos::from_millis(500);
 
 /// Why a standby could not be launched. The parts that were already launched are closed again.

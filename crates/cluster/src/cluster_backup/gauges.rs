@@ -1,6 +1,16 @@
-//! The counters of a backup, with the type ids and labels of Aeron's `ClusterBackup`.
+//! The counters of a backup. The first four have the type ids of Aeron's `ClusterBackup`.
 
 use client::{Counter, CounterTypeId, Handle, Pending};
+
+/// Type of the counter for the errors of a backup. Their texts are in its mark file.
+pub const ERRORS_TYPE: CounterTypeId = CounterTypeId(211);
+/// Type of the counter for the newest time at which the source had no more of the log than the copy
+/// has now, in milliseconds since 1970. It is 0 until the first complete copy since the start.
+pub const COMPLETE_TIME_TYPE: CounterTypeId = CounterTypeId(990);
+/// Type of the counter for the end of the source's log, as the source has last reported it.
+pub const SOURCE_POSITION_TYPE: CounterTypeId = CounterTypeId(991);
+/// Type of the counter for the id of the member from which a backup copies; -1 for none.
+pub const SOURCE_MEMBER_TYPE: CounterTypeId = CounterTypeId(992);
 
 /// What a counter shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,6 +21,10 @@ pub(super) enum Gauge {
     LogPosition,
     /// Number of snapshots copied since the start.
     Snapshots,
+    Errors,
+    CompleteTime,
+    SourcePosition,
+    SourceMember,
 }
 
 /// Value of [`Gauge::State`], as in Aeron. Coracle does not use the values 2, 3 and 7. In Aeron, 2
@@ -29,10 +43,14 @@ pub(super) enum State {
     Reset = 6,
 }
 
-const ALL: [(Gauge, CounterTypeId, &str); 3] = [
+const ALL: [(Gauge, CounterTypeId, &str); 7] = [
     (Gauge::State, CounterTypeId(208), "ClusterBackup State"),
     (Gauge::LogPosition, CounterTypeId(209), "ClusterBackup live log position"),
     (Gauge::Snapshots, CounterTypeId(240), "ClusterBackup snapshots retrieved"),
+    (Gauge::Errors, ERRORS_TYPE, "ClusterBackup Errors"),
+    (Gauge::CompleteTime, COMPLETE_TIME_TYPE, "ClusterBackup complete as of ms"),
+    (Gauge::SourcePosition, SOURCE_POSITION_TYPE, "ClusterBackup source log position"),
+    (Gauge::SourceMember, SOURCE_MEMBER_TYPE, "ClusterBackup source member id"),
 ];
 
 /// The counters of a backup. If the driver refuses to create one, the backup runs without it.
@@ -52,7 +70,9 @@ impl Gauges {
             let pending = handle.add_counter(*type_id, &cluster_id.to_le_bytes(), &label);
             Entry { value: 0, pending: Some(pending), counter: None }
         };
-        Self(ALL.iter().map(entry).collect())
+        let mut gauges = Self(ALL.iter().map(entry).collect());
+        gauges.set(Gauge::SourceMember, -1);
+        gauges
     }
 
     /// Receives the counters that the driver has created.
@@ -80,7 +100,11 @@ impl Gauges {
         }
     }
 
-    pub(super) fn get(&self, gauge: Gauge) -> i64 {
+    pub(super) fn increment(&mut self, gauge: Gauge) {
+        self.set(gauge, self.get(gauge) + 1);
+    }
+
+    fn get(&self, gauge: Gauge) -> i64 {
         let index = ALL.iter().position(|(it, ..)| *it == gauge);
         index.and_then(|index| self.0.get(index)).map_or(0, |entry| entry.value)
     }

@@ -5,21 +5,26 @@
 
 use archive_client::{
     ArchiveClient, Recording, RecordingSignalEvent, ReplayParameters, ReplaySession, Request,
-    SourceLocation,
+    RequestError, SourceLocation,
 };
 use client::Handle;
-use consensus::RecordingId;
+use consensus::{RecordingId, TermRecord};
 use runtime::{Nanos, Now};
-use wire::position::{Position, StreamId};
+use wire::position::{Position, SessionId, StreamId};
 use wire::uri::key;
 
 use super::plan::Source;
+use super::term_scan::{FirstEntry, TermScan};
 use super::{BackupError, Config};
+use crate::log_archive::LogFault;
 use crate::log_archive::environment::POLL_INTERVAL;
 use crate::log_archive::recording::{PendingRecording, RecordedPosition, StartedRecording};
 
 /// Maximum number of copies of the log that are listed.
 const COPIES_MAX: usize = 256;
+/// Number of bytes at the base of a term that are read to find its first entry, which may follow
+/// padding.
+const TERM_START_LENGTH: i64 = 1_024;
 
 /// Copies the log. First looks for an earlier copy, to continue it.
 pub(super) struct LogCopy {
@@ -27,6 +32,20 @@ pub(super) struct LogCopy {
     /// Whether to begin a new recording if the earlier copy cannot be continued. A copy cannot be
     /// continued once the member has deleted the part of the log that follows the copy.
     may_start_new_copy: bool,
+    known: KnownTerms,
+}
+
+/// What a backup knows about the terms of its copy. If the log has no identity, only this
+/// shows that a member has another log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct KnownTerms {
+    /// The recording that `recording.log` names, and its newest term.
+    pub(super) newest: Option<(RecordingId, TermRecord)>,
+    /// Whether `recording.log` names a snapshot.
+    pub(super) has_snapshot: bool,
+    /// The term of the last source, and the session id of the leader's publication of the log in
+    /// that term. A driver draws this id at random.
+    pub(super) session: Option<(TermRecord, SessionId)>,
 }
 
 enum State {
@@ -36,8 +55,12 @@ enum State {
     Stop(Request<bool>),
     /// Waits until this time, and then looks for the stopped copy.
     FindAgainAt(Nanos),
-    /// Asks the member where its log begins, to check whether this earlier copy can be continued.
-    CheckLogStart(Box<Recording>, Request<Position>),
+    /// Asks the member for the descriptor of its log, to check whether the earlier copy can be
+    /// continued.
+    Describe(Option<Box<Recording>>, Request<Option<Recording>>),
+    /// Reads the earlier copy where the last term of the member begins. The second recording is the
+    /// member's.
+    CompareTerm(Box<(Recording, Recording, TermScan)>),
     Starting(Box<Starting>),
     Active(Box<Active>),
 }
@@ -73,8 +96,14 @@ impl LogCopy {
         archive: &mut ArchiveClient,
         config: &Config,
         may_start_new_copy: bool,
+        known: KnownTerms,
     ) -> Self {
-        Self { state: State::Find(find_copies(archive, config)), may_start_new_copy }
+        Self { state: State::Find(find_copies(archive, config)), may_start_new_copy, known }
+    }
+
+    /// See [`KnownTerms::session`].
+    pub(super) const fn known_session(&self) -> Option<(TermRecord, SessionId)> {
+        self.known.session
     }
 
     pub(super) fn on_signal(&mut self, signal: &RecordingSignalEvent) {
@@ -98,11 +127,9 @@ impl LogCopy {
     /// safe because the next [`LogCopy`] waits until the recording has stopped.
     pub(super) fn stop(&self, archive: &mut ArchiveClient, config: &Config) {
         let channel = match &self.state {
-            State::Find(_) | State::Stop(_) | State::FindAgainAt(_) | State::CheckLogStart(..) => {
-                return;
-            }
             State::Starting(starting) => &starting.channel,
             State::Active(active) => &active.channel,
+            _ => return,
         };
         archive.stop_recording(channel, StreamId(config.log_stream_id));
     }
@@ -124,20 +151,37 @@ impl LogCopy {
                     Some(Recording { id, stop_position: None, .. }) => {
                         State::Stop(local.stop_recording_by_identity(id))
                     }
-                    Some(earlier) => {
-                        State::CheckLogStart(Box::new(earlier), remote.start_position(source.log.0))
+                    earlier => {
+                        State::Describe(earlier.map(Box::new), remote.list_recording(source.log.0))
                     }
-                    None => start((local, remote), None, source, config, handle, now)?,
                 },
             },
-            State::CheckLogStart(earlier, request) => {
-                let Some(remote_start) = remote.take(*request).transpose()? else { return Ok(()) };
-                let end = earlier.stop_position.unwrap_or(earlier.start_position);
-                if end < remote_start && !self.may_start_new_copy {
-                    let member = source.member.id.0;
-                    return Err(BackupError::Purged { member, start: remote_start.0, end: end.0 });
+            State::Describe(earlier, request) => {
+                let Some(theirs) = remote.take(*request).transpose()? else { return Ok(()) };
+                let (earlier, theirs) = (earlier.take(), theirs.ok_or(LogFault::NoRecording)?);
+                let compared = earlier.as_deref().map(|it| self.known.check(it, &theirs, source));
+                if let (Some(range), Some(ours)) = (compared.transpose()?.flatten(), &earlier) {
+                    let scan = TermScan::begin(local, RecordingId(ours.id), range, now);
+                    State::CompareTerm(Box::new((Recording::clone(ours), theirs, scan)))
+                } else {
+                    let earlier = self.accept(earlier.map(|it| *it), &theirs, source)?;
+                    start((local, remote), earlier, source, config, handle, now)?
                 }
-                let earlier = (end >= remote_start).then(|| Recording::clone(earlier));
+            }
+            State::CompareTerm(comparison) => {
+                let (ours, theirs, scan) = &mut **comparison;
+                match scan.poll(local, handle, now) {
+                    Ok(None) => return Ok(()),
+                    Ok(Some(_)) => {}
+                    // The archive refuses the replay: no frame of the copy begins there.
+                    Err(BackupError::Request(RequestError::Refused { .. })) => {
+                        return Err(source.different_term().into());
+                    }
+                    Err(error) => return Err(error),
+                }
+                check_first_entry(scan.first_entry(), theirs, source)?;
+                let (ours, theirs) = (ours.clone(), theirs.clone());
+                let earlier = self.accept(Some(ours), &theirs, source)?;
                 start((local, remote), earlier, source, config, handle, now)?
             }
             State::Stop(request) => match local.take(*request).transpose()? {
@@ -165,11 +209,78 @@ impl LogCopy {
         self.state = next;
         Ok(())
     }
+
+    /// Accepts `theirs`, the log of the member, as the continuation of the `earlier` copy. Returns
+    /// the copy to extend; `None` to begin a new one.
+    fn accept(
+        &mut self,
+        earlier: Option<Recording>,
+        theirs: &Recording,
+        source: &Source,
+    ) -> Result<Option<Recording>, BackupError> {
+        let start = theirs.start_position;
+        let gap_from = earlier.as_ref().map(end_of).filter(|&end| end < start);
+        if let (Some(end), false) = (gap_from, self.may_start_new_copy) {
+            let member = source.member.id.0;
+            return Err(BackupError::Purged { member, start: start.0, end: end.0 });
+        }
+        self.known.session = Some((source.last_term, theirs.session_id));
+        Ok(earlier.filter(|_| gap_from.is_none()))
+    }
+}
+
+impl KnownTerms {
+    /// Checks that the last term of the member fits the copy `ours`. If that needs the entry at the
+    /// base of the term, returns the part of the copy to read.
+    fn check(
+        &self,
+        ours: &Recording,
+        theirs: &Recording,
+        source: &Source,
+    ) -> Result<Option<(Position, Position)>, BackupError> {
+        let (term, end) = (source.last_term, end_of(ours));
+        if let Some((_, session_id)) = self.session.filter(|(known, _)| *known == term) {
+            check_first_entry(FirstEntry::Term(term, session_id), theirs, source)?;
+            return Ok(None);
+        }
+        if term.base < ours.start_position {
+            // The recorded copy begins at or before a snapshot, whose term is recorded too. So no
+            // later term can begin before the copy.
+            let is_later = |(id, newest): (RecordingId, TermRecord)| {
+                id.0 == ours.id && newest.term < term.term
+            };
+            let is_different = self.newest.is_some_and(is_later) && self.has_snapshot;
+            return if is_different { Err(source.different_term().into()) } else { Ok(None) };
+        }
+        Ok((term.base < end)
+            .then(|| (term.base, end.min(Position(term.base.0 + TERM_START_LENGTH)))))
+    }
+}
+
+/// Compares the copy's entry at the base of the member's last term with the member's log.
+fn check_first_entry(
+    entry: FirstEntry,
+    theirs: &Recording,
+    source: &Source,
+) -> Result<(), BackupError> {
+    let is_same = match entry {
+        FirstEntry::None => true,
+        // A member in service records the leader's publication.
+        FirstEntry::Term(term, session_id) => {
+            term == source.last_term && session_id == theirs.session_id
+        }
+        FirstEntry::Other => false,
+    };
+    if is_same { Ok(()) } else { Err(source.different_term().into()) }
+}
+
+fn end_of(stopped: &Recording) -> Position {
+    stopped.stop_position.unwrap_or(stopped.start_position)
 }
 
 /// Requests the recordings of the log's stream. The last one is the newest copy. An older copy
 /// exists only if the backup had to begin a new one, and only until the new one is complete.
-fn find_copies(archive: &mut ArchiveClient, config: &Config) -> Request<Vec<Recording>> {
+pub(super) fn find_copies(archive: &mut ArchiveClient, config: &Config) -> Request<Vec<Recording>> {
     archive.list_recordings_for_uri(0, COPIES_MAX, "", StreamId(config.log_stream_id))
 }
 

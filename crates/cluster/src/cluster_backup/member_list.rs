@@ -6,12 +6,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use runtime::Ports;
+use runtime::background::{Background, Job, Outcome};
 use runtime::files::{Files, SyncKind, read_exact_at, write_all_at};
 
 use crate::members::{self, ClusterMember};
 
 /// The list of members, in the format of `aeron.cluster.members`.
 pub const MEMBERS_FILE_NAME: &str = "backup-members.txt";
+const NEW_MEMBERS_FILE_NAME: &str = "backup-members.txt.new";
 /// A running backup shuts down cleanly when this file exists.
 pub const STOP_FILE_NAME: &str = "backup-stop.request";
 /// At most this many bytes of the list of members are read.
@@ -48,16 +51,29 @@ pub(super) struct MemberList {
     files: Arc<dyn Files>,
     directory: PathBuf,
     members: Vec<ClusterMember>,
-    /// Whether `members` is stored in the file. False after a failed write.
-    is_stored: bool,
+    background: Box<dyn Background>,
+    state: State,
+}
+
+/// How far `members` is stored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Stored,
+    /// The list was written to a file with another name.
+    SyncingFile,
+    /// That file was renamed.
+    SyncingDirectory,
+    /// The next update writes the list again.
+    Failed,
 }
 
 impl MemberList {
     /// Also removes a stop request that was meant for an earlier process.
-    pub(super) fn open(files: &Arc<dyn Files>, directory: &Path) -> io::Result<Self> {
-        let members = read_members(&**files, directory)?;
-        let (files, directory) = (files.clone(), directory.to_path_buf());
-        let list = Self { files, directory, members, is_stored: true };
+    pub(super) fn open(ports: &Ports, directory: &Path) -> io::Result<Self> {
+        let members = read_members(&*ports.files, directory)?;
+        let (files, directory) = (ports.files.clone(), directory.to_path_buf());
+        let background = ports.background();
+        let list = Self { files, directory, members, background, state: State::Stored };
         list.remove(STOP_FILE_NAME)?;
         Ok(list)
     }
@@ -66,7 +82,7 @@ impl MemberList {
     ///
     /// A backup that was configured with all members also asks the other endpoints in the stored
     /// list, so that it finds a machine that has replaced a member. A backup with fewer configured
-    /// endpoints than the list has members asks only the configured ones.
+    /// endpoints than the list has members asks the configured ones, and the leader that they name.
     pub(super) fn endpoints<'a>(
         &'a self,
         configured: impl Iterator<Item = &'a str>,
@@ -82,21 +98,45 @@ impl MemberList {
         endpoints
     }
 
-    /// If the list has changed, writes it to the file and blocks until it is durable.
+    /// If the list has changed, begins to store it. Does nothing while an earlier list is being
+    /// synced: the next query brings the list again.
     pub(super) fn update(&mut self, members: &[ClusterMember]) -> io::Result<()> {
-        if self.members == members && self.is_stored {
+        if self.is_syncing() || self.members == members && self.state == State::Stored {
             return Ok(());
         }
-        (self.members, self.is_stored) = (members.to_vec(), false);
-        let name = format!("{MEMBERS_FILE_NAME}.new");
-        self.remove(&name)?;
-        let path = self.directory.join(name);
-        let file = self.files.create(&path)?;
+        (self.members, self.state) = (members.to_vec(), State::Failed);
+        self.remove(NEW_MEMBERS_FILE_NAME)?;
+        let file = self.files.create(&self.directory.join(NEW_MEMBERS_FILE_NAME))?;
         write_all_at(&*file, format!("{}\n", members::to_text(members)).as_bytes(), 0)?;
-        file.sync(SyncKind::All)?;
-        self.files.rename(&path, &self.directory.join(MEMBERS_FILE_NAME))?;
-        self.files.sync_directory(&self.directory)?;
-        self.is_stored = true;
+        let (files, directories) = (vec![file], Vec::new());
+        self.background.submit(Job::Sync { files, sync: SyncKind::All, directories });
+        self.state = State::SyncingFile;
+        Ok(())
+    }
+
+    pub(super) const fn is_syncing(&self) -> bool {
+        matches!(self.state, State::SyncingFile | State::SyncingDirectory)
+    }
+
+    /// Continues to store the list.
+    pub(super) fn poll(&mut self) -> io::Result<()> {
+        let mut outcome = None;
+        self.background.poll(&mut |_, ended| outcome = Some(ended));
+        let Some(outcome) = outcome else { return Ok(()) };
+        let state = std::mem::replace(&mut self.state, State::Failed);
+        if let Outcome::Failed(error) = outcome {
+            return Err(error);
+        }
+        if state == State::SyncingDirectory {
+            self.state = State::Stored;
+            return Ok(());
+        }
+        let [from, to] =
+            [NEW_MEMBERS_FILE_NAME, MEMBERS_FILE_NAME].map(|it| self.directory.join(it));
+        self.files.rename(&from, &to)?;
+        let (files, directories) = (Vec::new(), vec![self.directory.clone()]);
+        self.background.submit(Job::Sync { files, sync: SyncKind::All, directories });
+        self.state = State::SyncingDirectory;
         Ok(())
     }
 
@@ -123,13 +163,20 @@ mod tests {
         let mut world = World::new(1);
         let host = world.add_host("backup", &[IpAddr::from([10, 0, 0, 1])]);
         let process = world.spawn(host, |_| Vec::new());
-        let (files, directory) = (world.ports(process).files, Path::new("/backup"));
+        let (ports, directory) = (world.ports(process), Path::new("/backup"));
+        let files = &ports.files;
         files.create_directory(directory).unwrap();
         let members = members::parse("0,a:1,a:2,a:3,a:4,a:5").unwrap();
-        let mut list = MemberList::open(&files, directory).unwrap();
+        let mut list = MemberList::open(&ports, directory).unwrap();
         world.disk_faults(host).fail_writes(1);
         assert!(list.update(&members).is_err());
         list.update(&members).unwrap();
-        assert_eq!(read_members(&*files, directory).unwrap(), members);
+        assert!(list.is_syncing(), "the update has waited for the disk");
+        for _ in 0..100 {
+            world.run_for(runtime::Nanos::from_millis(10));
+            list.poll().unwrap();
+        }
+        assert!(!list.is_syncing());
+        assert_eq!(read_members(&**files, directory).unwrap(), members);
     }
 }

@@ -1,7 +1,9 @@
 //! Decides what a backup has to copy. Does no I/O.
 
 use client::CounterId;
-use consensus::{LeadershipTermId, RecordingId, SnapshotEntry, SourceIdentity, TermRecord};
+use consensus::{
+    LeadershipTermId, MemberId, RecordingId, SnapshotEntry, SourceIdentity, TermRecord,
+};
 use wire::cluster::backup::BackupResponse;
 use wire::position::Position;
 
@@ -14,6 +16,8 @@ pub(crate) struct Source {
     pub(super) member: ClusterMember,
     /// All members, with the endpoints that the member uses for them.
     pub(super) members: Vec<ClusterMember>,
+    /// The leader, as far as the member knows.
+    pub(super) leader: MemberId,
     /// Recording of the log in the member's archive.
     pub(super) log: RecordingId,
     /// Counter with the commit position, in the member's driver.
@@ -43,6 +47,12 @@ pub(crate) enum SourceError {
          {theirs} in the cluster: use an empty directory"
     )]
     DifferentLog { term: i64, ours: i64, theirs: i64 },
+    #[error(
+        "the backup has a different log: member {member} is in a term {term} that begins at \
+         {base}, where the copy has other entries. The copy is kept: restore the cluster from it, \
+         or use an empty directory"
+    )]
+    DifferentTerm { member: i32, term: i64, base: i64 },
 }
 
 impl Source {
@@ -63,6 +73,7 @@ impl Source {
         Ok(Self {
             member: member.ok_or_else(|| SourceError::NotInMemberList(text.into_owned()))?,
             members,
+            leader: MemberId(response.leader_member_id),
             log: RecordingId(response.log_recording_id),
             commit_position: CounterId(response.commit_position_counter_id),
             last_term: TermRecord {
@@ -72,6 +83,35 @@ impl Source {
             snapshots: snapshots.collect(),
             identity: SourceIdentity::Unreported,
         })
+    }
+
+    pub(super) fn is_leader(&self) -> bool {
+        self.leader == self.member.id
+    }
+
+    /// The consensus endpoint of the leader, if that is another member.
+    pub(super) fn other_leader_endpoint(&self) -> Option<String> {
+        let leader = self.members.iter().find(|it| it.id == self.leader && !self.is_leader());
+        leader.map(|leader| leader.consensus.clone())
+    }
+
+    /// Whether a backup that copies from `current` may continue with this member. Another follower
+    /// or an earlier leader would be no better.
+    pub(super) fn may_follow(&self, current: &Self) -> bool {
+        self.last_term.term >= current.last_term.term
+            && (self.is_leader() || self.member.id == current.member.id)
+    }
+
+    /// Whether a replay from `earlier` is one from this member too. Each election ends it.
+    pub(super) fn continues(&self, earlier: &Self) -> bool {
+        let key = |it: &Self| (it.member.id, it.log, it.last_term, it.commit_position);
+        key(self) == key(earlier)
+    }
+
+    /// The error if the copy has other entries where the last term of the member begins.
+    pub(super) const fn different_term(&self) -> SourceError {
+        let TermRecord { term, base } = self.last_term;
+        SourceError::DifferentTerm { member: self.member.id.0, term: term.0, base: base.0 }
     }
 
     /// Checks that the log of the member continues the copied one, whose leadership terms are
@@ -137,7 +177,7 @@ pub(super) fn new_terms(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use wire::cluster::backup::Snapshot as Row;
 
     use super::*;
@@ -159,7 +199,7 @@ mod tests {
         }
     }
 
-    fn source(member_id: i32, rows: &[Row]) -> Result<Source, SourceError> {
+    pub(in super::super) fn source(member_id: i32, rows: &[Row]) -> Result<Source, SourceError> {
         Source::new(&BackupResponse {
             correlation_id: 7,
             log_recording_id: 3,

@@ -45,6 +45,11 @@ impl Pruning {
         self.listing.get_or_insert_with(|| (archive.list_recordings(0, RECORDINGS_MAX), scope));
     }
 
+    pub(super) const fn is_idle(&self) -> bool {
+        self.listing.is_none() && self.deletions.is_empty()
+    }
+
+    /// Call this only while all changes of `recording_log` are durable.
     pub(super) fn poll(&mut self, archive: &mut ArchiveClient, recording_log: &RecordingLog) {
         self.deletions.retain(|request| archive.take(*request).is_none());
         let Some((request, scope)) = self.listing else { return };

@@ -22,9 +22,11 @@ pub(crate) struct Query {
     /// Consensus endpoint of the member.
     endpoint: String,
     publication: QueryPublication,
+    /// The encoded query.
+    query: Vec<u8>,
     /// The message that is to be sent.
     message: Option<Vec<u8>>,
-    /// Id of the last message, which the reply repeats.
+    /// Id of the query and of the responses to challenges, which the replies repeat.
     correlation_id: i64,
     deadline: Nanos,
 }
@@ -78,10 +80,12 @@ impl Query {
             response_channel: response_channel.as_bytes(),
             encoded_credentials: credentials,
         };
+        let query = encode(&query)?;
         Ok(Self {
             endpoint: endpoint.to_string(),
             publication,
-            message: Some(encode(&query)?),
+            message: Some(query.clone()),
+            query,
             correlation_id,
             deadline,
         })
@@ -93,20 +97,19 @@ impl Query {
         replies: &mut Subscription,
         assembler: &mut FragmentAssembler,
         credentials: &[u8],
-        handle: &Handle,
         now: Now,
     ) -> Result<Option<Source>, BackupError> {
-        match self.receive(replies, assembler)? {
-            Some(Reply::Source(source)) => return Ok(Some(*source)),
-            Some(Reply::Challenge(cluster_session_id)) => {
-                self.correlation_id = handle.next_correlation_id().0;
-                self.message = Some(encode(&ChallengeResponse {
-                    correlation_id: self.correlation_id,
-                    cluster_session_id,
-                    encoded_credentials: credentials,
-                })?);
-            }
-            None => {}
+        let mut received = Ok(None);
+        replies.poll(FRAGMENT_LIMIT, |fragment| {
+            assembler.on_fragment(fragment, |message| {
+                match self.on_message(message.payload(), credentials) {
+                    Ok(None) => {}
+                    result => received = result,
+                }
+            });
+        });
+        if let Some(source) = received? {
+            return Ok(Some(source));
         }
         if now.mono >= self.deadline {
             return Err(BackupError::NoReply(self.endpoint.clone()));
@@ -115,19 +118,29 @@ impl Query {
         Ok(None)
     }
 
-    fn receive(
-        &self,
-        replies: &mut Subscription,
-        assembler: &mut FragmentAssembler,
-    ) -> Result<Option<Reply>, BackupError> {
-        let mut received = Ok(None);
-        replies.poll(FRAGMENT_LIMIT, |fragment| {
-            assembler.on_fragment(fragment, |message| match self.on_reply(message.payload()) {
-                Ok(None) => {}
-                result => received = result,
-            });
-        });
-        received
+    /// Returns the reply if `message` is one. Answers a challenge with `credentials`.
+    pub(super) fn on_message(
+        &mut self,
+        message: &[u8],
+        credentials: &[u8],
+    ) -> Result<Option<Source>, BackupError> {
+        match self.on_reply(message)? {
+            Some(Reply::Source(source)) => return Ok(Some(*source)),
+            Some(Reply::Challenge(cluster_session_id)) => {
+                self.message = Some(encode(&ChallengeResponse {
+                    correlation_id: self.correlation_id,
+                    cluster_session_id,
+                    encoded_credentials: credentials,
+                })?);
+            }
+            None => {}
+        }
+        Ok(None)
+    }
+
+    /// Lets [`Query::send`] send the query again.
+    pub(super) fn repeat(&mut self) {
+        self.message.get_or_insert_with(|| self.query.clone());
     }
 
     /// Decodes a reply; `None` if this query still has to wait, for example because the reply
@@ -152,7 +165,7 @@ impl Query {
         }
     }
 
-    fn send(&mut self) -> Result<(), BackupError> {
+    pub(super) fn send(&mut self) -> Result<(), BackupError> {
         if let QueryPublication::Requested(pending) = &mut self.publication
             && let Some(publication) = pending.poll()?
         {

@@ -10,7 +10,7 @@ use consensus::{LeadershipTermId, RecordingId, TermRecord};
 use runtime::Now;
 use wire::cluster::log::NewLeadershipTermEvent;
 use wire::message::Message;
-use wire::position::{Position, StreamId};
+use wire::position::{Position, SessionId, StreamId};
 
 use super::BackupError;
 use crate::log_archive::environment::Deadline;
@@ -30,10 +30,21 @@ pub(super) struct TermScan {
     /// The position at which the scan is complete.
     end: Position,
     terms: Vec<TermRecord>,
+    first_entry: FirstEntry,
     /// Number of fragments that the last pass has read.
     work_count: usize,
     /// Set again whenever something was read.
     deadline: Deadline,
+}
+
+/// The first entry that a scan has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FirstEntry {
+    /// There was only padding.
+    None,
+    /// The first entry of a term, with the session id of the leader's publication of the log.
+    Term(TermRecord, SessionId),
+    Other,
 }
 
 enum State {
@@ -43,8 +54,8 @@ enum State {
 }
 
 impl TermScan {
-    /// Begins to read the recording between two positions. Both must be frame boundaries, and `end`
-    /// must be higher than `start`.
+    /// Begins to read the recording between two positions. `start` must be a frame boundary, and
+    /// `end` must be higher.
     pub(super) fn begin(
         archive: &mut ArchiveClient,
         recording_id: RecordingId,
@@ -62,6 +73,7 @@ impl TermScan {
             position: start,
             end,
             terms: Vec::new(),
+            first_entry: FirstEntry::None,
             work_count: 0,
             deadline: Deadline::new(now, NO_PROGRESS),
         }
@@ -70,6 +82,10 @@ impl TermScan {
     /// The position at which the scan is complete.
     pub(super) const fn end(&self) -> Position {
         self.end
+    }
+
+    pub(super) const fn first_entry(&self) -> FirstEntry {
+        self.first_entry
     }
 
     /// Amount of work in the last pass. The caller may sleep only if it is 0.
@@ -102,11 +118,15 @@ impl TermScan {
             State::Reading(subscription) => {
                 subscription.update();
                 let Some(image) = subscription.images_mut().next() else { return Ok(None) };
-                let terms = &mut self.terms;
+                let (terms, first_entry) = (&mut self.terms, &mut self.first_entry);
                 self.work_count = image.poll(FRAGMENT_LIMIT, |fragment| {
                     // The first message of a term is short, so it is never fragmented.
-                    if fragment.is_whole() {
-                        terms.extend(term_started_by(fragment.payload()));
+                    let started = term_started_by(fragment.payload());
+                    let started = started.filter(|_| fragment.is_whole());
+                    terms.extend(started.map(|(term, _)| term));
+                    if *first_entry == FirstEntry::None {
+                        *first_entry = started
+                            .map_or(FirstEntry::Other, |(term, id)| FirstEntry::Term(term, id));
                     }
                 });
                 if image.position() > self.position {
@@ -119,13 +139,12 @@ impl TermScan {
     }
 }
 
-/// If `message` is the first message of a term, returns that term.
-fn term_started_by(message: &[u8]) -> Option<TermRecord> {
+/// If `message` is the first message of a term, returns that term and the session id of its log.
+fn term_started_by(message: &[u8]) -> Option<(TermRecord, SessionId)> {
     let event = NewLeadershipTermEvent::decode(message).ok()?;
-    Some(TermRecord {
-        term: LeadershipTermId(event.leadership_term_id),
-        base: Position(event.term_base_log_position),
-    })
+    let term = LeadershipTermId(event.leadership_term_id);
+    let record = TermRecord { term, base: Position(event.term_base_log_position) };
+    Some((record, SessionId(event.log_session_id)))
 }
 
 #[cfg(test)]
@@ -151,7 +170,7 @@ mod tests {
         let mut buffer = [0; 256];
         let length = event.encode(&mut buffer).unwrap();
         let expected = TermRecord { term: LeadershipTermId(3), base: Position(64) };
-        assert_eq!(term_started_by(&buffer[..length]), Some(expected));
+        assert_eq!(term_started_by(&buffer[..length]), Some((expected, SessionId(9))));
         let timer = TimerEvent { leadership_term_id: 3, correlation_id: 1, timestamp: 5 };
         let length = timer.encode(&mut buffer).unwrap();
         assert_eq!(term_started_by(&buffer[..length]), None);

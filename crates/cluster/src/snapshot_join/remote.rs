@@ -128,12 +128,12 @@ impl SnapshotSearch {
             self.replies = self.subscribing.poll()?;
         }
         let Some(replies) = &mut self.replies else { return Ok(None) };
-        let (handle, secret) = (context.handle, context.archive.secret.bytes());
+        let secret = context.archive.secret.bytes();
         let Some((member, query)) = &mut self.query else {
             return self.ask_next(context, now).map(|()| None);
         };
         let member = *member;
-        let reason = match query.poll(replies, &mut self.assembler, secret, handle, now) {
+        let reason = match query.poll(replies, &mut self.assembler, secret, now) {
             Ok(None) => return Ok(None),
             Ok(Some(reply)) if !context.peers.identities.may_copy_from(member, reply.identity) => {
                 format!("member {} has another history", member.0)

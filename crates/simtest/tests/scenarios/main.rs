@@ -6,6 +6,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod backup;
 mod corruption;
 mod elections;
 mod exactly_once;
