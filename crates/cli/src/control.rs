@@ -1,13 +1,16 @@
 //! `coracle snapshot`, `suspend`, `resume`, `shutdown`, `abort`: requests to the leader.
 
+mod ending;
+
 use coracle::cluster::counters::Gauge;
-use coracle::cluster_control::{ClusterControl, toggle_name};
+use coracle::cluster_control::ClusterControl;
 use coracle::consensus::{ModuleState, Toggle};
 use coracle::os;
 use coracle::runtime::{Nanos, Now};
 
 use crate::member::{Member, MemberSelector};
 use crate::{Failure, describe, output};
+use ending::Ending;
 
 /// How often to check whether the request is done.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
@@ -51,7 +54,7 @@ struct SnapshotCounters {
 /// text if the request was not for a snapshot. The errors are read from the member's mark files, so
 /// there is also no text if the directory of these files is unknown.
 fn snapshot_errors(member: &Member, request: Toggle, start: Now) -> Result<String, Failure> {
-    if request != Toggle::Snapshot {
+    if !matches!(request, Toggle::Snapshot | Toggle::Shutdown) {
         return Ok(String::new());
     }
     let errors = describe::errors_since(member, start.epoch_millis())?;
@@ -82,15 +85,35 @@ pub(crate) fn snapshot(arguments: &SnapshotArguments) -> Result<(), Failure> {
 pub(crate) fn execute(arguments: &Arguments, request: Toggle) -> Result<String, Failure> {
     let member = arguments.member.find()?;
     let control = ClusterControl::open(&member.aeron_directory, member.cluster_id)?;
+    let is_ending = matches!(request, Toggle::Shutdown | Toggle::Abort);
+    // An earlier run of this command may have been interrupted while it waited.
+    let is_under_way = is_ending
+        && control.is_alive(os::clock::now())
+        && control.value(Gauge::ControlToggle) == Some(request as i64);
+    // The members end even if their snapshots fail, so a snapshot that is likely to fail is tried
+    // first.
+    let has_failed = control.value(Gauge::SnapshotResult).is_some_and(|result| result < 0);
+    if request == Toggle::Shutdown && has_failed && !is_under_way {
+        execute(arguments, Toggle::Snapshot).map_err(|cause| {
+            format!("the cluster was not shut down, because a snapshot beforehand failed: {cause}")
+        })?;
+    }
     let before = SnapshotCounters {
         count: control.value(Gauge::SnapshotCount).unwrap_or(0),
         result: control.value(Gauge::SnapshotResult),
     };
+    let ending = is_ending.then(|| Ending::new(&control, request, is_under_way));
     let start = os::clock::now();
-    control.ask(request, start)?;
+    if !is_under_way {
+        control.ask(request, start)?;
+    }
     let deadline = start.mono + Nanos::from_secs(i64::from(arguments.timeout));
     loop {
-        match outcome(&control, request, before) {
+        let outcome = match &ending {
+            Some(ending) => ending.outcome(&control, &arguments.member)?,
+            None => outcome(&control, request, before),
+        };
+        match outcome {
             Outcome::Done(text) => {
                 return Ok(text + &snapshot_errors(&member, request, start)?);
             }
@@ -114,19 +137,12 @@ pub(crate) fn execute(arguments: &Arguments, request: Toggle) -> Result<String, 
 /// Reads from the member's counters whether the request is done. `before` has the snapshot counters
 /// from before the request.
 fn outcome(control: &ClusterControl, request: Toggle, before: SnapshotCounters) -> Outcome {
-    let is_ending = matches!(request, Toggle::Shutdown | Toggle::Abort);
     let is_alive = control.is_alive(os::clock::now());
     let (Some(toggle), true) = (control.value(Gauge::ControlToggle), is_alive) else {
-        return if is_ending {
-            Outcome::Done("the member has ended".to_string())
-        } else {
-            Outcome::Failed("the member ended before the request was done".to_string())
-        };
+        return Outcome::Failed("the member ended before the request was done".to_string());
     };
-    // Only a leader's toggle is active. A leader that executes `shutdown` or `abort` may lose the
-    // leadership before it ends, so for these two requests the command keeps waiting until the
-    // member has ended.
-    if toggle == Toggle::Inactive as i64 && !is_ending {
+    // Only a leader's toggle is active.
+    if toggle == Toggle::Inactive as i64 {
         return Outcome::Failed(
             "this member is no longer the leader: repeat the request on the new leader's host"
                 .to_string(),
@@ -145,12 +161,6 @@ fn outcome(control: &ClusterControl, request: Toggle, before: SnapshotCounters) 
             Outcome::Done("the cluster is active".to_string())
         }
         Toggle::Snapshot if is_neutral && is_active => snapshot_outcome(control, before),
-        // A leader that executes `shutdown` or `abort` ends without resetting the toggle. If the
-        // toggle is neutral, the leader has dropped the request, as it does in an election.
-        Toggle::Shutdown | Toggle::Abort if is_neutral => {
-            let name = toggle_name(request as i64);
-            Outcome::Failed(format!("the leader has dropped the {name} request: repeat it"))
-        }
         _ => Outcome::Waiting,
     }
 }

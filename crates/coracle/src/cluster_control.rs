@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use cluster::counters::Gauge;
 use consensus::Toggle;
-use memory::counters::CounterRecord;
+use memory::counters::{CounterReader, CounterRecord};
 use runtime::Now;
 use wire::cluster::Role;
 use wire::counters::CounterTypeId;
@@ -99,6 +99,13 @@ impl ClusterControl {
     #[must_use]
     pub fn value_of_type(&self, type_id: CounterTypeId) -> Option<i64> {
         self.record_of_type(type_id).map(|record| record.value)
+    }
+
+    /// A reader of a counter of the consensus module; `None` while no module runs. After the module
+    /// has ended, the reader returns the last value until the driver reuses the counter.
+    #[must_use]
+    pub fn reader(&self, gauge: Gauge) -> Option<CounterReader> {
+        self.directory.counters().reader(self.record(gauge)?.id).ok()
     }
 
     /// The member's role; `None` while no consensus module runs.
