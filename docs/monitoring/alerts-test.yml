@@ -52,3 +52,31 @@ tests:
       - expr: count_over_time(ALERTS{alertstate="firing"}[3m])
         eval_time: 3m
         exp_samples: []
+  - name: backups that are old, never complete or behind raise alerts, and an idle one does not
+    interval: 1m
+    input_series:
+      - series: coracle_backup_complete{instance="idle"}
+        values: 1x20
+      - series: coracle_backup_age_seconds{instance="idle"}
+        values: 0.2x20
+      - series: coracle_backup_complete{instance="refused"}
+        values: 1x20
+      - series: coracle_backup_age_seconds{instance="refused"}
+        values: 0+60x20
+      - series: coracle_backup_complete{instance="never"}
+        values: 0x20
+      - series: coracle_backup_age_seconds{instance="never"}
+        values: 0+60x20
+      - series: coracle_backup_lag_bytes{instance="slow"}
+        values: 100000000x20
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="CoracleBackupOld", instance="refused"}', value: 1}
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="CoracleBackupOld", instance="refused"}', value: 1}
+          - {labels: '{alertname="CoracleBackupOld", instance="never"}', value: 1}
+          - {labels: '{alertname="CoracleBackupBehind", instance="slow"}', value: 1}

@@ -101,6 +101,19 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The archive of {{ $labels.instance }} has a corrupt recording"
+      - alert: CoracleBackupOld
+        expr: >-
+          coracle_backup_age_seconds > 60 and coracle_backup_complete == 1
+          or max_over_time(coracle_backup_complete[15m]) == 0 and coracle_backup_complete offset 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The backup {{ $labels.instance }} lacks the newest part of the log"
+      - alert: CoracleBackupBehind
+        expr: coracle_backup_lag_bytes > 64 * 1024 * 1024
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup {{ $labels.instance }} copies the log too slowly"
       - alert: CoracleStatesDiffer
         expr: coracle_member_state_mismatches_total > 0
         labels: {severity: critical}
@@ -128,6 +141,7 @@ groups:
         expr: >-
           rate(coracle_member_errors_total[2m]) > 0 or rate(coracle_service_errors_total[2m]) > 0
           or rate(coracle_archive_errors_total[2m]) > 0 or rate(coracle_driver_errors_total[2m]) > 0
+          or rate(coracle_backup_errors_total[2m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

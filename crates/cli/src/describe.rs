@@ -1,6 +1,7 @@
 //! `coracle describe`: prints the state of a member, an archive or a driver, from its files and
 //! counters.
 
+mod backup;
 mod snapshot_join;
 
 use std::fmt::{self, Write as _};
@@ -40,8 +41,8 @@ pub(crate) struct Arguments {
     json: bool,
     /// Exit with 1 if PLACE is not ready. Without this flag, the exit code is 1 for a member that
     /// is stopped or in an election. With this flag, it is also 1 for a stalled member, for a
-    /// cluster that is suspended or commits nothing, and for a standalone driver or archive that is
-    /// not running.
+    /// cluster that is suspended or commits nothing, for a standalone driver or archive that is not
+    /// running, and for a backup that is stopped or whose copy is more than 10 s old.
     #[arg(long)]
     check: bool,
     /// Like --check, but first wait up to SECONDS for the check to pass.
@@ -60,6 +61,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let text = match Place::find(path) {
         Ok(_) if arguments.json => serde_json::to_string(&status)? + "\n",
+        Ok(place) if status.backup.is_some() => backup::description(&place, &status)?,
         Ok(Place { cluster_directory: None, archive_directory: Some(_), .. }) => {
             archive_description(&status)
         }

@@ -60,8 +60,8 @@ enum Command {
     ArchivingDriver(archiving_driver::Arguments),
     /// Run a node of a cluster until the cluster is shut down, or until SIGINT or SIGTERM.
     Node(Box<node::Arguments>),
-    /// Keep a copy of the log and the snapshots of a cluster, until SIGINT or SIGTERM.
-    Backup(backup::Arguments),
+    /// Keep a copy of the log and the snapshots of a cluster. Verify or restore such a copy.
+    Backup(Box<backup::Arguments>),
     /// Keep a backup of a cluster and run its service on the copied log, until SIGINT or SIGTERM.
     Standby(Box<node::StandbyArguments>),
     /// Print the state of a member, an archive or a driver: role, leader, positions and errors.
@@ -129,7 +129,8 @@ fn main() -> ExitCode {
     let command = Arguments::parse().command;
     // Scripts use these commands. Their exit code is 1 for a negative result, and 2 after an error.
     let is_for_scripts =
-        matches!(command, Command::Cluster(_) | Command::Recordings(_) | Command::Replay(_));
+        matches!(command, Command::Cluster(_) | Command::Recordings(_) | Command::Replay(_))
+            || matches!(&command, Command::Backup(backup) if backup.is_verify());
     let result = match command {
         Command::Demo(arguments) => demo::run(&arguments),
         Command::New(arguments) => new::run(&arguments),

@@ -139,7 +139,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let stop = coracle::os::signal::termination()?;
     let _event_log = coracle::os::event_log::start(&config.events)?;
-    let node = configuration.launch(services)?;
+    let node = configuration.launch_unless(services, &stop)?;
     output::report(format_args!(
         "{title} of cluster {} runs {} in {}, driver in {}",
         member.cluster_id,

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use archive::config::SyncLevel;
 use cluster::cluster_backup;
 use node::Config;
 use runtime::Nanos;
@@ -85,7 +86,8 @@ impl BackupConfiguration {
         // Drops the options that only members have. Some, such as the appointed leader, could be
         // invalid for a member list that contains only the backup.
         merged.options.properties.retain(|(name, _)| merged.given.has(name));
-        let config = merged.config()?;
+        let mut config = merged.config()?;
+        sync_by_default(&mut config, &merged.given);
         let backup = agent_options(&config, &merged.given)?;
         Ok(Self { config, backup, merged })
     }
@@ -121,6 +123,17 @@ impl BackupConfiguration {
         derived.insert(CONSENSUS_CHANNEL, (self.backup.consensus_channel.clone(), origin.clone()));
         derived.insert(CATCHUP_ENDPOINT, (self.backup.catchup_endpoint.clone(), origin));
         self.merged.given.configuration_with(&derived)
+    }
+}
+
+/// Lets the archive sync unless an option decides that, because a backup reports its copy as
+/// durable. Aeron's default is not to sync.
+fn sync_by_default(config: &mut Config, given: &GivenOptions) {
+    let storage = &mut config.archive.storage;
+    let levels = ["aeron.archive.file.sync.level", "aeron.archive.catalog.file.sync.level"];
+    if levels.iter().all(|level| given.last(level).is_none()) {
+        storage.file_sync_level = storage.file_sync_level.max(SyncLevel::Data);
+        storage.catalog_file_sync_level = storage.catalog_file_sync_level.max(SyncLevel::Data);
     }
 }
 
@@ -246,6 +259,7 @@ mod tests {
             (Nanos::from_secs(2), "/copy".into())
         );
         assert_eq!(config.driver.sockets.reserved_ports.show(), "0.0.0.0:7001 0.0.0.0:7002");
+        assert_eq!(config.archive.storage.file_sync_level, SyncLevel::Data);
     }
 
     #[test]

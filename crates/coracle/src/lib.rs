@@ -44,6 +44,7 @@
 
 mod archive_session;
 mod archive_thread;
+pub mod backup;
 mod backup_configuration;
 mod client_thread;
 pub mod cluster_control;

@@ -10,6 +10,7 @@
 //! Nothing here writes to shared memory or sends a request to an agent. So a monitor works from any
 //! process that may read the files, and cannot delay messages.
 
+mod backup;
 mod counters;
 mod event_writer;
 mod events;
@@ -39,8 +40,9 @@ pub use observer::Observer;
 pub use options::{EventFormat, ListenAddress, MonitorOptions};
 pub use place::Place;
 pub use status::{
-    ArchiveStatus, ClusterState, CommitLatency, Condition, ConsensusStatus, DriverStatus, Follower,
-    Join, MemberStatus, Peer, Phase, Progress, ServiceState, ServiceStatus, Stall, Status, Summary,
+    ArchiveStatus, BackupStatus, ClusterState, CommitLatency, Condition, ConsensusStatus,
+    DriverStatus, Follower, Join, MemberStatus, Peer, Phase, Progress, ServiceState, ServiceStatus,
+    Stall, Status, Summary,
 };
 pub use streams::{Stream, StreamKind, Subscriber, streams};
 

@@ -3,11 +3,13 @@
 
 mod keys;
 pub(crate) mod merged;
-mod promotion;
+mod probe;
+pub(crate) mod promotion;
 pub(crate) mod run_options;
 
 use std::fmt::Write as _;
 use std::path::Path;
+use std::sync::atomic::AtomicBool;
 
 use cluster_service::ClusteredService;
 use node::{Config, Profile, Threads};
@@ -150,17 +152,28 @@ impl NodeConfiguration {
     /// # Errors
     /// See [`NodeStartError`].
     pub fn launch(self, services: Vec<Box<dyn ClusteredService>>) -> Result<Node, NodeStartError> {
+        self.launch_unless(services, &AtomicBool::new(false))
+    }
+
+    /// Like [`NodeConfiguration::launch`]. If `stop` is set during the checks of a promotion or a
+    /// replacement, which take seconds, fails without a change.
+    ///
+    /// # Errors
+    /// See [`NodeStartError`].
+    pub fn launch_unless(
+        self,
+        services: Vec<Box<dyn ClusteredService>>,
+        stop: &AtomicBool,
+    ) -> Result<Node, NodeStartError> {
         let standby_of = self.standby_of().map(str::to_string);
         let Self { mut config, run, .. } = self;
         config.read_secrets(&os::read_only::read)?;
-        if standby_of.is_none() {
-            promotion::prepare(&config, run.promotion, standby::report)?;
-        }
+        let change = match standby_of {
+            None => promotion::prepare(&config, run.promotion, stop, standby::report)?,
+            Some(_) => None,
+        };
         let authenticator = run.authorise(config.cluster_access.authenticator());
-        let mut place = Place::of_node(&config);
-        // A standby has no consensus module, and so no mark file in its cluster directory.
-        place.cluster_directory.take_if(|_| standby_of.is_some());
-        let observer = Observer::new(place);
+        let observer = Observer::new(Place::of_node(&config));
         let options = MonitorOptions {
             listen: run.monitor_address.clone(),
             event_format: run.event_format,
@@ -173,6 +186,7 @@ impl NodeConfiguration {
             }
             None => Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)?,
         };
+        node.change = change;
         node.monitor = Some(Monitor::start(&observer, &options)?);
         Ok(node)
     }

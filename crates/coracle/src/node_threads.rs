@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cluster::authentication::Authenticator;
+use cluster::cluster_backup::check_restore_is_complete;
 use cluster::transfer::CloseHandle;
 use cluster_service::ClusteredService;
 use consensus::Consensus;
@@ -21,6 +22,7 @@ use runtime::{Agent, Halt, Nanos, Ports};
 use crate::driver_threads::{DriverStartError, ThreadLayout};
 use crate::monitor::Monitor;
 use crate::node_configuration::NodeConfiguration;
+use crate::node_configuration::promotion::Change;
 use crate::node_configuration::run_options::RunOptions;
 use crate::node_options::{MEMBERS, NodeOptions};
 use crate::own_name::with_reachable_names;
@@ -80,6 +82,8 @@ pub struct Node {
     /// and so can end at any time.
     close_handle: Option<CloseHandle>,
     pub(crate) monitor: Option<Monitor>,
+    /// The promotion or replacement that this node was started for.
+    pub(crate) change: Option<Change>,
 }
 
 impl Node {
@@ -122,6 +126,7 @@ impl Node {
         run: &RunOptions,
     ) -> Result<Self, NodeStartError> {
         config.read_secrets(&os::read_only::read)?;
+        check_restore_is_complete(&*ports.files, &config.cluster.member.directory)?;
         let (threads, idle) = (config.threads, config.idle);
         let directory = config.driver.directory.path.clone();
         let layout = ThreadLayout::new(&config.driver)?;
@@ -140,7 +145,14 @@ impl Node {
         let (strategy, network) = (idle.strategy(true), &ports.network);
         let relief =
             ReliefThread::spawn(relief, Arc::clone(&clock), strategy, Arc::clone(network))?;
-        let mut node = Self { directory, threads: Vec::new(), relief, close_handle, monitor: None };
+        let mut node = Self {
+            directory,
+            threads: Vec::new(),
+            relief,
+            close_handle,
+            monitor: None,
+            change: None,
+        };
         for (part, agent, strategy) in agents {
             let agent = Box::new(ActiveClockAgent::new(agent, Arc::clone(&clock)));
             let thread = AgentThread::spawn(agent, strategy, Arc::clone(network))?;
@@ -199,9 +211,11 @@ impl Node {
     /// closes its other parts, and leaves the thread of that service running.
     ///
     /// # Errors
-    /// The cause, if the node had failed before, or if a thread has not ended.
+    /// The cause, if the node had failed before, or if a thread has not ended. It is also an error
+    /// if the node was started for a promotion or a replacement, and has not completed it.
     pub fn close(mut self) -> Result<(), Halt> {
-        self.end()
+        self.end()?;
+        self.change.as_ref().map_or(Ok(()), Change::check_is_done).map_err(Halt::Failed)
     }
 
     /// Blocks until the cluster can continue without this node. Returns earlier if further waiting
@@ -346,7 +360,7 @@ pub(crate) fn run_node<const COUNT: usize>(
     let role = node.role_text();
     let (format, file) = (node.event_format(), node.config.events.file.clone());
     program.log_run(&role, (format, file.as_deref()), || {
-        Ok(node.launch(services().into())?.wait_unless(&stop)?)
+        Ok(node.launch_unless(services().into(), &stop)?.wait_unless(&stop)?)
     })
 }
 

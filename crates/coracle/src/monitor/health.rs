@@ -67,7 +67,8 @@ pub(super) fn judge(status: &mut Status, failure: Option<String>, history: &Hist
     }
     status.needs_restart = needs_restart;
     status.is_healthy = failure.is_none() && !needs_restart;
-    status.problem = failure.or(problem);
+    let backup_problem = || status.backup.as_ref().and_then(super::backup::why_not_ready);
+    status.problem = failure.or(problem).or_else(backup_problem);
     status.is_ready = status.problem.is_none();
 }
 

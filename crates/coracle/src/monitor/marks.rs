@@ -172,6 +172,13 @@ pub fn cluster_mark_files(cluster: &Path, services: &Path) -> io::Result<Vec<Pat
     Ok(paths)
 }
 
+/// The first line of the error that the owner of a mark file has recorded last.
+pub(super) fn last_error(mark: &MarkFile) -> Option<String> {
+    let errors = errors_in_mark_file(&mark.path).ok()?;
+    let last = errors.iter().max_by_key(|error| error.last_seen_ms)?;
+    Some(last.text.lines().next()?.to_string())
+}
+
 /// The errors in the mark file of a consensus module, a service or an archive. There are none if
 /// the file does not exist.
 ///

@@ -12,7 +12,9 @@ use memory::loss_report::LossRecord;
 
 use super::counters::Counters;
 use super::observer::Sample;
-use super::status::{ArchiveStatus, ConsensusStatus, MemberStatus, Progress, Stall, Status};
+use super::status::{
+    ArchiveStatus, BackupStatus, ConsensusStatus, MemberStatus, Progress, Stall, Status,
+};
 use super::streams::streams_of;
 use tables::Row;
 
@@ -52,7 +54,25 @@ pub(super) fn render(sample: &Sample, losses: &[LossRecord]) -> String {
     if let Some(member) = &status.member {
         add_member(&mut metrics, member, &status.stalls, counters);
     }
+    if let Some(backup) = &status.backup {
+        add_backup(&mut metrics, backup);
+    }
     metrics.families.into_values().collect()
+}
+
+fn add_backup(metrics: &mut Metrics, backup: &BackupStatus) {
+    metrics.add("backup_up", "1 if the backup runs.", &[], u8::from(backup.is_running));
+    if let Some(is_complete) = backup.is_complete {
+        let help = "1 if the copy has been complete since the backup started.";
+        metrics.add("backup_complete", help, &[], u8::from(is_complete));
+    }
+    if let Some(age_ms) = backup.age_ms {
+        let help = "Time since the copy last had all of the log, or else since the backup started.";
+        metrics.add("backup_age_seconds", help, &[], age_ms as f64 / 1e3);
+    }
+    if let Some(lag) = backup.lag_bytes {
+        metrics.add("backup_lag_bytes", "Log that the source has, and the copy lacks.", &[], lag);
+    }
 }
 
 fn add_driver(metrics: &mut Metrics, status: &Status, counters: &Counters, losses: &[LossRecord]) {
@@ -308,6 +328,12 @@ mod tests {
                 ..Default::default()
             }),
             member: Some(MemberStatus { consensus: Some(consensus), ..MemberStatus::default() }),
+            backup: Some(BackupStatus {
+                is_complete: Some(true),
+                age_ms: Some(0),
+                lag_bytes: Some(0),
+                ..BackupStatus::default()
+            }),
             stalls: vec![Stall { is_own: true, duration_ms: Some(0), ..Stall::default() }],
             ..Status::default()
         };

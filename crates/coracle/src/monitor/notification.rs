@@ -19,7 +19,9 @@ pub(super) fn assignments(status: &Status) -> String {
         // `Status::is_ready` is false. Otherwise the restart of a member would not complete until
         // the cluster is resumed.
         let knows_leader = consensus.is_some_and(|it| it.leader_member_id.is_some());
-        if status.is_ready || knows_leader && !status.stalls.iter().any(|stall| stall.is_own) {
+        let is_member_sound = knows_leader && !status.stalls.iter().any(|stall| stall.is_own);
+        // The first copy of a standby may take longer than systemd waits for a start.
+        if status.is_ready || is_member_sound || status.backup.is_some() {
             text += "READY=1\n";
         }
     }
@@ -45,6 +47,13 @@ mod tests {
         let after = |ms| assignments(&judged(|_, it| stall(it, 0, StallCause::Recording, ms)));
         assert!(after(59_000).ends_with("repair.md)\nWATCHDOG=1\n"));
         assert!(after(60_000).ends_with("repair.md)\n"));
+    }
+
+    #[test]
+    fn a_standby_has_started_before_its_copy_is_complete() {
+        let backup = Some(super::super::BackupStatus::default());
+        let status = Status { is_healthy: true, backup, ..Status::default() };
+        assert!(assignments(&status).contains("READY=1"));
     }
 
     #[test]

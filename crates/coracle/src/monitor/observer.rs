@@ -13,13 +13,14 @@ use runtime::files::Files as _;
 use wire::cluster::progress;
 use wire::counters::{CounterTypeId, SystemCounter};
 
+use super::backup;
 use super::counters::{Counters, key_i64};
 use super::health::{History, judge};
-use super::marks::{LIVENESS_TIMEOUT_MS, MarkFile, Owner, errors_in_mark_file};
+use super::marks::{LIVENESS_TIMEOUT_MS, MarkFile, Owner, last_error};
 use super::member::{MemberCounters, snapshot_position};
 use super::peers::Peers;
 use super::place::Place;
-use super::status::{ArchiveStatus, DriverStatus, MemberStatus, Status};
+use super::status::{ArchiveStatus, BackupStatus, DriverStatus, MemberStatus, Status};
 use crate::directory::DriverDirectory;
 
 // Types of an archive's counters. Their keys begin with the archive id.
@@ -30,9 +31,6 @@ const ARCHIVE_WRITE_TIME: CounterTypeId = CounterTypeId(107);
 const ARCHIVE_RECORDINGS: CounterTypeId = CounterTypeId(111);
 const ARCHIVE_REPLAYS: CounterTypeId = CounterTypeId(112);
 const ARCHIVE_CORRUPT_RECORDING: CounterTypeId = CounterTypeId(1140);
-
-/// Type of a counter that each running backup has.
-const BACKUP_STATE: CounterTypeId = CounterTypeId(208);
 
 /// Reads the state of a place. Keeps working when its driver, archive or member stop and start
 /// again.
@@ -97,13 +95,15 @@ impl Observer {
         let (driver, counters) = self.read_driver(now, &mut problems);
         let archive = self.read_archive(&counters, now, &mut problems);
         let member = self.read_member(&counters, now, &mut problems);
-        if member.is_none() && self.is_node() && counters.newest(BACKUP_STATE, &[]).is_none() {
+        let backup = member.is_none().then(|| self.read_backup(&counters, now, &mut problems));
+        let backup = backup.flatten();
+        if member.is_none() && backup.is_none() && self.is_node() {
             let text = "no member has started in this directory: for an archive alone, give the \
                         archive's own directory";
             problems.push(text.to_string());
         }
         let time_ms = now.epoch_millis();
-        let mut status = Status { time_ms, driver, archive, member, ..Status::default() };
+        let mut status = Status { time_ms, driver, archive, member, backup, ..Status::default() };
         judge(&mut status, problems.into_iter().next(), &self.history);
         Sample { status, counters }
     }
@@ -233,6 +233,21 @@ impl Observer {
         })
     }
 
+    fn read_backup(
+        &self,
+        counters: &Counters,
+        now: Now,
+        problems: &mut Vec<String>,
+    ) -> Option<BackupStatus> {
+        let mark = self.place.cluster_directory.as_deref().map(MarkFile::of_cluster);
+        let mark = mark.and_then(Result::ok).filter(|mark| matches!(mark.owner, Owner::Backup));
+        let status = backup::read(counters, mark.as_ref(), now)?;
+        if !status.is_running {
+            problems.insert(0, "the backup is not running".to_string());
+        }
+        Some(status)
+    }
+
     fn read_member(
         &mut self,
         counters: &Counters,
@@ -247,10 +262,7 @@ impl Observer {
             Some(Owner::Member { cluster_id, member_id, .. }) => {
                 (self.place.cluster_id.or(Some(*cluster_id)), Some(*member_id))
             }
-            Some(_) => {
-                problems.extend((!is_alive).then(|| "the backup is not running".to_string()));
-                return None;
-            }
+            Some(_) => return None,
             None => (self.place.cluster_id, None),
         };
         let module = MemberCounters::find(counters, cluster_id).filter(|_| is_alive);
@@ -281,11 +293,4 @@ impl Observer {
             consensus,
         })
     }
-}
-
-/// The first line of the error that the owner of a mark file has recorded last.
-fn last_error(mark: &MarkFile) -> Option<String> {
-    let errors = errors_in_mark_file(&mark.path).ok()?;
-    let last = errors.iter().max_by_key(|error| error.last_seen_ms)?;
-    Some(last.text.lines().next()?.to_string())
 }

@@ -107,10 +107,14 @@ impl Place {
     /// # Errors
     /// A mark file cannot be read.
     pub fn errors(&self) -> io::Result<Vec<(String, ErrorRecord)>> {
-        let mut paths = Vec::new();
+        let (mut paths, mut module_name) = (Vec::new(), "consensus module");
         if let Some(cluster) = self.cluster_directory.as_deref().filter(|path| path.is_dir()) {
             let services = match MarkFile::of_cluster(cluster).map(|mark| mark.owner) {
                 Ok(Owner::Member { services_directory, .. }) => services_directory,
+                Ok(Owner::Backup) => {
+                    module_name = "backup";
+                    PathBuf::new()
+                }
                 _ => PathBuf::new(),
             };
             paths = cluster_mark_files(cluster, &services)?;
@@ -119,7 +123,7 @@ impl Place {
         paths.extend(archive.and_then(Result::ok).map(|mark| mark.path));
         let mut errors = Vec::new();
         for path in paths {
-            let part = part_name(&path);
+            let part = part_name(&path, module_name);
             errors.extend(errors_in_mark_file(&path)?.into_iter().map(|it| (part.clone(), it)));
         }
         if let Ok(driver) = DriverDirectory::open(&self.aeron_directory) {
@@ -161,12 +165,12 @@ fn first_with_mark(directories: [PathBuf; 2], name: &str) -> io::Result<Option<P
     Ok(None)
 }
 
-/// The name of the component that owns a mark file.
-fn part_name(mark_file: &Path) -> String {
+/// The name of the component that owns a mark file. `module_name` owns `cluster-mark.dat`.
+fn part_name(mark_file: &Path, module_name: &str) -> String {
     let stem = mark_file.file_stem().unwrap_or_default().to_string_lossy();
     match stem.strip_prefix("cluster-mark-service-") {
         Some(service_id) => format!("service {service_id}"),
         None if stem == "archive-mark" => "archive".to_string(),
-        None => "consensus module".to_string(),
+        None => module_name.to_string(),
     }
 }

@@ -17,8 +17,8 @@ pub struct Status {
     /// Whether all parts run, and `needs_restart` is false.
     pub is_healthy: bool,
     /// Whether all parts run and are ready. A member is ready if it is the leader or follows one
-    /// and is not stalled, and its cluster commits and is not suspended. A driver or an archive is
-    /// ready as soon as it runs.
+    /// and is not stalled, and its cluster commits and is not suspended. A backup is ready if its
+    /// copy was complete a few seconds ago. A driver or an archive is ready as soon as it runs.
     pub is_ready: bool,
     /// Why `is_ready` is false; `None` if it is true.
     pub problem: Option<String>,
@@ -35,6 +35,9 @@ pub struct Status {
     pub driver: DriverStatus,
     pub archive: Option<ArchiveStatus>,
     pub member: Option<MemberStatus>,
+    /// `None` unless the place is a backup or a standby.
+    #[serde(default)]
+    pub backup: Option<BackupStatus>,
 }
 
 impl Status {
@@ -51,7 +54,8 @@ impl Status {
         let member = self.consensus().into_iter().flat_map(|consensus| {
             consensus.services.iter().map(|it| it.error_count).chain([consensus.error_count])
         });
-        archive.chain(member).fold(self.driver.error_count, i64::saturating_add)
+        let backup = self.backup.iter().map(|backup| backup.error_count);
+        archive.chain(member).chain(backup).fold(self.driver.error_count, i64::saturating_add)
     }
 }
 
@@ -132,6 +136,30 @@ pub struct ArchiveStatus {
     /// Total time of all writes.
     pub write_time_ns: i64,
     pub error_count: i64,
+}
+
+/// The state of a backup or a standby. Only `state` and `position` are known of a backup of Aeron.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackupStatus {
+    pub is_running: bool,
+    /// `searching` for a member, `copying`, `following` the log, `waiting` after an error, or
+    /// `stopped`.
+    pub state: String,
+    /// The member from which the backup copies.
+    pub source_member_id: Option<i64>,
+    /// End of the copied log.
+    pub position: Option<i64>,
+    /// How far `position` is behind the end of the log that a member has last reported.
+    pub lag_bytes: Option<i64>,
+    /// Whether the copy has been complete since the backup started.
+    pub is_complete: Option<bool>,
+    /// The copy has all that its source had at this time, in milliseconds since 1970.
+    pub complete_time_ms: Option<i64>,
+    /// Time since `complete_time_ms`, or else since the start of the backup.
+    pub age_ms: Option<i64>,
+    pub error_count: i64,
+    pub last_error: Option<String>,
 }
 
 /// The state of a member of a cluster.

@@ -2,39 +2,39 @@
 //! copy a cluster's log without being members. A promotion begins a new cluster from that copy. A
 //! replacement uses the copy to take the place of one lost member.
 //!
-//! Nothing is changed until the checks have passed, so a refused promotion leaves the standby
-//! running. The directory is converted for use by a member later, when the member starts.
+//! Nothing is changed until the checks have passed, so a refused or interrupted command leaves the
+//! standby running. The directory is converted for use by a member later, when the member starts.
+//! Until the consensus module has removed the standby's list of members, the same command repeats
+//! all steps.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use client::{AddError, Publication};
-use cluster::cluster_backup::{STOP_FILE_NAME, read_members};
+use cluster::cluster_backup::{STOP_FILE_NAME, check_restore_is_complete, read_members};
+use cluster::config::Settings;
 use cluster::directory::LOCK_FILE_NAME;
 use cluster::members::{self, ClusterMember};
-use cluster::recording_log::{self, RecordingLog};
+use consensus::MemberId;
 use node::Config;
 use os::files::OsFiles;
 use runtime::Nanos;
 use runtime::config::Setting;
-use runtime::files::Files;
+use runtime::files::{FileLock, Files, lock_with_retries};
 use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
-use wire::counters::CounterTypeId;
-use wire::position::StreamId;
 
-use crate::directory::DriverDirectory;
-use crate::{Client, Driver, Wait as _};
+use super::probe::find_reachable;
+use crate::backup::{self, Contents, Directories, Scope};
 
-/// A member counts as lost if it does not answer within this time.
-const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(3);
+/// The file that a promotion or a replacement of a copy keeps locked.
+const CHANGE_LOCK_FILE_NAME: &str = "promotion.lock";
 /// How long a running standby may take to end.
 const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// Time to wait after a standby has unlocked its directories. At that point the standby still has
 /// to close its sockets and remove files.
 const CLOSE_GRACE_PERIOD: Nanos = Nanos::from_millis(500);
 const POLL_INTERVAL: Nanos = Nanos::from_millis(20);
-/// Type of a backup's counter for the end of its copy of the log.
-const COPIED_POSITION: CounterTypeId = CounterTypeId(209);
 
 /// Value of the option `coracle.standby.promote`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,152 +62,219 @@ impl Setting for Promotion {
     }
 }
 
-/// Checks that the node may start as a member. Before a promotion, checks that the old cluster does
-/// not answer. Before a replacement, checks that the replaced member does not answer. In both cases
-/// this function then ends the standby, and it blocks for a few seconds. Before an ordinary start,
+/// A promotion or a replacement that the node completes once it runs.
+pub(crate) struct Change {
+    directory: PathBuf,
+    /// The member whose place the node takes; `None` for a promotion.
+    replaced: Option<MemberId>,
+    /// Keeps a second command out.
+    _lock: Option<Box<dyn FileLock>>,
+}
+
+impl Change {
+    /// Call this after the node has ended.
+    pub(crate) fn check_is_done(&self) -> Result<(), String> {
+        let Self { directory, replaced, .. } = self;
+        let (name, is_done) = match *replaced {
+            Some(id) => {
+                let has_replaced = |ports| cluster::has_replaced(&ports, directory, id);
+                ("replacement", os::ports(None).and_then(has_replaced))
+            }
+            None => {
+                let is_member = || has_node_state(directory);
+                let old_members = read_members(&OsFiles, directory);
+                ("promotion", old_members.and_then(|old| Ok(old.is_empty() && is_member()?)))
+            }
+        };
+        match is_done {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(format!("ended before the {name} was complete: repeat the command")),
+            Err(error) => Err(format!("{}: {error}", directory.display())),
+        }
+    }
+}
+
+/// Checks that the node may start as a member. Before a promotion or a replacement, checks that it
+/// can succeed, and then ends the standby; this blocks for a few seconds. Before an ordinary start,
 /// checks that the node would not begin a second cluster from a copy by mistake.
 ///
 /// # Errors
-/// An I/O error, or the reason why the promotion is refused.
+/// An I/O error, the reason why the start is refused, or that `stop` was set.
 pub(crate) fn prepare(
     config: &Config,
     promotion: Promotion,
+    stop: &AtomicBool,
     report: impl Fn(&str),
-) -> io::Result<()> {
+) -> io::Result<Option<Change>> {
     let member = &config.cluster.member;
     let directory = member.directory.as_path();
+    check_restore_is_complete(&OsFiles, directory)?;
     // A file in the directory lists the members of the cluster whose log the standby copies. The
     // consensus module removes this file once the node is a member. So the file still exists after
     // a replacement that was refused or interrupted.
-    let mut old_members = read_members(&OsFiles, directory)?;
-    if promotion == Promotion::Off && !member.replace {
-        let is_only_member = members::parse(&member.members).is_ok_and(|all| all.len() == 1);
-        if is_only_member && old_members.len() > 1 {
-            let directory = directory.display();
-            return Err(io::Error::other(format!(
-                "{directory} is the copy of another cluster: give --promote to begin a new \
-                 cluster with it, or run it as a standby (coracle standby, or --standby)"
-            )));
-        }
-        return Ok(());
-    }
-    if old_members.is_empty() && OsFiles.entry(&directory.join(NODE_STATE_FILE))?.is_some() {
-        return Ok(()); // The directory was promoted before.
+    let old_members = read_members(&OsFiles, directory)?;
+    let replaces = promotion == Promotion::Off;
+    if replaces && !member.replace {
+        return check_ordinary_start(config, &old_members).map(|()| None);
     }
     let settings = config.cluster.check().map_err(io::Error::other)?;
-    if promotion == Promotion::Off {
-        if old_members.is_empty() {
-            return Ok(());
-        }
-        old_members.retain(|it| it.id == settings.own.id && it.consensus != settings.own.consensus);
-        if let Some(running) = find_reachable_member(&old_members, config)? {
-            let text =
-                format!("{running} still answers: check the member id, or stop that machine first");
-            return Err(io::Error::other(text));
-        }
-        return stop_standby(config);
+    let replaced = replaces.then_some(settings.own.id);
+    let change = |lock| Change { directory: directory.to_path_buf(), replaced, _lock: lock };
+    let is_member = has_node_state(directory)?;
+    if old_members.is_empty() && (is_member || replaces && !is_locked(directory)?) {
+        // There is neither a standby nor a copy, or the directory was promoted before.
+        return Ok(replaces.then(|| change(None)));
     }
-    check_copy(config, settings.members.len())?;
-    if promotion == Promotion::Checked {
-        let advice = "If both clusters run, their logs diverge. To promote anyway, add --force";
-        if old_members.is_empty() {
-            let text =
-                format!("the members of the old cluster are unknown, and may still run. {advice}");
-            return Err(io::Error::other(text));
-        }
-        old_members.retain(|it| it.consensus != settings.own.consensus);
-        if let Some(running) = find_reachable_member(&old_members, config)? {
-            let text = format!("the old cluster still answers: {running}. {advice}");
-            return Err(io::Error::other(text));
-        }
+    // Checked before the lock is taken, which would create a file in a wrong directory.
+    let contents = if replaces { None } else { Some(check_copy(config, &settings)?) };
+    let lock = lock_with_retries(&OsFiles, &directory.join(CHANGE_LOCK_FILE_NAME))?;
+    if lock.is_none() || is_member && is_locked(directory)? {
+        let directory = directory.display();
+        return refuse(format!("another --promote or --replace is running in {directory}"));
     }
-    let end = copied_position(config);
-    stop_standby(config)?;
-    report(&format!(
-        "promoting {} to the only member of a new cluster. Messages that the old cluster committed \
-         after {} are lost, even if clients got answers. Do not start the old members with their \
-         directories again",
-        directory.display(),
-        end.map_or_else(|| "the end of the copy".to_string(), |end| format!("position {end}"))
-    ));
+    let checked = match promotion {
+        Promotion::Off => check_replacement(config, &settings, old_members, stop),
+        Promotion::Checked => check_old_cluster_is_lost(config, &settings, old_members, stop),
+        Promotion::Forced => Ok(()),
+    };
+    if is_set(stop) {
+        return refuse("interrupted: nothing was changed".to_string());
+    }
+    checked?;
+    let was_running = stop_standby(config, stop)?;
+    if let Some(contents) = contents {
+        // The standby may have copied more until it ended.
+        let contents = if was_running { check_copy(config, &settings)? } else { contents };
+        complete_terms(&contents, directory)?;
+        report(&format!(
+            "promoting {} to the only member of a new cluster. Messages that the old cluster \
+             committed after {} are lost, even if clients got answers. Do not start the old \
+             members with their directories again",
+            directory.display(),
+            contents.end
+        ));
+    }
+    Ok(Some(change(lock)))
+}
+
+fn refuse<T>(text: String) -> io::Result<T> {
+    Err(io::Error::other(text))
+}
+
+fn is_set(stop: &AtomicBool) -> bool {
+    // Acquire: pairs with the store of the thread or signal handler that sets `stop`.
+    stop.load(Ordering::Acquire)
+}
+
+fn has_node_state(directory: &Path) -> io::Result<bool> {
+    Ok(OsFiles.entry(&directory.join(NODE_STATE_FILE))?.is_some())
+}
+
+fn name_of(member: &ClusterMember) -> String {
+    format!("member {} at {}", member.id.0, member.consensus)
+}
+
+fn check_ordinary_start(config: &Config, old_members: &[ClusterMember]) -> io::Result<()> {
+    let member = &config.cluster.member;
+    let is_only_member = members::parse(&member.members).is_ok_and(|all| all.len() == 1);
+    if is_only_member && old_members.len() > 1 {
+        return refuse(format!(
+            "{} is the copy of another cluster: give --promote to begin a new cluster with it, or \
+             run it as a standby (coracle standby, or --standby)",
+            member.directory.display()
+        ));
+    }
     Ok(())
 }
 
 /// Checks that a cluster of one member can start from the directory.
-fn check_copy(config: &Config, member_count: usize) -> io::Result<()> {
-    if member_count > 1 || config.cluster.member.replace {
+fn check_copy(config: &Config, settings: &Settings) -> io::Result<Contents> {
+    if settings.members.len() > 1 || config.cluster.member.replace {
         return Err(io::Error::other(
             "--promote begins a new cluster: list only this machine as its member, and add others \
              later. To take the place of one lost member, give only --replace",
         ));
     }
-    let directory = &config.cluster.member.directory;
-    let files: std::sync::Arc<dyn Files> = std::sync::Arc::new(OsFiles);
-    let has_copy = files.entry(&directory.join(recording_log::FILE_NAME))?.is_some()
-        && RecordingLog::read(&files, directory)
-            .map_err(io::Error::other)?
-            .recording_id()
-            .is_some();
-    if has_copy {
+    let files: Arc<dyn Files> = Arc::new(OsFiles);
+    let scope = Scope::Start { service_count: settings.consensus.service_count };
+    let contents = backup::examine(&files, &Directories::of_node(config), scope)
+        .or_else(|error| refuse(format!("cannot promote: {error}")))?;
+    match &contents.log_damage {
+        None => Ok(contents),
+        Some(damage) => refuse(format!(
+            "cannot promote: {damage}. `coracle backup restore --position {}` makes a directory \
+             with the log before that",
+            contents.end.position
+        )),
+    }
+}
+
+/// Records the terms that the standby has copied but not recorded.
+fn complete_terms(contents: &Contents, directory: &Path) -> io::Result<()> {
+    if !contents.lacks_terms() {
         return Ok(());
     }
-    let directory = directory.display();
-    Err(io::Error::other(format!(
-        "{directory} has no copy of a log to promote: check the directory"
-    )))
-}
-
-/// The end position of the copied log, if the standby's driver still has the counter.
-fn copied_position(config: &Config) -> Option<i64> {
-    let driver = DriverDirectory::open(&config.driver.directory.path).ok()?;
-    let record = driver.counters().records().find(|record| record.type_id == COPIED_POSITION)?;
-    Some(record.value).filter(|&position| position > 0)
-}
-
-/// Describes the first of `members` on whose consensus endpoint a process listens. This check needs
-/// neither a leader nor the cluster's secret. It launches a separate driver, because the standby
-/// may still be using its own.
-fn find_reachable_member(members: &[ClusterMember], config: &Config) -> io::Result<Option<String>> {
-    let path = config.cluster.member.directory.join("probe-driver");
-    let driver = Driver::launch(driver::Config::small(&path)).map_err(io::Error::other)?;
-    let found = probe(members, StreamId(config.cluster.channels.consensus_stream_id), &path);
-    drop(driver);
-    // The driver may have removed its directory itself.
-    let _ = OsFiles.remove_tree(&path);
-    Ok(found?.map(|member| format!("member {} at {}", member.id.0, member.consensus)))
-}
-
-fn probe<'a>(
-    members: &'a [ClusterMember],
-    stream_id: StreamId,
-    driver: &Path,
-) -> io::Result<Option<&'a ClusterMember>> {
-    let options = client::Config { directory: driver.to_path_buf(), ..client::Config::default() };
-    let client = Client::connect(options).map_err(io::Error::other)?;
-    let add = |member: &ClusterMember| -> Result<Publication, AddError> {
-        let channel = format!("aeron:udp?endpoint={}|term-length=64k", member.consensus);
-        client.add_publication(&channel, stream_id).wait()
-    };
-    // A member whose name does not resolve any more counts as lost.
-    let publications: Vec<_> = members.iter().filter_map(|it| Some((it, add(it).ok()?))).collect();
-    let find = || {
-        publications
-            .iter()
-            .find(|(_, publication)| publication.is_connected())
-            .map(|(member, _)| *member)
-    };
-    let deadline = os::clock::now().mono + ANSWER_TIMEOUT;
-    while !publications.is_empty() && find().is_none() && os::clock::now().mono < deadline {
-        os::thread::sleep(POLL_INTERVAL);
+    match lock_with_retries(&OsFiles, &directory.join(LOCK_FILE_NAME))? {
+        Some(_lock) => contents.record_terms(directory)?.settle(),
+        None => refuse(format!("the standby in {} was started again", directory.display())),
     }
-    Ok(find())
 }
 
-/// Asks a running standby to end, and waits until it has done so.
-fn stop_standby(config: &Config) -> io::Result<()> {
+fn check_old_cluster_is_lost(
+    config: &Config,
+    settings: &Settings,
+    mut old_members: Vec<ClusterMember>,
+    stop: &AtomicBool,
+) -> io::Result<()> {
+    let advice = "If both clusters run, their logs diverge. To promote anyway, add --force";
+    if old_members.is_empty() {
+        let text = "the members of the old cluster are unknown, and may still run";
+        return refuse(format!("{text}. {advice}"));
+    }
+    old_members.retain(|it| it.consensus != settings.own.consensus);
+    let running = find_reachable(&old_members, config, |found| !found.is_empty() || is_set(stop))?;
+    running.first().map_or(Ok(()), |member| {
+        refuse(format!("the old cluster still answers: {}. {advice}", name_of(member)))
+    })
+}
+
+/// Checks that the old machine of the member is gone, and that enough members run to consent.
+fn check_replacement(
+    config: &Config,
+    settings: &Settings,
+    mut machines: Vec<ClusterMember>,
+    stop: &AtomicBool,
+) -> io::Result<()> {
+    let (own, count) = (&settings.own, settings.members.len());
+    machines.retain(|it| it.id == own.id && it.consensus != own.consensus);
+    machines.extend(settings.members.iter().filter(|it| it.id != own.id).cloned());
+    let is_decided =
+        |found: &[&ClusterMember]| is_set(stop) || found.iter().any(|it| it.id == own.id);
+    let running = find_reachable(&machines, config, is_decided)?;
+    if let Some(old) = running.iter().find(|it| it.id == own.id) {
+        let old = name_of(old);
+        return refuse(format!(
+            "{old} still answers: check the member id, or stop that machine first"
+        ));
+    }
+    let needed = (count / 2 + 1).min(count.saturating_sub(1));
+    if running.len() >= needed {
+        return Ok(());
+    }
+    let silent = machines.iter().filter(|it| it.id != own.id && !running.contains(it));
+    refuse(format!(
+        "cannot replace member {}: {needed} members must consent, and there is no answer from {}. \
+         The copy is unchanged, and a standby keeps running",
+        own.id.0,
+        silent.map(name_of).collect::<Vec<_>>().join(", ")
+    ))
+}
+
+/// Asks a running standby to end, and waits until it has done so. Returns whether one was running.
+fn stop_standby(config: &Config, stop: &AtomicBool) -> io::Result<bool> {
     let directory = &config.cluster.member.directory;
     if !is_locked(directory)? {
-        return Ok(());
+        return Ok(false);
     }
     let request = directory.join(STOP_FILE_NAME);
     if OsFiles.entry(&request)?.is_none() {
@@ -215,20 +282,27 @@ fn stop_standby(config: &Config) -> io::Result<()> {
     }
     let deadline = os::clock::now().mono + STOP_TIMEOUT;
     for path in [directory, &config.archive.storage.directory, &config.driver.directory.path] {
-        while is_locked(path)? && os::clock::now().mono < deadline {
+        while is_locked(path)? && os::clock::now().mono < deadline && !is_set(stop) {
             os::thread::sleep(POLL_INTERVAL);
         }
     }
-    OsFiles.remove(&request)?;
-    if is_locked(directory)? {
-        let text = format!(
-            "the standby in {} did not stop when asked: stop its process",
-            directory.display()
-        );
-        return Err(io::Error::other(text));
+    // A standby that starts meanwhile removes the request itself.
+    if OsFiles.entry(&request)?.is_some() {
+        OsFiles.remove(&request)?;
     }
     os::thread::sleep(CLOSE_GRACE_PERIOD);
-    Ok(())
+    let (is_running, directory) = (is_locked(directory)?, directory.display());
+    match (is_set(stop), is_running) {
+        (false, false) => Ok(true),
+        (false, true) => {
+            refuse(format!("the standby in {directory} did not stop when asked: stop its process"))
+        }
+        (true, true) => refuse("interrupted: nothing was changed".to_string()),
+        (true, false) => refuse(format!(
+            "interrupted after the standby has ended. {directory} is unchanged: repeat the \
+             command, or start the standby again"
+        )),
+    }
 }
 
 fn is_locked(directory: &Path) -> io::Result<bool> {

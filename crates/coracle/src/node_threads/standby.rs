@@ -47,7 +47,7 @@ impl Node {
         )?;
         let agent = Box::new(ActiveClockAgent::new(Box::new(standby), clock));
         let threads = vec![(NodePart::Cluster, AgentThread::spawn(agent, strategy, network)?)];
-        Ok(Self { directory, threads, relief, close_handle: None, monitor: None })
+        Ok(Self { directory, threads, relief, close_handle: None, monitor: None, change: None })
     }
 }
 

@@ -157,4 +157,5 @@ pub(super) const BACKUP: &[Row<Type>] = &[
     (Type(208), "backup_state", "State of the backup; 5 while it copies the log."),
     (Type(209), "backup_position_bytes", "End of the copied log."),
     (Type(240), "backup_snapshots_total", "Snapshots copied."),
+    (cluster::cluster_backup::ERRORS_TYPE, "backup_errors_total", ERRORS),
 ];

@@ -1,7 +1,10 @@
-//! Tests of machine replacement and standbys. Each machine is a process of `coracle` with the
-//! address `127.0.0.N`. Tests name a machine by its `N`.
+//! Tests of machine replacement, backups and standbys. Each machine is a process of `coracle`
+//! with the address `127.0.0.N`. Tests name a machine by its `N`.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
+
+mod backups;
+mod interruptions;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -100,6 +103,33 @@ impl Machines {
     fn await_failure(&mut self, number: u8, text: &str) {
         self.await_output(number, text);
         assert_eq!(self.processes.remove(&number).unwrap().wait().unwrap().code(), Some(1));
+    }
+
+    /// Waits until the process of a machine ends, and returns its exit code.
+    #[track_caller]
+    fn await_exit(&mut self, number: u8) -> Option<i32> {
+        let has_ended = |process: &mut Child| process.try_wait().unwrap().is_some();
+        self.until("the end of a process", |it| {
+            it.processes.get_mut(&number).is_some_and(has_ended)
+        });
+        self.processes.remove(&number).unwrap().wait().unwrap().code()
+    }
+
+    /// Sends SIGTERM to the process of a machine, and returns its exit code.
+    #[track_caller]
+    fn interrupt(&mut self, number: u8) -> Option<i32> {
+        let id = self.processes[&number].id().to_string();
+        assert!(Command::new("kill").args(["-TERM", &id]).status().unwrap().success());
+        self.await_exit(number)
+    }
+
+    /// Runs `coracle` to its end in the directory that has `node1`, `driver1` and so on. Returns
+    /// its exit code and all its output.
+    fn run(&self, words: &str) -> (Option<i32>, String) {
+        let mut command = Command::new(PROGRAM);
+        let output = command.args(words.split_whitespace()).current_dir(&self.directory).output();
+        let output = output.unwrap();
+        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
     }
 
     /// How many messages the service of a machine has executed.
@@ -214,11 +244,11 @@ fn a_copy_cannot_start_a_second_cluster_without_a_promotion() {
     machines.await_equal_services(1, 9);
     machines.start(9, &[9], "");
     machines.await_failure(9, "is the copy of another cluster");
-    // Too few members are left to consent, and the operator gives up the replacement.
+    // Too few members are left to consent, so the replacement is refused.
     machines.kill(1);
     machines.kill(2);
     machines.start(9, &[9, 2, 3], "--replace");
-    machines.await_output(9, "waiting to replace member 0");
+    machines.await_failure(9, "2 members must consent, and there is no answer from member 1");
     machines.start(9, &[9], "");
     machines.await_failure(9, "is the copy of another cluster");
     machines.start(9, &[9], "--promote");

@@ -1,0 +1,104 @@
+//! Reads the snapshots of a copy.
+
+use archive::catalog::Recording;
+use archive::tools::{self, FrameReader};
+use archive::writer::Store;
+use consensus::{RecordingId, SnapshotEntry};
+use wire::cluster::TimeUnit;
+use wire::cluster::snapshot::{SnapshotMark, SnapshotRecord};
+use wire::frame::DATA_HEADER_LENGTH;
+
+use super::log_scan::time_of;
+use super::{Point, Scope};
+
+/// Service id of the consensus module's part of a snapshot.
+const MODULE_SERVICE_ID: i32 = -1;
+
+pub(super) struct CheckedSnapshot {
+    pub(super) point: Point,
+    /// The unit of the time stamps in the log.
+    pub(super) unit: Option<TimeUnit>,
+    pub(super) recordings: Vec<RecordingId>,
+    pub(super) damage: Option<String>,
+}
+
+impl CheckedSnapshot {
+    pub(super) fn damage_text(&self) -> Option<String> {
+        Some(format!("snapshot at {}: {}", self.point.position, self.damage.as_ref()?))
+    }
+}
+
+/// Checks the snapshots from which the log continues, and returns them with the oldest first. For
+/// [`Scope::Start`], leaves out those before the newest intact one.
+pub(super) fn check(
+    store: &Store,
+    recordings: &[Recording],
+    entries: &[SnapshotEntry],
+    log_start: i64,
+    scope: Scope,
+) -> Vec<CheckedSnapshot> {
+    let mut modules: Vec<_> =
+        entries.iter().filter(|it| it.service_id == MODULE_SERVICE_ID).collect();
+    modules.retain(|module| module.position.0 >= log_start);
+    modules.sort_by_key(|module| module.position);
+    let mut checked = Vec::new();
+    for module in modules.into_iter().rev() {
+        let parts =
+            entries.iter().filter(|it| (it.term, it.position) == (module.term, module.position));
+        let parts: Vec<&SnapshotEntry> = parts.collect();
+        let service_count = match scope {
+            Scope::Start { service_count } => service_count,
+            Scope::All(_) => (parts.len() - 1).max(1),
+        };
+        let read = check_parts(store, recordings, &parts, service_count);
+        let unit = read.as_ref().ok().copied();
+        let time = unit.map(|unit| time_of(module.timestamp, unit));
+        checked.push(CheckedSnapshot {
+            point: Point { position: module.position.0, time },
+            unit,
+            recordings: parts.iter().map(|part| part.recording_id).collect(),
+            damage: read.err(),
+        });
+        if unit.is_some() && matches!(scope, Scope::Start { .. }) {
+            break;
+        }
+    }
+    checked.reverse();
+    checked
+}
+
+/// Reads the recordings of the module and of each service. Returns the unit of time that they name.
+fn check_parts(
+    store: &Store,
+    recordings: &[Recording],
+    parts: &[&SnapshotEntry],
+    service_count: usize,
+) -> Result<TimeUnit, String> {
+    let check = |service_id: i32| {
+        let part = parts.iter().find(|part| part.service_id == service_id);
+        let id =
+            part.ok_or_else(|| format!("service {service_id} has no part in it"))?.recording_id.0;
+        let recording = recordings.iter().find(|recording| recording.id == id);
+        let recording = recording.ok_or_else(|| format!("recording {id} is missing"))?;
+        check_recording(store, recording).map_err(|cause| format!("recording {id}: {cause}"))
+    };
+    (0..).take(service_count).try_for_each(|service_id| check(service_id).map(drop))?;
+    check(MODULE_SERVICE_ID)
+}
+
+fn check_recording(store: &Store, recording: &Recording) -> Result<TimeUnit, String> {
+    let end = tools::end(store, recording).map_err(|error| error.to_string())?;
+    let mut frames = FrameReader::new(store, recording, recording.start_position..end, true);
+    let (mut unit, mut has_end) = (None, false);
+    while let Some((_, frame)) = frames.next_frame().map_err(|error| error.to_string())? {
+        // The state of the application follows the end marker, and may look like any record.
+        let payload = frame.get(DATA_HEADER_LENGTH..).filter(|_| !has_end).unwrap_or_default();
+        if let Ok(Some(SnapshotRecord::SnapshotMarker(marker))) = SnapshotRecord::decode(payload) {
+            if marker.mark == SnapshotMark::Begin {
+                unit = Some(marker.time_unit);
+            }
+            has_end = marker.mark == SnapshotMark::End;
+        }
+    }
+    unit.filter(|_| has_end).ok_or_else(|| "its begin or end marker is missing".to_string())
+}
