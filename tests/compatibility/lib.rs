@@ -7,5 +7,6 @@
 //! | `tests/api` | tests that use the public API of each crate as that version had it |
 //! | `data/options.txt` | the options of that version, with their defaults |
 //! | `data/node` | the directory of a member that ran that version, and was killed after a snapshot and further messages |
+//! | `data/cluster` | the directories of two of three members, and of their backup, from the last version without identities of logs. All have purged their logs |
 
 #![forbid(unsafe_code)]

@@ -7,7 +7,9 @@ use std::process::{Child, Command, Stdio};
 pub(crate) struct Node {
     child: Child,
     home: PathBuf,
+    /// The base port of the cluster.
     port: u16,
+    member_count: u16,
 }
 
 impl Drop for Node {
@@ -18,42 +20,59 @@ impl Drop for Node {
     }
 }
 
-/// Finds a free port at or above `start` that four free ports follow. A node with this base port
-/// uses the four ports after it.
+/// Finds a base port at or above `start` for up to three members. Each member uses five ports, and
+/// those of the next member are 100 higher.
 pub(crate) fn free_ports(start: u16) -> u16 {
     let is_free = |port| std::net::UdpSocket::bind(("127.0.0.1", port)).is_ok();
-    (start..32_000).step_by(10).find(|base| (0..5).all(|next| is_free(base + next))).unwrap()
+    let offsets = || (0..5).chain(100..105).chain(200..205);
+    (start..32_000).step_by(10).find(|base| offsets().all(|next| is_free(base + next))).unwrap()
 }
 
 impl Node {
     /// Starts `program` as the only member of a cluster. With `stored`, the member starts in a copy
     /// of that directory. The node uses free ports above `start`.
     pub(crate) fn start(program: &str, start: u16, stored: Option<&Path>) -> Self {
-        let port = free_ports(start);
-        let home =
-            std::env::temp_dir().join(format!("coracle-earlier-{}-{port}", std::process::id()));
+        Self::start_member(program, free_ports(start), (0, 1), stored)
+    }
+
+    /// Starts one member of a cluster on this host. Member `n` uses the ports above `port + 100 n`.
+    pub(crate) fn start_member(
+        program: &str,
+        port: u16,
+        (member, member_count): (u16, u16),
+        stored: Option<&Path>,
+    ) -> Self {
+        let name = format!("coracle-earlier-{}-{port}-{member}", std::process::id());
+        let home = std::env::temp_dir().join(name);
+        let hosts = vec!["127.0.0.1"; member_count.into()];
         let directory = home.join("node");
         std::fs::create_dir_all(&directory).unwrap();
         if let Some(stored) = stored {
             copy(stored, &directory);
         }
         let options = format!(
-            "directory = {directory:?}\naeron_directory = {:?}\nmember_id = 0\n\
-             hosts = [\"127.0.0.1\"]\nbase_port = {port}\nterm_length = \"64k\"\n",
+            "directory = {directory:?}\naeron_directory = {:?}\nmember_id = {member}\n\
+             hosts = {hosts:?}\nbase_port = {port}\nterm_length = \"64k\"\n",
             home.join("aeron")
         );
         let file = home.join("node.toml");
         std::fs::write(&file, options).unwrap();
         let child = Command::new(program).arg(file).spawn().unwrap();
-        Self { child, home, port }
+        Self { child, home, port, member_count }
+    }
+
+    pub(crate) fn cluster_directory(&self) -> PathBuf {
+        self.home.join("node/cluster")
     }
 
     /// Sends messages with the earlier client program; returns the answers that it prints.
     pub(crate) fn answers(&self, messages: &[&str]) -> Vec<String> {
+        let endpoint = |member| format!("{member}=127.0.0.1:{}", self.port + 100 * member + 2);
+        let endpoints = (0..self.member_count).map(endpoint).collect::<Vec<_>>().join(",");
         // The client fails while the node is still starting, so it is run again.
         for _ in 0..10 {
             let mut client = Command::new(env!("CARGO_BIN_EXE_earlier-client"));
-            client.arg(format!("0=127.0.0.1:{}", self.port + 2)).args(messages);
+            client.arg(&endpoints).args(messages);
             let output = client.stderr(Stdio::inherit()).output().unwrap();
             if output.status.success() {
                 // The first line is about the session, the others are answers.
