@@ -35,10 +35,12 @@ pub enum FileKind {
     MarkFile,
     /// A `*.sum` file: the header checksums of a segment, or the write-ahead log of another file.
     ChecksumsOrWal,
+    /// A file with two slots: `membership.dat` or `log-identity.dat`.
+    Slots,
 }
 
 /// All kinds of files.
-pub const FILE_KINDS: [FileKind; 7] = [
+pub const FILE_KINDS: [FileKind; 8] = [
     FileKind::Segment,
     FileKind::Snapshot,
     FileKind::Catalog,
@@ -46,6 +48,7 @@ pub const FILE_KINDS: [FileKind; 7] = [
     FileKind::NodeState,
     FileKind::MarkFile,
     FileKind::ChecksumsOrWal,
+    FileKind::Slots,
 ];
 
 /// The effect of a damaged file.
@@ -187,7 +190,7 @@ fn read_image(image: &Image, now: Now, seed: u64) -> Result<ReadState, String> {
 fn damage_one(node: &UndamagedNode, seed: u64, number: u64, totals: &mut Totals) {
     let mut rng = Rng::new(seed ^ number << 32, "flips");
     // Numbers 2n and 2n + 1 damage files of the same kind, but of different nodes.
-    let file_kind = FILE_KINDS[usize::try_from(number / 2 % 7).unwrap_or(0)];
+    let file_kind = FILE_KINDS[usize::try_from(number / 2).unwrap_or(0) % FILE_KINDS.len()];
     let Some(Damage { kind, description, files }) = damage::draw(node, file_kind, &mut rng) else {
         return;
     };
@@ -218,6 +221,10 @@ fn damage_one(node: &UndamagedNode, seed: u64, number: u64, totals: &mut Totals)
 /// The recovery accepted damaged data, or lost data without reporting it.
 fn classify(read_state: &ReadState, expected: &DurableState) -> Result<Outcome, String> {
     let is_same = read_state.state == *expected;
+    // The member reports a lost identity later in its start, and learns it again.
+    if !is_same && read_state.state == expected.without_identity() {
+        return Ok(Outcome::Reported);
+    }
     if !is_same && !read_state.errors.is_empty() && read_state.state.is_part_of(expected) {
         return Ok(Outcome::RefusedAtReplay);
     }
@@ -243,6 +250,7 @@ impl fmt::Display for FileKind {
             Self::NodeState => "node state",
             Self::MarkFile => "mark file",
             Self::ChecksumsOrWal => "checksums, WAL",
+            Self::Slots => "slots",
         })
     }
 }

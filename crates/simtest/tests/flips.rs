@@ -10,7 +10,7 @@ use coracle_simtest::damaged_files::{DamageSelection, FILE_KINDS, Outcome, run};
 
 #[test]
 fn damaged_data_is_never_accepted() {
-    let totals = run(DamageSelection { count: 700, first: 1, number: None });
+    let totals = run(DamageSelection { count: 800, first: 1, number: None });
     assert!(totals.failures.is_empty(), "{}", totals.failures[0]);
     for file_kind in FILE_KINDS {
         assert!(totals.count_of(file_kind) > 0, "no file of this kind was damaged: {file_kind}");

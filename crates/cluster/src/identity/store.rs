@@ -89,12 +89,16 @@ impl IdentityStore {
     /// # Errors
     /// A write or a sync has failed.
     pub(crate) fn poll(&mut self) -> io::Result<()> {
-        if let Some(state) = self.next
-            && self.writer.poll()?
+        if self.writer.poll()?
+            && let Some(state) = self.next.take()
         {
-            (self.state, self.next) = (state, None);
-            if let (Some(in_archive), Some(_)) = (&mut self.in_archive, state.established()) {
-                in_archive.store(Stored::from(state).encode()?);
+            self.state = state;
+            if state.established().is_some() {
+                // Fills the other slot too, so that damage to one does not lose the identity.
+                let content = Stored::from(state).encode()?;
+                self.in_archive.iter_mut().for_each(|it| it.store(content.clone()));
+                self.writer.store(content);
+                self.writer.poll()?;
             }
         }
         self.in_archive.as_mut().map_or(Ok(()), |in_archive| in_archive.poll().map(drop))

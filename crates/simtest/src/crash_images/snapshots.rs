@@ -34,7 +34,7 @@ const TOGGLE_SNAPSHOT: i64 = 4;
 const WAIT_TIME_MAX_MS: u32 = 60_000;
 
 /// Options of a cluster with one member.
-fn config() -> Result<node::Config, String> {
+pub(crate) fn config() -> Result<node::Config, String> {
     let hosts = vec!["10.0.0.1".to_string()];
     let members = Members::Hosts { hosts, base_port: 20_000 };
     let aeron_directory = Some("/dev/shm/aeron".into());

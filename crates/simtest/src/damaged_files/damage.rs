@@ -30,6 +30,7 @@ fn is_of_kind(file_kind: FileKind, node: &UndamagedNode, path: &Path) -> bool {
         FileKind::NodeState => name == "node-state.dat",
         FileKind::MarkFile => name == "archive-mark.dat" || name == "cluster-mark.dat",
         FileKind::ChecksumsOrWal => name.ends_with(".sum"),
+        FileKind::Slots => name == "membership.dat" || name == "log-identity.dat",
     }
 }
 

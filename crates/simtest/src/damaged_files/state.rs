@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use archive::catalog::Recording;
-use consensus::{SnapshotEntry, TermRecord};
+use consensus::{Incarnation, LogIdentity, SnapshotEntry, TermRecord};
 use runtime::{Now, Ports};
 
 use crate::crash_images::snapshots;
@@ -19,6 +19,9 @@ pub(super) struct DurableState {
     terms: Vec<TermRecord>,
     snapshots: Vec<SnapshotEntry>,
     candidate_term: i64,
+    /// `None` if the member has reported that it counts as one with a new disk.
+    incarnation: Option<Incarnation>,
+    identity: Option<LogIdentity>,
 }
 
 /// The state that was read from the files, and the problems that were found.
@@ -47,7 +50,12 @@ pub(super) fn open(ports: &Ports, now: Now) -> Result<ReadState, String> {
         let recording = Recording { stop_timestamp: 0, ..recording.clone() };
         recordings.insert(recording.id, recording);
     }
+    let is_new_disk = cluster.findings.iter().any(|text| text.contains("with a new disk"));
+    let identity =
+        cluster::identity::read(&ports.files, &snapshots::config()?.cluster.member.directory);
     let state = DurableState {
+        incarnation: (!is_new_disk).then(|| cluster.recovery(1, None).0.incarnation),
+        identity: identity.map_err(|error| error.to_string())?,
         log_recording_id: cluster.recording_id().map_or(-1, |id| id.0),
         recordings,
         contents,
@@ -60,8 +68,12 @@ pub(super) fn open(ports: &Ports, now: Now) -> Result<ReadState, String> {
 }
 
 impl DurableState {
+    pub(super) fn without_identity(&self) -> Self {
+        Self { identity: None, ..self.clone() }
+    }
+
     /// Whether all of this state is also in `original`: recordings may be missing or shorter,
-    /// everything else must be equal.
+    /// incarnation and identity may be lost, and everything else must be equal.
     pub(super) fn is_part_of(&self, original: &Self) -> bool {
         let matches_original = |(id, recording): (&i64, &Recording)| {
             original.recordings.get(id).is_some_and(|expected| {
@@ -75,6 +87,8 @@ impl DurableState {
         };
         self.recordings.iter().all(matches_original)
             && self.contents.iter().all(is_prefix)
+            && self.incarnation.is_none_or(|it| Some(it) == original.incarnation)
+            && self.identity.is_none_or(|it| Some(it) == original.identity)
             && (self.log_recording_id, &self.terms, &self.snapshots, self.candidate_term)
                 == (
                     original.log_recording_id,
@@ -109,6 +123,9 @@ impl DurableState {
         }
         if self.candidate_term != original.candidate_term {
             differences.push(format!("candidate term {}", self.candidate_term));
+        }
+        if (self.incarnation, self.identity) != (original.incarnation, original.identity) {
+            differences.push(format!("{:?}, {:?}", self.incarnation, self.identity));
         }
         differences.join("; ")
     }
