@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use cluster::identity;
-use consensus::LogIdentity;
+use consensus::{ForkCause, LogIdentity};
 use sim::HostId;
 use wire::position::Position;
 
@@ -112,4 +112,25 @@ fn keep_log_forks_and_an_old_directory_stays_out() {
     assert_eq!(common_identity(&mut script, &[0, 1]), fork);
     assert!(fork.is_child_of(old.id) && script.errors_on(HostId(2)).contains("by keep-log"));
     assert_eq!(stored(&mut script, HostId(2)), Some(old));
+}
+
+#[test]
+fn members_that_are_restored_from_one_copy_fork_once() {
+    let mut script = Script::serving(74, 3, "copy backup");
+    let old = common_identity(&mut script, &[0, 1, 2]);
+    script.start_backup();
+    script.run(3_000);
+    script.until("the copy", |it| it.is_backup_complete());
+    script.stop_backup(false);
+    let host = script.backup_host().unwrap();
+    assert_eq!(stored(&mut script, host), Some(old));
+    (0..3).for_each(|member| script.cut_power(member));
+    let copy = script.world().image(host);
+    for member in 0..3 {
+        script.restore(member, &copy);
+        script.start(member);
+    }
+    let fork = common_identity(&mut script, &[0, 1, 2]);
+    assert!(fork.is_child_of(old.id), "{fork}");
+    assert_eq!(fork.fork.map(|it| it.cause), Some(ForkCause::Restore));
 }
