@@ -44,6 +44,9 @@ impl Stalls {
     /// Called for each request to purge, with the replays that it would have to wait for. Returns
     /// the numbers of the stalled ones.
     pub(super) fn find(&mut self, obstacles: &[Obstacle], now: Nanos) -> Vec<i64> {
+        if runtime::point::is_bug_injected("stalled-replay-stays") {
+            return Vec::new();
+        }
         self.watched.retain(|watched| now < watched.seen_at + MEMORY);
         let mut stalled = Vec::new();
         for &Obstacle { sequence, origin, position, lag } in obstacles {

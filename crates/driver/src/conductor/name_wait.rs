@@ -83,9 +83,11 @@ impl Conductor {
         let may_defer =
             may_defer && last_address.is_none() && self.deferred_commands.0.len() < DEFERRED_MAX;
         let awaited = |deadline| AwaitedName { name: name.to_string(), host, deadline };
+        let is_endless = runtime::point::is_bug_injected("lookup-holds-up-commands");
+        let patience = if is_endless { Nanos::from_secs(3_600) } else { PATIENCE };
         Some(match (start, self.host_names.now.mono) {
-            (Some(start), now) if now < start + PATIENCE => {
-                Progress::Waiting(WaitReason::Name(awaited(start + PATIENCE)))
+            (Some(start), now) if now < start + patience => {
+                Progress::Waiting(WaitReason::Name(awaited(start + patience)))
             }
             (Some(start), now) if now < start + LOOKUP_TIMEOUT && may_defer => {
                 Progress::Deferred(awaited(start + LOOKUP_TIMEOUT))

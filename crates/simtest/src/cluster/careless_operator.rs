@@ -149,6 +149,9 @@ impl SimulationRun {
         if copy.is_some() {
             self.log("the members are restored from the backup");
             others.push(leader);
+            // A backup that began after a purge has no records of the terms before its snapshot.
+            let base = complete.map_or(0, |host| self.inspect(host, records::first_term_base));
+            self.checker.first_term_base = self.checker.first_term_base.max(base);
         } else {
             self.keep_log(leader, end, rng)?;
             self.members[leader].start_at = self.world.elapsed() + draw_duration(rng, 0, 1_000);
@@ -305,6 +308,9 @@ impl SimulationRun {
         }
         self.operate_for(draw_duration(rng, 500, 2_000))?;
         let Stray { host, process, log, description } = stray;
+        if let Some((name, halt)) = self.world.halts(process).pop() {
+            return Err(self.failure(format!("I-40: {description} ends: {name}: {halt}")));
+        }
         self.world.stop(process);
         if self.inspect(host, records::log_content) != log {
             return Err(self.failure(format!("I-40: {description} has changed its log")));

@@ -61,6 +61,8 @@ impl MemberRecord {
 
 /// Checks all members of a run. Its state outlives their restarts.
 pub(super) struct MemberChecker {
+    /// Members with a snapshot must have records of all terms from this position on.
+    pub(super) first_term_base: i64,
     oracle: Arc<Mutex<Oracle>>,
     votes: Arc<Mutex<Votes>>,
     /// Smallest number of members that is more than half of all.
@@ -115,6 +117,7 @@ impl MemberChecker {
             committed: Vec::new(),
             commit_end_by_term: BTreeMap::new(),
             recovery: None,
+            first_term_base: 0,
             snapshots: BTreeMap::new(),
             leaderless_max: Nanos(leader_timeout().0 * LEADERLESS_TIMEOUTS_MAX),
         }
@@ -179,7 +182,7 @@ impl MemberChecker {
         if self.is_corrupt(member) {
             return;
         }
-        if let Err(violation) = self.members[member].disk.check_records() {
+        if let Err(violation) = self.members[member].disk.check_records(self.first_term_base) {
             lock(&self.oracle).fail(format!("I-17: member {member}: {violation}"));
         }
     }

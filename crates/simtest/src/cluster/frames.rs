@@ -69,7 +69,7 @@ impl Disk {
 
     /// Checks that leadership terms follow each other without a gap in one recording, and that no
     /// snapshot of a service has two entries for the same position (I-17).
-    pub(super) fn check_records(&mut self) -> Result<(), String> {
+    pub(super) fn check_records(&mut self, first_term_base: i64) -> Result<(), String> {
         let path = Path::new(CLUSTER_DIRECTORY).join("recording.log");
         let Ok(file) = self.ports.files.open(&path) else { return Ok(()) };
         let mut bytes = vec![0; file.length().map_or(0, |it| usize::try_from(it).unwrap_or(0))];
@@ -98,7 +98,7 @@ impl Disk {
         // of these terms. Followers compare their own terms with these entries. A member without a
         // snapshot may have only the later entries, if it crashed while it was removing its terms.
         let first = terms.first().filter(|_| !snapshots.is_empty());
-        if let Some(first) = first.filter(|term| term.term_base_log_position > 0) {
+        if let Some(first) = first.filter(|term| term.term_base_log_position > first_term_base) {
             return Err(format!("the terms before {first:?} are missing"));
         }
         for pair in terms.windows(2) {

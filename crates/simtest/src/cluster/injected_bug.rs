@@ -49,6 +49,10 @@ named! {
         WaitsForLostLeader: "waits-for-lost-leader",
         /// A leader stays although it hears no quorum.
         LeadsWithoutQuorum: "leads-without-quorum",
+        /// All commands of a driver wait for a name lookup that does not return.
+        LookupHoldsUpCommands: "lookup-holds-up-commands",
+        /// A replay that does not advance holds up the purge for ever.
+        StalledReplayStays: "stalled-replay-stays",
         /// A member with an empty log copies the leader's log from wherever that begins.
         CopiesOverAGap: "copies-over-a-gap",
         /// A member gives up acknowledged entries for a snapshot, and goes on voting.

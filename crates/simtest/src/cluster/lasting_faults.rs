@@ -191,9 +191,8 @@ impl SimulationRun {
             }
             FaultKind::HungSync => self.add_host_fault(member, HostFault::SlowSyncs(FOREVER)),
             FaultKind::HungDisk => self.add_host_fault(member, HostFault::HungDisk),
-            FaultKind::SlowSync => {
-                self.add_host_fault(member, HostFault::SlowSyncs(millis(&[100, 500, 1_000, 3_000])))
-            }
+            FaultKind::SlowSync => self
+                .add_host_fault(member, HostFault::SlowSyncs(millis(&[100, 1_000, 3_000, 6_000]))),
             FaultKind::SlowIo => {
                 self.add_host_fault(member, HostFault::SlowDisk(millis(&[10, 100])))
             }

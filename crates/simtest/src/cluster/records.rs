@@ -128,6 +128,13 @@ pub(super) fn log_content(ports: &Ports) -> Vec<u8> {
     bytes
 }
 
+/// Where the oldest leadership term of `recording.log` begins; 0 without one.
+pub(super) fn first_term_base(ports: &Ports) -> i64 {
+    let bytes = recording_log(ports);
+    let terms = valid_entries(&bytes).filter(|entry| entry.kind == EntryKind::Term);
+    terms.map(|entry| entry.term_base_log_position).min().unwrap_or(0)
+}
+
 /// Position of the newest valid snapshot of the consensus module; 0 if there is none.
 pub(super) fn newest_snapshot(ports: &Ports) -> i64 {
     snapshot_positions(ports).first().copied().unwrap_or(0)
