@@ -146,7 +146,7 @@ fn finish_backups(backups: [Member; 2], position: i64) -> Result<[PathBuf; 2], S
         let have_copied = || backups.iter().all(|backup| has_copied(backup, position));
         members::wait_for(&backups, "the backups", have_copied)
     };
-    // If its source is lost, `coracle backup` asks another member only after 40 s, which is also
+    // If its source is lost, the backup of Aeron asks another member only after 40 s, which is also
     // the longest time that `wait_for` waits.
     wait().or_else(|_| wait())?;
     let copies = backups.each_ref().map(|backup| backup.home().to_path_buf());

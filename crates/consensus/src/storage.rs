@@ -1,8 +1,8 @@
 //! Decides what a member may do to its log and its snapshots, beyond appending.
 //!
-//! Each decision is a function from facts to actions. The agent collects the facts, and performs the
-//! actions in their order, each durably before the next. A crash may come between any two. The model
-//! check calls the same functions (docs/model-check.md).
+//! Each decision is a function from facts to actions. The agent collects the facts, and performs
+//! the actions in their order, each durably before the next. A crash may come between any two. The
+//! model check calls the same functions (docs/model-check.md).
 //!
 //! | decision | function |
 //! |---|---|

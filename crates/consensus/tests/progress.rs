@@ -144,14 +144,14 @@ fn a_leader_stays_if_all_members_are_equally_slow() {
 }
 
 #[test]
-fn after_a_long_step_of_all_services_the_leader_has_as_long_again() {
+fn after_a_long_step_of_all_services_the_leader_has_twice_as_long_again() {
     let mut leader = Leader::new().append(true, true);
     leader.set_able(false);
     assert_eq!((leader.run(20_000), leader.stall()), (None, StallCause::Service));
     assert_eq!(leader.bench.core.health().service_behind_others.0, 0);
     leader.set_able(true);
     let (elapsed, _) = leader.run(60_000).unwrap();
-    assert!((23_000..26_000).contains(&elapsed), "{elapsed}");
+    assert!((43_000..46_000).contains(&elapsed), "{elapsed}");
 }
 
 #[test]

@@ -55,7 +55,8 @@ struct Arguments {
     #[arg(long)]
     purges: bool,
     /// An operator runs keep-log on one member, and may then empty the disk of another one.
-    #[arg(long, conflicts_with_all = ["live", "stalls", "purges", "installs", "growth", "replaced_disks"])]
+    #[arg(long, conflicts_with_all = ["live", "stalls", "purges", "installs"])]
+    #[arg(conflicts_with_all = ["growth", "replaced_disks"])]
     fork: bool,
     /// Maximum number of lost disks. The member gets an empty disk and does not notice the change,
     /// as with Aeron.

@@ -202,8 +202,8 @@ impl Node {
         record.min_by_key(|record| record.term).map(|record| record.base)
     }
 
-    /// Describes a snapshot from which the log does not continue, or whose term is not stored. After
-    /// a loss, the log may end before the snapshot.
+    /// Describes a snapshot from which the log does not continue, or whose term is not stored.
+    /// After a loss, the log may end before the snapshot.
     fn snapshot_mismatch(&self) -> Option<String> {
         let (disk, (term, position)) = (&self.disk, self.disk.snapshot?);
         let last = disk.log.get(index_of(Position(position)).checked_sub(1)?);
@@ -299,8 +299,8 @@ impl Ghost {
     }
 
     /// Minimum number of disks that must have each committed entry: a quorum, less one if a disk
-    /// was replaced. If the cluster grows or forks, one disk is enough, because at first there is only one
-    /// member.
+    /// was replaced. If the cluster grows or forks, one disk is enough, because at first there is
+    /// only one member.
     fn copies_min(&self, setup: &Setup) -> usize {
         let replaced = usize::from(self.replaced_disks > 0);
         if setup.has_growth || !self.histories.is_empty() { 1 } else { setup.quorum() - replaced }

@@ -121,8 +121,8 @@ impl Context {
         let (length, is_slow_again) = self.measure_cycle(span);
         self.measure_slow_writes(span, length);
         self.measure_disk(election, span);
-        // One pause is no fault of the services. But if slow writes make one cycle after the other a
-        // pause, clients wait for the real time, above all during a snapshot.
+        // One pause is no fault of the services. But if slow writes make one cycle after the other
+        // a pause, clients wait for the real time, above all during a snapshot.
         self.measure_services(election, if is_slow_again { length } else { span });
         self.measure_reception(election, span);
         self.measure_leadership(election, span);

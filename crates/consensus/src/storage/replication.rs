@@ -1,8 +1,8 @@
 //! Whether a follower may copy the leader's log, which the leader may have purged in part.
 //!
-//! A copy continues a recording at its end, and fails if the leader no longer has that position. But
-//! a copy into an empty recording begins wherever the leader's log begins. The member would then
-//! acknowledge, and might lead with, a log whose beginning it has neither as entries nor as a
+//! A copy continues a recording at its end, and fails if the leader no longer has that position.
+//! But a copy into an empty recording begins wherever the leader's log begins. The member would
+//! then acknowledge, and might lead with, a log whose beginning it has neither as entries nor as a
 //! snapshot.
 
 use wire::position::Position;

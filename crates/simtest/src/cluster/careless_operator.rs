@@ -82,12 +82,22 @@ struct Stray {
 }
 
 impl SimulationRun {
-    /// Starts a member on the directories of another cluster, and later on its own again.
-    pub(super) fn mount_foreign_directory(
+    /// Plays an event of this module.
+    pub(super) fn make_mistake(
         &mut self,
+        kind: FaultKind,
         member: usize,
         rng: &mut Rng,
     ) -> Result<(), Failure> {
+        match kind {
+            FaultKind::ForeignDirectory => self.mount_foreign_directory(member, rng),
+            FaultKind::ForgottenBackup => self.forget_backup(rng),
+            _ => self.fork_history(rng),
+        }
+    }
+
+    /// Starts a member on the directories of another cluster, and later on its own again.
+    fn mount_foreign_directory(&mut self, member: usize, rng: &mut Rng) -> Result<(), Failure> {
         let (host, observer) = (self.members[member].host, self.members[member].observer);
         if !self.is_undamaged() || self.members[member].id.is_none() {
             return Ok(());
@@ -111,7 +121,7 @@ impl SimulationRun {
     }
 
     /// Lets the backup of a lost cluster run beside the one that has taken its addresses.
-    pub(super) fn forget_backup(&mut self, rng: &mut Rng) -> Result<(), Failure> {
+    fn forget_backup(&mut self, rng: &mut Rng) -> Result<(), Failure> {
         if self.plan.is_hostile {
             return Ok(());
         }
@@ -127,7 +137,7 @@ impl SimulationRun {
 
     /// Begins a fork: restores all members from the backup if that is complete, and otherwise runs
     /// `keep-log` on the leader. One member and the backup keep their old directories for a while.
-    pub(super) fn fork_history(&mut self, rng: &mut Rng) -> Result<(), Failure> {
+    fn fork_history(&mut self, rng: &mut Rng) -> Result<(), Failure> {
         let Some(leader) = self.checker.leader() else { return Ok(()) };
         let mut others: Vec<_> = (0..self.members.len()).filter(|&it| it != leader).collect();
         let is_plain = self.plan.machines.is_empty()
@@ -194,7 +204,8 @@ impl SimulationRun {
         })
     }
 
-    /// Runs `keep-log` three times. A failed sync interrupts the first run, and a power cut follows.
+    /// Runs `keep-log` three times. A failed sync interrupts the first run, and a power cut
+    /// follows.
     fn keep_log(&mut self, member: usize, end: Position, rng: &mut Rng) -> Result<(), Failure> {
         self.log(format_args!("keep-log on member {member}"));
         let (host, id) = (self.members[member].host, MemberId(member as i32));
@@ -299,8 +310,8 @@ impl SimulationRun {
         Stray { host, process, log, description }
     }
 
-    /// Runs the cluster beside a stray, with an election in half of the cases. Then stops the stray,
-    /// and checks I-40.
+    /// Runs the cluster beside a stray, with an election in half of the cases. Then stops the
+    /// stray, and checks I-40.
     fn operate_beside(&mut self, stray: Stray, rng: &mut Rng) -> Result<(), Failure> {
         self.operate_for(draw_duration(rng, 500, 2_000))?;
         if let Some(leader) = self.checker.leader().filter(|_| rng.chance(0.5)) {

@@ -85,10 +85,8 @@ impl SimulationRun {
             FaultKind::ReplaceMachine => self.replace_machine(member, rng),
             FaultKind::RestartBackup => self.restart_backup(rng),
             FaultKind::DeposeLeader => self.depose_leader(event.number),
-            FaultKind::ForeignDirectory => return self.mount_foreign_directory(member, rng),
-            FaultKind::ForgottenBackup => return self.forget_backup(rng),
-            FaultKind::Fork => return self.fork_history(rng),
-            _ => return self.draw_lasting_fault(kind, rng),
+            _ if FaultKind::LASTING.contains(&kind) => return self.draw_lasting_fault(kind, rng),
+            _ => return self.make_mistake(kind, member, rng),
         }
         Ok(())
     }

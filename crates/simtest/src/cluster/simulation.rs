@@ -96,6 +96,14 @@ pub(super) fn new_oracle(seed: u64, plan: &Plan) -> Oracle {
     oracle
 }
 
+/// Enables the failpoints of the plan, which gives their probabilities in thousandths.
+fn arm_failpoints(seed: u64, plan: &Plan) {
+    point::arm(seed, |point| {
+        let failpoint = plan.failpoints.iter().find(|(it, _)| *it == point);
+        failpoint.map_or(0.0, |&(_, chance)| chance as f64 / 1_000.0)
+    });
+}
+
 impl Drop for SimulationRun {
     /// Switches off the failpoints of this thread, which may run other tests after this one.
     fn drop(&mut self) {
@@ -130,14 +138,7 @@ impl SimulationRun {
         let oracle = Arc::new(Mutex::new(new_oracle(seed, &plan)));
         let votes = Arc::new(Mutex::new(Votes::default()));
         let disk_ports = members.iter().map(|member| world.ports(member.observer)).collect();
-        let probability = |chance: u64| chance as f64 / 1_000.0;
-        // Enables the failpoints of the plan, which gives their probabilities in thousandths.
-        point::arm(seed, |point| {
-            plan.failpoints
-                .iter()
-                .find(|(it, _)| *it == point)
-                .map_or(0.0, |(_, it)| probability(*it))
-        });
+        arm_failpoints(seed, &plan);
         point::inject_bug(bug.name());
         let mut simulation = Self {
             rules: bug.rules(),

@@ -258,10 +258,9 @@ fn a_silent_sender_gets_no_naks_until_it_is_heard_again() {
         frames.iter().any(|frame| matches!(decode(frame), Ok(Frame::Nak(_))))
     };
     receive(&mut image, 64, Nanos(0));
-    sends_nak(&mut image, 0);
-    assert_eq!([500, 600, 900].map(|at| sends_nak(&mut image, at)), [true, false, false]);
-    receive(&mut image, 64, Nanos::from_secs(1));
-    assert!(sends_nak(&mut image, 1_000) || sends_nak(&mut image, 1_100));
+    assert_eq!([0, 1_000, 2_000].map(|at| sends_nak(&mut image, at)), [true, false, false]);
+    receive(&mut image, 64, Nanos::from_secs(3));
+    assert!(sends_nak(&mut image, 3_000));
 }
 
 #[test]
