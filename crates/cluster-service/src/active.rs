@@ -20,6 +20,7 @@ use client::Handle;
 use runtime::{Nanos, Now, Work};
 use wire::cluster::Role;
 use wire::cluster::retention::ACCEPTS_SNAPSHOT_COMMANDS;
+use wire::cluster::service::LOG_NOT_JOINED;
 use wire::position::Position;
 
 use crate::config::Config;
@@ -305,12 +306,12 @@ impl Active {
                 on_joined(&reader.join, cycle)?;
                 self.log = LogState::Reading(reader);
             }
-            // The log has probably ended before it was joined, and had no events for this service.
-            // If it did have events, the module's next command names a later position than that of
+            // The log has probably ended before it was joined. A module of Coracle then joins it
+            // anew. One of Aeron may read on: its next command names a later position than that of
             // this service, and `begin_join` ends the container.
             JoinProgress::TimedOut(cause) => {
                 cycle.pending_errors.push(cause);
-                cycle.link.acknowledge(position, cycle.host.event.time, -1)?;
+                cycle.link.acknowledge(position, cycle.host.event.time, LOG_NOT_JOINED)?;
             }
         }
         Ok(Work::done(1))

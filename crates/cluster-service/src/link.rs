@@ -125,6 +125,7 @@ impl ModuleLink {
     /// - The service has started: the id of the container's Aeron client.
     /// - A snapshot is complete: the id of its recording.
     /// - The container has joined a log: the constant `ACCEPTS_SNAPSHOT_COMMANDS`.
+    /// - It has given up joining a log: the constant `LOG_NOT_JOINED`.
     /// - Anything else, including a failure: -1.
     ///
     /// # Errors

@@ -474,6 +474,9 @@ impl Consensus {
                     ctx.halt(Halt::UnexpectedAck);
                 }
                 ctx.complete_barriers();
+                if ctx.state.services.take_missed_log() && ctx.halt.is_none() {
+                    self.election = election::restart(ctx);
+                }
             }
             ServiceInput::Died { .. } => {
                 if ctx.control.state != ModuleState::Terminating {

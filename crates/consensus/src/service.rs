@@ -5,6 +5,7 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use wire::cluster::service::LOG_NOT_JOINED;
 use wire::position::Position;
 
 use crate::id::{ClusterSessionId, ServiceId};
@@ -57,6 +58,8 @@ pub(crate) struct Services {
     expected: VecDeque<ExpectedAck>,
     /// Whether all services have acknowledged the last join.
     is_joined: bool,
+    /// Whether a service has given up the last join.
+    has_missed_log: bool,
     /// The position of the last action that all services have acknowledged.
     acknowledged_position: Position,
     /// For each service, the acknowledgements that wait for those of the other services.
@@ -71,6 +74,7 @@ impl Services {
             next_ack_id: 0,
             expected: VecDeque::new(),
             is_joined: false,
+            has_missed_log: false,
             acknowledged_position: Position(0),
             acks: (0..count).map(|_| VecDeque::new()).collect(),
             pending: (0..count).map(pending).collect(),
@@ -89,6 +93,12 @@ impl Services {
     /// Whether all services have joined the log that is being read or written.
     pub(crate) fn is_joined(&self) -> bool {
         self.is_joined
+    }
+
+    /// Returns true once after a service has given up joining the present log, whose image has ended
+    /// while the service was busy. The module must not read that log without the service.
+    pub(crate) fn take_missed_log(&mut self) -> bool {
+        core::mem::take(&mut self.has_missed_log)
     }
 
     /// Whether no acknowledgement is outstanding. Only then may a join be sent.
@@ -167,7 +177,10 @@ impl Services {
                 return Err(UnexpectedAck);
             }
             if !expected.is_abandoned {
-                self.is_joined |= expected.barrier == Barrier::Join;
+                if expected.barrier == Barrier::Join {
+                    self.has_missed_log = heads.iter().any(|it| it.relevant_id == LOG_NOT_JOINED);
+                    self.is_joined = !self.has_missed_log;
+                }
                 self.acknowledged_position = expected.position;
                 let relevant_ids = heads.iter().map(|ack| ack.relevant_id).collect();
                 return Ok(Some((expected.barrier, expected.position, relevant_ids)));
@@ -352,6 +365,17 @@ mod tests {
         ack(&mut services, 0, 1, 64);
         ack(&mut services, 1, 1, 32);
         assert_eq!(services.poll_barrier(), Err(UnexpectedAck));
+    }
+
+    #[test]
+    fn a_log_that_one_service_has_missed_is_not_joined() {
+        let mut services = two_services();
+        services.expect(Barrier::Join, Position(64));
+        ack(&mut services, 0, 0, 64);
+        services.on_ack(ServiceId(1), 0, Position(64), LOG_NOT_JOINED).unwrap();
+        services.poll_barrier().unwrap();
+        assert!(services.is_idle() && !services.is_joined());
+        assert_eq!([services.take_missed_log(), services.take_missed_log()], [true, false]);
     }
 
     #[test]

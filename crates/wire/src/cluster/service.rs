@@ -6,6 +6,10 @@ use crate::cluster::ingress::SessionMessageHeader;
 use crate::message::{message, messages};
 use crate::position::Position;
 
+/// The [`relevant_id`](ServiceAck::relevant_id) of a service that has given up joining a log.
+/// Modules of Aeron do not read the value.
+pub const LOG_NOT_JOINED: i64 = -3;
+
 // The docs of the two macros in `message.rs` explain the notation of these declarations.
 
 message! {
@@ -53,7 +57,7 @@ messages! {
             /// - Its start: the id of the service's client at the media driver.
             /// - A snapshot: the id of the snapshot's recording.
             /// - Joining the log: `ACCEPTS_SNAPSHOT_COMMANDS` if the service supports snapshot
-            ///   commands, otherwise -1.
+            ///   commands, otherwise -1. `LOG_NOT_JOINED` if the service has found no image.
             /// - Anything else, including a failed start or a failed snapshot: -1.
             relevant_id: i64,
             service_id: i32,
