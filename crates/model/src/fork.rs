@@ -121,8 +121,10 @@ impl World {
     ) -> Option<String> {
         let (histories, agent) =
             (&self.ghost(state).histories, &self.member(state, member).node.agent);
-        let source =
-            agent.replication.map(|it| it.from).or(agent.image.as_ref().map(|it| it.leader))?;
+        let source = agent
+            .replication
+            .map(|it| it.from)
+            .or_else(|| agent.image.as_ref().map(|it| it.leader))?;
         (matches!(key, EventKey::RecordRemote(_)) && histories.get(member) != histories.get(source))
             .then(|| format!("records an entry of member {source}, which has another history"))
     }

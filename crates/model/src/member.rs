@@ -207,7 +207,7 @@ impl Node {
     fn snapshot_mismatch(&self) -> Option<String> {
         let (disk, (term, position)) = (&self.disk, self.disk.snapshot?);
         let last = disk.log.get(index_of(Position(position)).checked_sub(1)?);
-        if !last.map_or(disk.loss.is_some(), |entry| i64::from(entry.term) == term) {
+        if !last.map_or_else(|| disk.loss.is_some(), |entry| i64::from(entry.term) == term) {
             return Some(format!("the snapshot at {position} is not of the log {:?}", disk.log));
         }
         (disk.candidate_term < term)

@@ -8,11 +8,10 @@
 //! The forks of this module lose no message, so that the oracle keeps one history.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use ::node::Threads;
 use cluster::identity;
-use consensus::{LogIdentity, MemberId, Rules};
+use consensus::{LogIdentity, MemberId};
 use runtime::random::Rng;
 use runtime::{Agent, Nanos, Now, Ports};
 use sim::{HostId, Image, ProcessId, World};
@@ -24,7 +23,7 @@ use super::faults::draw_duration;
 use super::node::{self, CLUSTER_DIRECTORY, DRIVER_DIRECTORY};
 use super::plan::{FaultKind, Plan, draw_index};
 use super::scenario::Scenario;
-use super::simulation::{SimulationRun, new_oracle};
+use super::simulation::SimulationRun;
 use super::{Failure, InjectedBug, RECOVERY_TIME_MAX, records};
 
 /// The files of another cluster, which has the same addresses and options.
@@ -282,8 +281,7 @@ impl SimulationRun {
         let (plan, host) = (self.plan.clone(), self.members[member].host);
         let description = format!("member {member} on the directory of {owner}");
         self.start_stray(host, description, |ports, now| {
-            let unread = (Arc::default(), Arc::new(Mutex::new(new_oracle(0, &plan))));
-            node::launch(&plan, member, (Rules::default(), Threads::Shared), unread, ports, now)
+            node::launch_stray(&plan, member, ports, now)
         })
     }
 
@@ -291,7 +289,7 @@ impl SimulationRun {
         let plan = Plan { backup: Some(BackupKind::Backup), ..self.plan.clone() };
         let oracle = Arc::clone(&self.oracle);
         self.start_stray(host, format!("the backup of {owner}"), |ports, now| {
-            node::launch_backup(&plan, host, oracle, ports, now).map(|agent| vec![agent])
+            node::launch_backup(&plan, host, oracle, ports, now)
         })
     }
 
@@ -299,12 +297,12 @@ impl SimulationRun {
         &mut self,
         host: HostId,
         description: String,
-        launch: impl FnOnce(&Ports, Now) -> Result<Vec<Box<dyn Agent>>, String>,
+        launch: impl FnOnce(&Ports, Now) -> Result<Box<dyn Agent>, String>,
     ) -> Stray {
         let (log, now) = (self.inspect(host, records::log_content), self.world.now(host));
         let mut refusal = None;
         let process = self.world.spawn(host, |ports| {
-            launch(ports, now).map_err(|reason| refusal = Some(reason)).unwrap_or_default()
+            launch(ports, now).map_err(|reason| refusal = Some(reason)).into_iter().collect()
         });
         self.log(format_args!("{description} starts: {refusal:?}"));
         Stray { host, process, log, description }

@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex};
 
 use archive::checksum::Checksum;
 use cluster::{ConsensusModule, cluster_backup};
-use cluster_service::{ClusteredService, Container};
+use cluster_service::{
+    Cluster, ClusterSessionId, ClusteredService, Container, SnapshotWriter, Step,
+};
 use consensus::{Counters, ElectionState, ModuleState, Rules};
 use memory::buffer::AtomicBuffer;
 use memory::error_log::read_errors;
@@ -189,6 +191,32 @@ pub(super) fn launch_outsider(
 ) -> Result<Box<dyn Agent>, String> {
     let services = vec![Box::new(EchoService::default()) as _];
     Ok(Box::new(launch_node(node_config(plan, member)?, services, ports, now)?.together()))
+}
+
+/// Launches a node whose services accept any snapshot and any log.
+pub(super) fn launch_stray(
+    plan: &Plan,
+    member: usize,
+    ports: &Ports,
+    now: Now,
+) -> Result<Box<dyn Agent>, String> {
+    struct Indifferent;
+    impl ClusteredService for Indifferent {
+        fn on_snapshot(&mut self, _: &mut Cluster<'_>, _: &[u8]) {}
+        fn on_session_message(
+            &mut self,
+            _: &mut Cluster<'_>,
+            _: Option<ClusterSessionId>,
+            _: &[u8],
+        ) {
+        }
+        fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
+            Step::Done
+        }
+    }
+    let config = node_config(plan, member)?;
+    let services = config.services.iter().map(|_| Box::new(Indifferent) as _).collect();
+    Ok(Box::new(launch_node(config, services, ports, now)?.together()))
 }
 
 /// Launches the backup or standby of the plan on this host.

@@ -88,7 +88,7 @@ pub(super) struct SimulationRun {
     pub(super) voter_rng: Rng,
 }
 
-pub(super) fn new_oracle(seed: u64, plan: &Plan) -> Oracle {
+fn new_oracle(seed: u64, plan: &Plan) -> Oracle {
     let has_standby = plan.backup == Some(BackupKind::Standby);
     let mut oracle = Oracle::new(seed, plan.members + usize::from(has_standby));
     (oracle.has_reports, oracle.has_state_hashes) = (plan.has_reports, plan.has_state_hashes);
