@@ -169,6 +169,7 @@ fn main() -> ExitCode {
         Err(failure) if failure.is::<output::NegativeResult>() => ExitCode::FAILURE,
         Err(failure) => {
             output::report_error(format_args!("{failure}"));
+            coracle::os::signal::end_if_interrupted();
             if is_for_scripts { ExitCode::from(2) } else { ExitCode::FAILURE }
         }
     }

@@ -117,6 +117,7 @@ pub(crate) fn exit_code(
         }
         Err(error) => {
             print_to_stderr(&error.to_string());
+            os::signal::end_if_interrupted();
             ExitCode::FAILURE
         }
     }

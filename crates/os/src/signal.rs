@@ -4,7 +4,7 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::ptr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 use runtime::Nanos;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
@@ -23,6 +23,28 @@ const FORCED_EXIT_CODE: i32 = 130;
 const HOW_TO_FORCE_TEXT: &[u8] =
     b"already shutting down; to force the exit, send the signal again after 3 seconds\n";
 const FORCED_EXIT_TEXT: &[u8] = b"forced exit: files and connections were not closed properly\n";
+
+/// The signal that has requested the shutdown; 0 before it.
+static FIRST_SIGNAL: AtomicI32 = AtomicI32::new(0);
+/// See [`note_unfinished`].
+static IS_UNFINISHED: AtomicBool = AtomicBool::new(false);
+
+/// Notes that the program ends before it has done what it was asked to.
+#[doc(hidden)]
+pub fn note_unfinished() {
+    IS_UNFINISHED.store(true, Ordering::Relaxed);
+}
+
+/// Ends the process by the signal that has left its work unfinished, if there is one. A script then
+/// sees no success, and a supervisor that has sent the signal sees no failure.
+#[doc(hidden)]
+pub fn end_if_interrupted() {
+    let signal = FIRST_SIGNAL.load(Ordering::Relaxed);
+    if signal != 0 && IS_UNFINISHED.load(Ordering::Relaxed) {
+        // After an error, the caller ends the process with its own exit code.
+        let _ = low_level::emulate_default_handler(signal);
+    }
+}
 
 /// A flag that the first SIGINT, SIGTERM or SIGHUP sets.
 ///
@@ -96,6 +118,7 @@ impl ShutdownRequest {
         );
         match first_signal_ns {
             Ok(_) => {
+                FIRST_SIGNAL.store(signal, Ordering::Relaxed);
                 // Release: pairs with the acquire loads of threads that check the flag.
                 self.is_requested.store(true, Ordering::Release);
                 SignalResponse::ShutDown

@@ -21,7 +21,7 @@ fn a_promotion_that_is_interrupted_or_killed_during_its_check_leaves_the_standby
     let probe = machines.path("node", 9).join("cluster/probe-driver");
     machines.start(9, &[9], "--promote");
     machines.until("the check", |_| probe.exists());
-    assert_eq!(machines.interrupt(9), Some(1));
+    assert_eq!(machines.interrupt(9), None, "the signal ends the process");
     assert!(machines.output(9).contains("interrupted: nothing was changed"));
     machines.start(9, &[9], "--promote");
     machines.until("the check", |_| probe.exists());
@@ -53,7 +53,7 @@ fn a_replacement_that_ends_without_consent_is_an_error() {
     let mut machines = Machines::new(24_800);
     machines.start(9, &[9, 2, 3], "--replace");
     machines.await_output(9, "waiting to replace member 0");
-    assert_eq!(machines.interrupt(9), Some(1));
+    assert_eq!(machines.interrupt(9), None, "the signal ends the process");
     assert!(machines.output(9).contains("ended before the replacement was complete"));
 }
 

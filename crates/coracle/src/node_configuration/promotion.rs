@@ -88,7 +88,10 @@ impl Change {
         };
         match is_done {
             Ok(true) => Ok(()),
-            Ok(false) => Err(format!("ended before the {name} was complete: repeat the command")),
+            Ok(false) => {
+                os::signal::note_unfinished();
+                Err(format!("ended before the {name} was complete: repeat the command"))
+            }
             Err(error) => Err(format!("{}: {error}", directory.display())),
         }
     }
@@ -138,6 +141,7 @@ pub(crate) fn prepare(
         Promotion::Forced => Ok(()),
     };
     if is_set(stop) {
+        os::signal::note_unfinished();
         return refuse("interrupted: nothing was changed".to_string());
     }
     checked?;
@@ -292,7 +296,11 @@ fn stop_standby(config: &Config, stop: &AtomicBool) -> io::Result<bool> {
     }
     os::thread::sleep(CLOSE_GRACE_PERIOD);
     let (is_running, directory) = (is_locked(directory)?, directory.display());
-    match (is_set(stop), is_running) {
+    let is_interrupted = is_set(stop);
+    if is_interrupted {
+        os::signal::note_unfinished();
+    }
+    match (is_interrupted, is_running) {
         (false, false) => Ok(true),
         (false, true) => {
             refuse(format!("the standby in {directory} did not stop when asked: stop its process"))
