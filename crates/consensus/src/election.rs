@@ -138,6 +138,7 @@ impl Election {
     }
 
     /// Handles one input. Call [`Self::advance`] afterwards, for transitions that need no input.
+    #[inline(always)] // It has one caller, and a call would copy the phase in and out.
     pub(crate) fn handle(self, ctx: &mut Context, input: &Input<'_>) -> Self {
         if let Input::Peer(message) = input
             && !is_from_member(ctx, message)
@@ -166,6 +167,7 @@ impl Election {
 
     /// Makes a transition that needs no further input: a timeout has expired, or a condition is
     /// met.
+    #[inline(always)] // It has one caller, and a call would copy the phase in and out.
     pub(crate) fn advance(self, ctx: &mut Context) -> Self {
         if ctx.halt.is_some() {
             return Self::Halted;

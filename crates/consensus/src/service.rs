@@ -95,8 +95,8 @@ impl Services {
         self.is_joined
     }
 
-    /// Returns true once after a service has given up joining the present log, whose image has ended
-    /// while the service was busy. The module must not read that log without the service.
+    /// Returns true once after a service has given up joining the present log, whose image has
+    /// ended while the service was busy. The module must not read that log without the service.
     pub(crate) fn take_missed_log(&mut self) -> bool {
         core::mem::take(&mut self.has_missed_log)
     }

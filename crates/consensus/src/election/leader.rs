@@ -223,6 +223,7 @@ impl Leader {
         ctx.leadership.last_update = now;
     }
 
+    #[inline(always)] // It has one caller, and a call would copy the phase in and out.
     pub(crate) fn handle(mut self, ctx: &mut Context, input: &Input<'_>) -> Election {
         match input {
             Input::Peer(message) => {
@@ -371,6 +372,7 @@ impl Leader {
         }
     }
 
+    #[inline(always)] // It has one caller, and a call would copy the phase in and out.
     pub(crate) fn advance(mut self, ctx: &mut Context) -> Election {
         let (now, timeout) = (ctx.mono(), ctx.wait(Wait::Heartbeat));
         self.is_durable |= ctx.out.is_persisted();
