@@ -1,7 +1,7 @@
 //! `log-identity.dat`: the identity of the log in a cluster directory (docs/log-identity.md).
 //!
 //! The file has two slots like `membership.dat`, each with an
-//! [`IdentityReport`](wire::cluster::identity::IdentityReport). A node keeps a second file of this
+//! [`IdentityReport`]. A node keeps a second file of this
 //! format in the directory of its archive, to notice an archive of another log. The decisions are
 //! those of [`consensus::next_identity`] and [`consensus::excluded_members`].
 
