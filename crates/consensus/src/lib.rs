@@ -71,7 +71,7 @@
 //! the inputs that report positions of that recording.
 //!
 //! **Peers**: pass in every decoded message of the consensus stream, with three exceptions:
-//! messages of other clusters, those of [`excluded_members`], and new terms of a leader with an
+//! messages of other clusters, those of `excluded_members`, and new terms of a leader with an
 //! incompatible application version. Some messages carry an [`Introduction`], which identifies the
 //! sender's directory: pass that in first, with [`Consensus::introduce`].
 //!
@@ -139,6 +139,7 @@ pub use election::ElectionState;
 pub use fingerprint::Rename;
 pub use follower_snapshot::SnapshotCommand;
 pub use id::{ClusterSessionId, CorrelationId, LeadershipTermId, MemberId, RecordingId, ServiceId};
+#[doc(hidden)]
 pub use identity::{
     IdentityRole, IdentityState, LogClaim, SourceIdentity, excluded_members, next_identity,
 };
@@ -157,6 +158,7 @@ pub use message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     PeerMessage, RequestVote, StopCatchup, TerminationAck, TerminationPosition, Vote,
 };
+#[doc(hidden)]
 pub use new_disk::{DirectoryAction, DirectoryFacts, NewDiskCause};
 pub use progress::{Health, Observation, PeerProgress, ProgressRule};
 pub use read_index::{ReadContext, ReadIndex, ReadTicket};
