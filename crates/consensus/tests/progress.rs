@@ -226,6 +226,30 @@ fn a_new_leader_waits_longer_for_its_followers_after_terms_without_a_commit() {
 }
 
 #[test]
+fn a_member_that_wins_while_it_is_stalled_gets_time_to_copy_its_log() {
+    let recovery =
+        Recovery { terms: records(&[(0, 0)]), recorded: Position(96), ..Recovery::empty() };
+    let mut bench = member(3, &recovery);
+    let mut own = Observation::default();
+    own.is_out_of_memory = true;
+    for _ in 0..30 {
+        bench.ms += 50;
+        bench.core.observe_progress(&own, at(bench.ms));
+    }
+    assert_eq!(bench.core.health().stall, StallCause::SharedMemory);
+    bench.win_election();
+    let waited = (50..10_000).step_by(50).find(|_| {
+        bench.ms += 50;
+        for id in [ONE, TWO] {
+            bench.core.on_progress_report(&report(id), at(bench.ms));
+        }
+        bench.core.observe_progress(&own, at(bench.ms));
+        bench.core.health().give_way_count == 1
+    });
+    assert!(waited.is_some_and(|ms| (1_200..=1_300).contains(&ms)), "{waited:?}");
+}
+
+#[test]
 fn a_leader_gives_way_if_short_but_blocking_writes_slow_down_its_duty_cycles() {
     let cause_with_writes_of = |ms| {
         let mut leader = Leader::new();

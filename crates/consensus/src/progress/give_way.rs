@@ -105,6 +105,11 @@ impl Context {
             return leader.has_replicated_base().then_some(StallCause::StateDiffers);
         }
         let (timeout, service_timeout) = (self.wait(Wait::Stall), self.wait(Wait::ServiceStall));
+        // A member wins in spite of its stall if no other log is long enough. If it gave way at
+        // once, that would stay so.
+        if !leader.has_replicated_base() && measures.first_replication.duration < timeout {
+            return None;
+        }
         let is_hung = measures.service_standstill.duration >= service_timeout;
         let is_slow = !is_hung && self.control.snapshot.is_none();
         let service = if is_slow { StallCause::SlowService } else { self.standstill_cause() };

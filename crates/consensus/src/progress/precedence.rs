@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::election::Election;
 use crate::id::{LeadershipTermId, MemberId};
 use crate::member::Member;
+use crate::membership::Membership;
 use crate::waits::Wait;
 
 /// A fault of a link or a disk often shows only while a member leads. So after a member has given
@@ -112,7 +113,15 @@ impl Context {
         let heard = self.peers().filter(|member| is_heard(member)).count();
         let heard_by_candidate = self.report_of(candidate.id).map_or(0, |it| it.able_count);
         let unheard = usize::try_from(heard_by_candidate).unwrap_or(0).saturating_sub(heard);
-        votes + unheard >= self.config.quorum()
+        let refuses = |id: MemberId| match self.members.get(id) {
+            _ if id == self.id() => self.own_log() > log,
+            member => member.is_some_and(|it| it.reported_log > Some(log)),
+        };
+        // After a change of the member list, a candidate needs a majority of the old list too.
+        let allows = |known: &&Membership| {
+            known.seats.iter().filter(|seat| !refuses(seat.member)).count() >= known.quorum()
+        };
+        votes + unheard >= self.config.quorum() && self.constraints().iter().all(allows)
     }
 
     /// Whether a member with the newer log `log` may defeat a quorum of votes in `term`.

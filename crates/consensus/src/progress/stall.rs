@@ -49,6 +49,8 @@ pub(super) struct Measures {
     pub(super) commit: Standstill,
     /// As the leader: the wait for followers to record what this member has recorded.
     pub(super) replication: Standstill,
+    /// As a new leader: the wait until a quorum has its log.
+    pub(super) first_replication: Standstill,
     /// As the leader: the end of the log that each member has last reported.
     follower_positions: BTreeMap<MemberId, Position>,
     /// The wait for a part of the leader's log.
@@ -258,7 +260,9 @@ impl Context {
             && self.is_able(election);
         let has_heard_client = core::mem::take(&mut self.progress.has_heard_client);
         let usual = self.wait(Wait::UsualLag);
+        let is_new = matches!(election, Election::Leader(it) if !it.has_replicated_base());
         let measures = &mut self.progress.measures;
+        measures.first_replication.observe(is_new.then_some(self.leadership.term.0), span);
         measures.commit.observe(commit, span);
         measures.replication.observe(replication, span);
         // A leader whose log is held up does not read what clients send.
