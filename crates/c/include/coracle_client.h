@@ -119,6 +119,12 @@ void coracle_received_free(coracle_received *received);
 size_t coracle_longest_message(coracle_connection *connection);
 
 /*
+ * The id of the cluster's log; 0 if the leader has named none. If it differs from that of an
+ * earlier session, the history has branched or begun anew, and answered messages may be lost.
+ */
+uint64_t coracle_log_id(coracle_connection *connection);
+
+/*
  * Waits for missing answers, and closes the connection even if the result is an error. Calls of
  * other threads then return CORACLE_CLOSED. The caller must still call coracle_free.
  */

@@ -150,6 +150,17 @@ pub extern "C" fn coracle_longest_message(connection: Option<&ClusterConnection>
     longest
 }
 
+/// The id of the log that the leader has named; 0 if it has named none, or for a null pointer.
+#[unsafe(no_mangle)]
+pub extern "C" fn coracle_log_id(connection: Option<&ClusterConnection>) -> u64 {
+    let mut id = 0;
+    catch_errors(|| {
+        id = required(connection, "connection")?.log_identity().map_or(0, |it| it.id.0);
+        Ok(OK)
+    });
+    id
+}
+
 /// Waits for the answers that have not arrived yet, and closes the connection.
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_close(connection: Option<&ClusterConnection>) -> c_int {

@@ -43,6 +43,7 @@ static void check_invalid_calls(coracle_connection *cluster) {
     CHECK(coracle_request(cluster, "a", 1, NULL) == CORACLE_INVALID_ARGUMENT);
     CHECK(coracle_receive(cluster, 0, &received) == CORACLE_NOTHING && received.payload == NULL);
     CHECK(coracle_longest_message(cluster) > 0 && coracle_longest_message(NULL) == 0);
+    CHECK(coracle_log_id(cluster) != 0 && coracle_log_id(NULL) == 0);
     coracle_received_free(&received);
     coracle_received_free(NULL);
     coracle_free(NULL);

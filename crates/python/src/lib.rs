@@ -132,6 +132,14 @@ impl Connection {
         Ok(self.cluster()?.longest_message())
     }
 
+    /// The id of the cluster's log; None if the leader has named none. If it differs from that of
+    /// an earlier session, the history has branched or begun anew, and answered messages may be
+    /// lost.
+    #[getter]
+    fn log_id(&self) -> PyResult<Option<String>> {
+        Ok(self.cluster()?.log_identity().map(|identity| identity.id.to_string()))
+    }
+
     /// Describes the session and the leader, or why no leader is connected.
     #[getter]
     fn status(&self) -> PyResult<String> {

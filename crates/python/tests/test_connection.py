@@ -80,6 +80,11 @@ class ConnectionTest(unittest.TestCase):
             self.assertRaises(coracle.MessageTooLong, cluster.request, message + b"!")
             self.assertEqual(cluster.request(message), message)
 
+    def test_connections_to_one_cluster_name_the_same_log(self) -> None:
+        with coracle.connect(MEMBERS) as one, coracle.connect(MEMBERS) as other:
+            self.assertRegex(one.log_id or "", "^[0-9a-f]{16}$")
+            self.assertEqual(one.log_id, other.log_id)
+
     def test_without_numbers_the_echo_is_a_message(self) -> None:
         with coracle.connect(MEMBERS, numbered=False) as cluster:
             self.assertRaises(coracle.InvalidArgument, cluster.request, b"a")
