@@ -22,10 +22,10 @@ use wire::position::Position;
 
 use crate::config::Config;
 use crate::identity;
-use crate::loss::{self, LossFile};
+use crate::loss::LossFile;
 use crate::mark_file::{self, HeaderContext, MarkFile, MarkFileError};
 use crate::members;
-use crate::membership::{self, MembershipFile, MembershipRecord};
+use crate::membership::{MembershipFile, MembershipRecord};
 use crate::node_state::{NodeState, NodeStateError};
 use crate::persist::Persister;
 use crate::recording_log::{self, RecordingLog, RecordingLogError};
@@ -134,11 +134,12 @@ impl Directory {
         };
         // An earlier process may have crashed before it synced its changes. Sync them now, so that
         // all later reads return only what is on disk.
-        for name in
-            [recording_log::FILE_NAME, NODE_STATE_FILE, loss::FILE_NAME, membership::FILE_NAME]
-        {
+        for name in [recording_log::FILE_NAME, NODE_STATE_FILE] {
             WalFile::sync_and_drop_cache(files, &path.join(name)).map_err(failed)?;
         }
+        let loss_file = LossFile::new(&ports.files, path);
+        loss_file.slots.settle().map_err(failed)?;
+        MembershipFile::new(&ports.files, path).slots.settle().map_err(failed)?;
         identity::complete_keep_log(&ports.files, path).map_err(failed)?;
         let was_in_use = mark_file::check_member(files, mark_directory, config)?;
         let header = mark_file::header(config, context, now);
@@ -162,7 +163,6 @@ impl Directory {
             .map_err(|error| DirectoryError::from_mark_error(&owner.mark_path(), error))?;
         let lock = owner.finish().map_err(failed)?;
         let path = path.to_path_buf();
-        let loss_file = LossFile::new(&ports.files, &path);
         let terms = recording_log.terms().into_iter().map(|it| it.term);
         let newest_term = terms.fold(node_state.candidate_term(), LeadershipTermId::max);
         let loss = loss_file.read(newest_term).map_err(failed)?;

@@ -1,12 +1,12 @@
 //! `log-identity.dat`: the identity of the log in a cluster directory (docs/log-identity.md).
 //!
-//! The file has two slots like `membership.dat`, each with an
-//! [`IdentityReport`]. A node keeps a second file of this
-//! format in the directory of its archive, to notice an archive of another log. The decisions are
-//! those of [`consensus::next_identity`] and [`consensus::excluded_members`].
+//! The file has two slots (docs/small-files.md), each with an [`IdentityReport`]. A node keeps a
+//! second file of this format in the directory of its archive, to notice an archive of another log.
+//! The decisions are those of [`consensus::next_identity`] and [`consensus::excluded_members`].
 
 mod copy;
 mod keep_log;
+mod query;
 pub(crate) mod report;
 mod store;
 
@@ -23,6 +23,8 @@ use wire::message::Message as _;
 use crate::slot_file::{Layout, SlotFile};
 pub(crate) use copy::CopyIdentity;
 pub use keep_log::keep_log;
+#[doc(hidden)]
+pub use query::IdentityQuery;
 pub(crate) use store::{IdentityStore, complete_keep_log, mark_as_copy};
 
 /// Name of the file in the cluster directory.
@@ -136,14 +138,12 @@ impl IdentityFile {
         Self(SlotFile::new(files, directory, name, Layout::SequenceFirst))
     }
 
-    fn read(&mut self) -> io::Result<Option<Stored>> {
+    fn read(&self) -> io::Result<Option<Stored>> {
         self.0.read(Stored::decode)
     }
 
-    /// Writes both slots, so that damage to one cannot bring back an earlier state. Blocks.
-    fn store(&mut self, stored: Stored) -> io::Result<()> {
-        let content = stored.encode()?;
-        self.0.store(&content)?;
-        self.0.store(&content)
+    /// Blocks.
+    fn store(&self, stored: Stored) -> io::Result<()> {
+        self.0.store(&stored.encode()?)
     }
 }

@@ -19,7 +19,7 @@ const BUGS: [(&str, ProgressRule); 10] = [
 
 const STORAGE_BUGS: [(&str, StorageRule); 4] = [
     ("copies-over-a-gap", StorageRule::NoGap),
-    ("installs-without-loss", StorageRule::LossBeforeInstall),
+    ("installs-before-the-term", StorageRule::TermBeforeInstall),
     ("copy-outside-the-log", StorageRule::CopyWithinLog),
     ("purges-beyond-own-snapshot", StorageRule::PurgeWithinOwnSnapshot),
 ];

@@ -43,6 +43,8 @@ pub mod retention;
 pub mod services;
 pub mod session_counters;
 mod slot_file;
+#[doc(hidden)]
+pub mod small_files;
 pub mod snapshot;
 pub mod snapshot_archive;
 mod snapshot_join;

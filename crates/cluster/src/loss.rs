@@ -2,53 +2,45 @@
 //! Such a loss occurs if the recording of the log is corrupt. Rules H1 to H4 in docs/election.md
 //! say how the member recovers the lost part.
 //!
-//! ```text
-//! 0                     8              16                     24       32
-//! +---------------------+--------------+----------------------+--------+---------------------+
-//! | cut: position i64,  | term: i64    | acknowledged:        | zeros  | bytes 0 to 31 with   |
-//! | -1 once truncated   |              | position i64         |        | all bits inverted    |
-//! +---------------------+--------------+----------------------+--------+---------------------+
-//! ```
-//!
-//! `cut` is where the log has to be truncated. `term` is the last leadership term of the log before
-//! the loss, and `acknowledged` is the position at which that log ended.
+//! The file has two slots (docs/small-files.md), each with three `i64`: `cut`, the position at
+//! which the log has to be truncated, or -1 once it is; `term`, the last leadership term of the log
+//! before the loss; and `acknowledged`, the position at which that log ended.
 //!
 //! While the file exists, the member neither votes nor becomes a candidate. The file is durable
-//! before the log is truncated.
-//!
-//! If the inverted copy does not match, a write was torn or the file is corrupt. Then all messages
-//! that this member may have acknowledged count as lost.
+//! before the log is truncated. If it has no valid slot, all messages that this member may have
+//! acknowledged count as lost.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use consensus::{LeadershipTermId, Loss};
-use runtime::files::{File, Files, SyncKind, read_exact_at, write_all_at};
+use runtime::files::{File, Files};
 use wire::position::Position;
+
+use crate::slot_file::{Layout, SlotFile};
 
 /// Name of the file in the cluster directory.
 pub const FILE_NAME: &str = "log-loss.dat";
-/// Length in bytes of the fields, and of their inverted copy.
-const FIELDS_LENGTH: usize = 32;
+/// In a file without slots: the length of the padded fields, and of their inverted copy.
+const PLAIN_FIELDS_LENGTH: usize = 32;
 
 /// The file, which may be missing.
 pub struct LossFile {
-    files: Arc<dyn Files>,
-    path: PathBuf,
+    pub(crate) slots: SlotFile,
 }
 
 impl LossFile {
     /// The file of a cluster directory.
     #[must_use]
     pub fn new(files: &Arc<dyn Files>, directory: &Path) -> Self {
-        Self { files: files.clone(), path: directory.join(FILE_NAME) }
+        Self { slots: SlotFile::new(files, directory, FILE_NAME, Layout::SequenceFirst) }
     }
 
     /// The path of the file, whether it exists or not.
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.path
+        self.slots.path()
     }
 
     /// Reads the loss; `None` if there is no file. `newest_term` is the newest leadership term that
@@ -58,20 +50,14 @@ impl LossFile {
     /// # Errors
     /// An I/O error.
     pub fn read(&self, newest_term: LeadershipTermId) -> io::Result<Option<Loss>> {
-        if self.files.entry(&self.path)?.is_none() {
+        if !self.slots.exists()? {
             return Ok(None);
         }
-        let file = self.files.open(&self.path)?;
         // The result if this file is corrupt. The position for the truncation is then unknown, so
         // `cut` is `None`. If the log is not truncated yet, the archive detects the corruption of
         // the log again.
         let total_loss = Loss { cut: None, term: newest_term, acknowledged: Position(i64::MAX) };
-        let mut bytes = [0; 2 * FIELDS_LENGTH];
-        if file.length()? < bytes.len() as u64 {
-            return Ok(Some(total_loss));
-        }
-        read_exact_at(&*file, &mut bytes, 0)?;
-        Ok(Some(decode(&bytes).unwrap_or(total_loss)))
+        Ok(Some(self.slots.read_or(decode, decode_plain)?.unwrap_or(total_loss)))
     }
 
     /// Writes the loss, and returns the file. The loss is durable only after the caller has synced
@@ -80,12 +66,7 @@ impl LossFile {
     /// # Errors
     /// An I/O error: the log must not be truncated.
     pub fn write(&self, loss: &Loss) -> io::Result<Arc<dyn File>> {
-        let file = match self.files.entry(&self.path)? {
-            Some(_) => self.files.open(&self.path)?,
-            None => self.files.create(&self.path)?,
-        };
-        write_all_at(&*file, &encode(loss), 0)?;
-        Ok(file)
+        self.slots.write(&encode(loss))
     }
 
     /// Writes the loss and makes it durable. Blocks.
@@ -93,40 +74,54 @@ impl LossFile {
     /// # Errors
     /// An I/O error: the log must not be truncated.
     pub fn store(&self, loss: &Loss) -> io::Result<()> {
-        self.write(loss)?.sync(SyncKind::All)?;
-        self.path.parent().map_or(Ok(()), |directory| self.files.sync_directory(directory))
+        self.slots.store(&encode(loss))
     }
 }
 
-fn encode(loss: &Loss) -> [u8; 2 * FIELDS_LENGTH] {
-    let mut bytes = [0; 2 * FIELDS_LENGTH];
+pub(crate) fn encode(loss: &Loss) -> Vec<u8> {
     let fields = [loss.cut.map_or(-1, |it| it.0), loss.term.0, loss.acknowledged.0];
-    for (target, field) in bytes.chunks_exact_mut(8).zip(fields) {
-        target.copy_from_slice(&field.to_le_bytes());
-    }
-    let (first, second) = bytes.split_at_mut(FIELDS_LENGTH);
-    second.iter_mut().zip(first).for_each(|(target, byte)| *target = !*byte);
-    bytes
+    fields.into_iter().flat_map(i64::to_le_bytes).collect()
 }
 
-fn decode(bytes: &[u8; 2 * FIELDS_LENGTH]) -> Option<Loss> {
-    let (first, second) = bytes.split_at(FIELDS_LENGTH);
-    if first.iter().zip(second).any(|(byte, other)| *byte != !*other) {
-        return None;
-    }
-    let mut fields = first.as_chunks::<8>().0.iter().map(|it| i64::from_le_bytes(*it));
-    let (cut, term, acknowledged) = (fields.next()?, fields.next()?, fields.next()?);
+/// Accepts only the exact length, so that the content of another small file is no loss.
+fn decode(bytes: &[u8]) -> Option<Loss> {
+    let (&[cut, term, acknowledged], []) = bytes.as_chunks::<8>() else { return None };
+    let [cut, term, acknowledged] = [cut, term, acknowledged].map(i64::from_le_bytes);
     let cut = (cut >= 0).then_some(Position(cut));
     Some(Loss { cut, term: LeadershipTermId(term), acknowledged: Position(acknowledged) })
+}
+
+/// Decodes a file of an earlier version.
+fn decode_plain(bytes: &[u8]) -> Option<Loss> {
+    let (first, second) = bytes.get(..2 * PLAIN_FIELDS_LENGTH)?.split_at(PLAIN_FIELDS_LENGTH);
+    decode(&first[..24]).filter(|_| first.iter().zip(second).all(|(byte, other)| *byte == !*other))
 }
 
 #[cfg(test)]
 mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
+    use runtime::files::write_all_at;
     use sim::World;
 
     use super::*;
+    use crate::slot_file::BLOCK_LENGTH;
+    use crate::testing;
+
+    #[test]
+    fn a_file_without_slots_is_read_and_replaced() {
+        let (_world, ports) = testing::ports();
+        let file = LossFile::new(&ports.files, Path::new("/"));
+        let fields = [64, 4, 4_096, 0_i64];
+        let words = fields.into_iter().chain(fields.map(|field| !field));
+        let bytes: Vec<u8> = words.flat_map(i64::to_le_bytes).collect();
+        write_all_at(&*ports.files.create(file.path()).unwrap(), &bytes, 0).unwrap();
+        let (term, acknowledged) = (LeadershipTermId(4), Position(4_096));
+        let loss = Loss { cut: Some(Position(64)), term, acknowledged };
+        assert_eq!(file.read(term).unwrap(), Some(loss));
+        file.write(&Loss { cut: None, ..loss }).unwrap();
+        assert_eq!(file.read(term).unwrap(), Some(Loss { cut: None, ..loss }));
+    }
 
     #[test]
     fn a_loss_is_read_back_and_a_corrupt_file_counts_as_the_largest_loss() {
@@ -145,8 +140,9 @@ mod tests {
             assert_eq!(file.read(newest_term).unwrap(), Some(loss));
         }
         let raw_file = files.open(file.path()).unwrap();
-        // Changes a byte of `term`, but not its inverted copy.
-        write_all_at(&*raw_file, &[1], 9).unwrap();
+        for slot in [0, BLOCK_LENGTH as u64] {
+            write_all_at(&*raw_file, &[1], slot + 25).unwrap();
+        }
         let total_loss = Loss { cut: None, term: newest_term, acknowledged: Position(i64::MAX) };
         assert_eq!(file.read(newest_term).unwrap(), Some(total_loss));
         raw_file.set_length(5).unwrap();

@@ -3,9 +3,9 @@
 //! The incarnation is a random number that identifies the directory. A membership is a list of
 //! members with their incarnations. docs/membership.md explains which memberships are in force.
 //!
-//! The file has two slots, so that a torn write leaves the newer one intact. A slot contains the
-//! incarnation and the memberships, in the format in which members send them to each other
-//! ([`wire::cluster::introduction`]). docs/membership.md has the layout.
+//! The file has two slots (docs/small-files.md). A slot contains the incarnation and the
+//! memberships, in the format in which members send them to each other
+//! ([`wire::cluster::introduction`]).
 //!
 //! If this file is missing, but the directory has a `recording.log` and at least one term or vote,
 //! then Aeron or an earlier version of Coracle wrote the directory. Such a directory gets
@@ -49,7 +49,7 @@ pub type Stored = MembershipRecord;
 
 /// The file, which may be missing.
 pub struct MembershipFile {
-    slots: SlotFile,
+    pub(crate) slots: SlotFile,
     /// The incarnation in the newest slot; `None` until one was read or written.
     incarnation: Option<Incarnation>,
 }
@@ -85,9 +85,6 @@ impl MembershipFile {
 
     /// Writes the incarnation and the memberships, and makes them durable. Blocks.
     ///
-    /// If the file exists, call [`Self::read`] first: the new slot needs the highest sequence
-    /// number.
-    ///
     /// # Errors
     /// An I/O error: the member must not start.
     pub fn create(&mut self, record: &MembershipRecord) -> io::Result<()> {
@@ -101,11 +98,16 @@ impl MembershipFile {
     /// # Errors
     /// An I/O error, or the file has no valid slot: the member must not vote.
     pub fn write(&mut self, known: &KnownMemberships) -> io::Result<Arc<dyn File>> {
+        let content = self.content_with(known)?;
+        self.slots.write(&content)
+    }
+
+    /// The content of the file with these memberships.
+    pub(crate) fn content_with(&mut self, known: &KnownMemberships) -> io::Result<Vec<u8>> {
         if self.incarnation.is_none() {
             self.read()?;
         }
-        let incarnation = self.incarnation.ok_or(io::ErrorKind::InvalidData)?;
-        self.slots.write(&encode(incarnation, known)?)
+        encode(self.incarnation.ok_or(io::ErrorKind::InvalidData)?, known)
     }
 }
 
@@ -221,7 +223,7 @@ mod tests {
     use sim::World;
 
     use super::*;
-    use crate::slot_file::SLOT_LENGTH;
+    use crate::slot_file::BLOCK_LENGTH;
 
     fn files() -> (World, Arc<dyn Files>) {
         let mut world = World::new(3);
@@ -258,10 +260,10 @@ mod tests {
         let written = file.write(&known(proposals_max)).unwrap();
         let read = || MembershipFile::new(&files, directory).read().unwrap();
         assert_eq!(read(), Some(MembershipRecord { incarnation, known: known(proposals_max) }));
-        // The third write went to the second slot. The first slot has the second write.
-        write_all_at(&*written, &[7], SLOT_LENGTH as u64 + 40).unwrap();
-        assert_eq!(read(), Some(MembershipRecord { incarnation, known: known(1) }));
+        // The last write went to the first slot. The second slot has the write before it.
         write_all_at(&*written, &[7], 40).unwrap();
+        assert_eq!(read(), Some(MembershipRecord { incarnation, known: known(1) }));
+        write_all_at(&*written, &[7], BLOCK_LENGTH as u64 + 40).unwrap();
         assert_eq!(read(), None);
     }
 

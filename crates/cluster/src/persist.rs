@@ -10,18 +10,20 @@ use runtime::files::SyncKind;
 use runtime::wal::{PendingSync, WalFile};
 use runtime::{Now, Ports};
 
-use crate::loss::LossFile;
+use crate::loss::{self, LossFile};
 use crate::membership::MembershipFile;
 use crate::node_state::NodeState;
 use crate::recording_log::{FILE_NAME, RecordingLog};
+use crate::slot_file::SlotWriter;
 
 /// Owns `recording.log`, `node-state.dat`, `log-loss.dat` and `membership.dat`. A record is durable
 /// before the member sends any message that depends on it.
 pub struct Persister {
     recording_log: RecordingLog,
     node_state: NodeState,
-    loss: LossFile,
+    loss: SlotWriter,
     membership: MembershipFile,
+    membership_writer: SlotWriter,
     background: Box<dyn Background>,
     directory: PathBuf,
     state: State,
@@ -37,8 +39,10 @@ enum State {
     Idle,
     /// The write-ahead log of the file is being synced.
     SyncingWal(Ticket, RecordKind),
-    /// The file itself is being synced, or removed.
+    /// The file itself is being synced.
     SyncingFile(Ticket, RecordKind),
+    /// `log-loss.dat` or `membership.dat` is being changed, for the core.
+    ChangingSlots,
     /// The record is durable, but no method has returned that to the caller yet.
     Durable(RecordKind),
 }
@@ -53,18 +57,11 @@ struct RecordKind {
     is_internal: bool,
     /// Whether the record writes the id of the log's recording.
     writes_recording_id: bool,
-    /// Whether the record changes `log-loss.dat` or `membership.dat`: these files have no
-    /// write-ahead log.
-    is_without_wal: bool,
 }
 
 impl RecordKind {
-    const SNAPSHOTS: Self = Self {
-        is_vote: false,
-        is_internal: true,
-        writes_recording_id: false,
-        is_without_wal: false,
-    };
+    const REQUESTED: Self = Self { is_vote: false, is_internal: false, writes_recording_id: false };
+    const SNAPSHOTS: Self = Self { is_internal: true, ..Self::REQUESTED };
     const RECORDING_ID: Self = Self { writes_recording_id: true, ..Self::SNAPSHOTS };
 }
 
@@ -85,14 +82,16 @@ impl Persister {
     ) -> Self {
         let (background, state) = (ports.background(), State::Idle);
         let is_directory_synced = !recording_log.is_new();
-        let loss = LossFile::new(&ports.files, &directory);
+        let loss = SlotWriter::new(LossFile::new(&ports.files, &directory).slots, ports);
         let membership = MembershipFile::new(&ports.files, &directory);
+        let membership_writer = SlotWriter::new(membership.slots.clone(), ports);
         let finding = None;
         Self {
             recording_log,
             node_state,
             loss,
             membership,
+            membership_writer,
             background,
             directory,
             state,
@@ -130,21 +129,12 @@ impl Persister {
         timestamp: i64,
     ) -> Result<Outcome, PersistError> {
         if self.state == State::Idle {
-            let is_vote = matches!(record, Persist::CandidateTerm { .. });
-            let is_without_wal =
-                matches!(record, Persist::Loss(_) | Persist::Regained | Persist::Memberships(_));
-            let kind = RecordKind {
-                is_vote,
-                is_internal: false,
-                writes_recording_id: false,
-                is_without_wal,
-            };
-            if is_without_wal {
-                let ticket = self.write_without_wal(record)?;
-                self.state = State::SyncingFile(ticket, kind);
+            if self.change_slots(record)? {
+                self.state = State::ChangingSlots;
             } else {
+                let is_vote = matches!(record, Persist::CandidateTerm { .. });
                 self.write(now, record, recording_id, timestamp)?;
-                self.begin(kind)?;
+                self.begin(RecordKind { is_vote, ..RecordKind::REQUESTED })?;
             }
         }
         self.poll()?;
@@ -181,7 +171,7 @@ impl Persister {
             self.state = State::Idle;
         }
         let writes_recording_id = match self.state {
-            State::Idle => false,
+            State::Idle | State::ChangingSlots => false,
             State::SyncingWal(_, it) | State::SyncingFile(_, it) | State::Durable(it) => {
                 it.writes_recording_id
             }
@@ -228,21 +218,18 @@ impl Persister {
         self.state == State::Idle
     }
 
-    /// Performs the record for a file without a write-ahead log: writes `log-loss.dat`, removes it
-    /// once the log is recovered, or writes `membership.dat`.
-    fn write_without_wal(&mut self, record: &Persist) -> io::Result<Ticket> {
-        Ok(self.background.submit(match record {
-            Persist::Loss(loss) => {
-                let (files, sync) = (vec![self.loss.write(loss)?], SyncKind::All);
-                Job::Sync { files, sync, directories: vec![self.directory.clone()] }
-            }
+    /// Begins to change `log-loss.dat` or `membership.dat`. Returns false if the record is for
+    /// another file.
+    fn change_slots(&mut self, record: &Persist) -> io::Result<bool> {
+        match record {
+            Persist::Loss(loss) => self.loss.store(loss::encode(loss)),
+            Persist::Regained => self.loss.remove()?,
             Persist::Memberships(known) => {
-                // At its start, the member created the file and synced the directory.
-                let (files, sync) = (vec![self.membership.write(known)?], SyncKind::All);
-                Job::Sync { files, sync, directories: vec![] }
+                self.membership_writer.store(self.membership.content_with(known)?);
             }
-            _ => Job::Remove(vec![self.loss.path().to_path_buf()]),
-        }))
+            _ => return Ok(false),
+        }
+        Ok(true)
     }
 
     fn file(&mut self, record: RecordKind) -> &mut WalFile {
@@ -271,6 +258,12 @@ impl Persister {
     }
 
     fn poll(&mut self) -> Result<(), PersistError> {
+        if self.state == State::ChangingSlots
+            && self.loss.poll()?
+            && self.membership_writer.poll()?
+        {
+            self.state = State::Durable(RecordKind::REQUESTED);
+        }
         let mut outcomes = Vec::new();
         self.background.poll(&mut |ticket, outcome| outcomes.push((ticket, outcome)));
         for (ticket, outcome) in outcomes {
@@ -285,10 +278,8 @@ impl Persister {
                     self.sync(record);
                 }
                 (State::SyncingFile(_, record), _) => {
-                    if !record.is_without_wal {
-                        self.file(record).on_durable()?;
-                        self.is_directory_synced = true;
-                    }
+                    self.file(record).on_durable()?;
+                    self.is_directory_synced = true;
                     self.state = State::Durable(record);
                 }
                 _ => {}

@@ -24,6 +24,7 @@ use runtime::Nanos;
 
 use crate::members::ClusterMember;
 pub(crate) use exchange::ReplacementExchange;
+pub(crate) use file::MachinesFile;
 pub(crate) use machines::{Machine, Machines};
 pub(crate) use notice::{Notice, NoticeKind, is_endpoint};
 use request::{Progress, Request};
@@ -45,7 +46,7 @@ pub fn has_replaced(
     directory: &std::path::Path,
     id: MemberId,
 ) -> std::io::Result<bool> {
-    Ok(file::MachinesFile::open(ports, directory)?.1.get(id).is_some())
+    Ok(MachinesFile::open(ports, directory)?.1.get(id).is_some())
 }
 
 /// What the consensus module has to do.

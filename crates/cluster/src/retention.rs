@@ -361,10 +361,14 @@ impl Retention {
             it.newest.as_ref().is_some_and(|(set, _)| set.services.len() == service_count)
         });
         others.retain(|it| !context.differs_from(it.member));
-        let committed = context.core.commit_position();
-        if let Some(source) =
-            self.copier.choose(own, &others, (committed, context.core.leader()), now.mono)
-        {
+        let (own_snapshot, committed) = (own.snapshot_position(), context.core.commit_position());
+        let log_start = Position(self.counters.get(SnapshotCounter::LogStart));
+        let is_usable = |original: &SnapshotSet, newest_at_source: Option<&SnapshotSet>| {
+            CopiedSnapshot { original, newest_at_source, own_snapshot, log_start, committed }
+                .is_usable(storage_rules())
+        };
+        let choice = (|set: &SnapshotSet| is_usable(set, None), context.core.leader());
+        if let Some(source) = self.copier.choose(own, &others, choice, now.mono) {
             self.copier.begin(
                 source,
                 context.settings,
@@ -383,14 +387,8 @@ impl Retention {
             return Ok(());
         };
         let source = others.iter().find(|status| status.member == copy.member);
-        let copied = CopiedSnapshot {
-            original: copy.original,
-            newest_at_source: source.and_then(|it| it.newest.as_ref()).map(|(set, _)| set),
-            own_snapshot: own.snapshot_position(),
-            log_start: Position(self.counters.get(SnapshotCounter::LogStart)),
-            committed,
-        };
-        if !copied.is_usable(storage_rules()) {
+        let newest_at_source = source.and_then(|it| it.newest.as_ref()).map(|(set, _)| set);
+        if !is_usable(copy.original, newest_at_source) {
             self.copier.discard(archive, now);
             return Ok(());
         }

@@ -49,6 +49,26 @@ fn a_standby_without_a_copy_takes_the_place_of_a_lost_member() {
 }
 
 #[test]
+fn a_standby_of_another_cluster_replaces_no_member_and_keeps_running() {
+    let (mut machines, old) = (Machines::new(25_400), [1, 2, 3]);
+    machines.start(1, &[1], "");
+    machines.echo(1);
+    machines.start_standby(9);
+    machines.await_equal_services(1, 9);
+    let mut standby = machines.processes.remove(&9).unwrap();
+    machines.kill(1);
+    std::fs::remove_dir_all(machines.path("node", 1)).unwrap();
+    old.iter().for_each(|&number| machines.start(number, &old, ""));
+    machines.echo(1);
+    machines.kill(3);
+    machines.echo(1);
+    machines.start(9, &[1, 2, 9], "--replace");
+    machines.await_failure(9, "cannot replace member 2: the cluster has log");
+    assert!(standby.try_wait().unwrap().is_none(), "the standby has ended");
+    machines.processes.insert(9, standby);
+}
+
+#[test]
 fn a_replacement_that_ends_without_consent_is_an_error() {
     let mut machines = Machines::new(24_800);
     machines.start(9, &[9, 2, 3], "--replace");

@@ -13,20 +13,19 @@ use crate::slot_file::SlotWriter;
 pub(crate) struct CopyIdentity {
     identity: Option<LogIdentity>,
     writer: SlotWriter,
-    /// Number of slots that lack `identity`. Both are written, so that damage to one cannot bring
-    /// back an earlier identity.
-    unwritten_count: u8,
+    /// Whether the writer has got `identity`.
+    is_written: bool,
     is_durable: bool,
 }
 
 impl CopyIdentity {
     /// Blocks.
     pub(crate) fn open(ports: &Ports, directory: &Path) -> io::Result<Self> {
-        let mut file = IdentityFile::new(&ports.files, directory);
-        file.0.sync()?;
+        let file = IdentityFile::new(&ports.files, directory);
+        file.0.settle()?;
         let identity = file.read()?.and_then(|stored| stored.state.known());
         let writer = SlotWriter::new(file.0, ports);
-        Ok(Self { identity, writer, unwritten_count: 0, is_durable: true })
+        Ok(Self { identity, writer, is_written: true, is_durable: true })
     }
 
     /// Checks that the copy may continue from a member, and takes the member's identity if the copy
@@ -48,7 +47,7 @@ impl CopyIdentity {
             (Some(copied), None) => return Err(SourceRefusal::Pending { copied }),
             (None, _) if self.identity == reported => {}
             (None, _) => {
-                (self.identity, self.unwritten_count, self.is_durable) = (reported, 2, false)
+                (self.identity, self.is_written, self.is_durable) = (reported, false, false)
             }
         }
         Ok(())
@@ -60,14 +59,10 @@ impl CopyIdentity {
 
     /// Continues to store the identity. After an error the backup must end.
     pub(crate) fn poll(&mut self) -> io::Result<()> {
-        if self.is_durable || !self.writer.poll()? {
-            return Ok(());
-        }
-        self.is_durable = self.unwritten_count == 0;
-        if !self.is_durable {
-            self.unwritten_count -= 1;
+        if !std::mem::replace(&mut self.is_written, true) {
             self.writer.store(Stored::from(IdentityState::Copy(self.identity)).encode()?);
         }
+        self.is_durable = self.writer.poll()?;
         Ok(())
     }
 }

@@ -34,14 +34,14 @@ pub fn keep_log(
     let mut seats = known.settled.iter().chain(&known.proposed).flat_map(|it| &it.seats);
     let is_alone = known.settled.is_some() && seats.all(|seat| seat.member == member);
     let has_loss = files.entry(LossFile::new(files, directory).path())?.is_some();
-    let mut file = IdentityFile::new(files, directory);
+    let file = IdentityFile::new(files, directory);
     let parent = file.read()?.and_then(|stored| stored.state.known());
     if is_alone && !has_loss {
         return Ok(parent);
     }
     let fork = LogIdentity::new(random).forked(parent.map(|it| it.id), end, ForkCause::KeepLog);
     file.store(Stored { state: IdentityState::Established(fork), keeping: Some(member.0) })?;
-    complete(files, directory, &mut file, (member, fork))?;
+    complete(files, directory, &file, (member, fork))?;
     Ok(Some(fork))
 }
 
@@ -49,7 +49,7 @@ pub fn keep_log(
 pub(super) fn complete(
     files: &Arc<dyn Files>,
     directory: &Path,
-    file: &mut IdentityFile,
+    file: &IdentityFile,
     (member, identity): (MemberId, LogIdentity),
 ) -> io::Result<()> {
     // With a new incarnation, the fork shares no directory with the old memberships. So old
@@ -57,9 +57,7 @@ pub(super) fn complete(
     let incarnation = Incarnation((identity.id.0 >> 1).cast_signed().max(Incarnation::FIRST.0 + 1));
     let record =
         MembershipRecord { incarnation, known: KnownMemberships::alone(member, incarnation) };
-    let mut membership = MembershipFile::new(files, directory);
-    membership.read()?;
-    membership.create(&record)?;
+    MembershipFile::new(files, directory).create(&record)?;
     // Otherwise the member would wait for a leader that has the lost part of the log.
     let loss = LossFile::new(files, directory);
     if files.entry(loss.path())?.is_some() {
@@ -119,7 +117,7 @@ mod tests {
     fn a_run_that_has_ended_after_its_first_write_is_completed() {
         for is_repeated in [false, true] {
             let (files, directory) = directory();
-            let mut file = IdentityFile::new(&files, &directory);
+            let file = IdentityFile::new(&files, &directory);
             file.read().unwrap();
             let stored = Stored { state: IdentityState::Established(fork()), keeping: Some(1) };
             file.0.store(&stored.encode().unwrap()).unwrap();

@@ -26,11 +26,11 @@ pub(crate) struct IdentityStore {
 /// Completes an interrupted `coracle keep-log`. Call this before any other file of the directory is
 /// read. Blocks.
 pub(crate) fn complete_keep_log(files: &Arc<dyn Files>, directory: &Path) -> io::Result<()> {
-    let mut file = IdentityFile::new(files, directory);
-    file.0.sync()?;
+    let file = IdentityFile::new(files, directory);
+    file.0.settle()?;
     match file.read()? {
         Some(Stored { state: IdentityState::Established(identity), keeping: Some(member) }) => {
-            keep_log::complete(files, directory, &mut file, (MemberId(member), identity))
+            keep_log::complete(files, directory, &file, (MemberId(member), identity))
         }
         _ => Ok(()),
     }
@@ -39,7 +39,7 @@ pub(crate) fn complete_keep_log(files: &Arc<dyn Files>, directory: &Path) -> io:
 /// Records that a backup has written the directory, because the other files show that only until
 /// the member's first start. Blocks.
 pub(crate) fn mark_as_copy(files: &Arc<dyn Files>, directory: &Path) -> io::Result<()> {
-    let mut file = IdentityFile::new(files, directory);
+    let file = IdentityFile::new(files, directory);
     let copied = file.read()?.and_then(|stored| stored.state.known());
     file.store(IdentityState::Copy(copied).into())
 }
@@ -55,7 +55,7 @@ impl IdentityStore {
         config: &Config,
         has_log: bool,
     ) -> io::Result<(Self, Option<String>)> {
-        let mut file = IdentityFile::new(&ports.files, &config.member.directory);
+        let file = IdentityFile::new(&ports.files, &config.member.directory);
         if !has_log {
             file.0.remove()?;
         }
@@ -93,12 +93,10 @@ impl IdentityStore {
             && let Some(state) = self.next.take()
         {
             self.state = state;
-            if state.established().is_some() {
-                // Fills the other slot too, so that damage to one does not lose the identity.
-                let content = Stored::from(state).encode()?;
-                self.in_archive.iter_mut().for_each(|it| it.store(content.clone()));
-                self.writer.store(content);
-                self.writer.poll()?;
+            if let Some(in_archive) = &mut self.in_archive
+                && state.established().is_some()
+            {
+                in_archive.store(Stored::from(state).encode()?);
             }
         }
         self.in_archive.as_mut().map_or(Ok(()), |in_archive| in_archive.poll().map(drop))
@@ -118,7 +116,8 @@ fn open_in_archive(
         return Ok(None);
     }
     let name = format!("cluster-{}-{FILE_NAME}", config.member.cluster_id);
-    let mut file = IdentityFile::named(&ports.files, archive, &name);
+    let file = IdentityFile::named(&ports.files, archive, &name);
+    file.0.settle()?;
     let found = file.read()?.and_then(|stored| stored.state.established());
     if let Some((own, found)) = state.known().zip(found)
         && !fits_archive(own, found)
@@ -160,8 +159,11 @@ mod tests {
                 IdentityStore::open(&ports, &config(directory, archive), true).unwrap();
             store.store(IdentityState::Established(LogIdentity::new(id))).unwrap();
             assert_eq!(store.state(), IdentityState::None, "not durable yet");
-            world.run_for(Nanos::from_secs(1));
-            store.poll().unwrap();
+            // Each of the two files has two slots.
+            for _ in 0..4 {
+                world.run_for(Nanos::from_secs(1));
+                store.poll().unwrap();
+            }
         }
         let open = |archive, has_log| IdentityStore::open(&ports, &config("/c1", archive), has_log);
         assert_eq!(

@@ -76,7 +76,7 @@ impl ConsensusModule {
     ) -> Result<Work, StartError> {
         let StartupContext { directory, settings, .. } = &resources.startup;
         let journal = JournalFile::new(&self.ports, &self.config.member.directory);
-        let step = if let Some(content) = journal.read()? {
+        let step = if let Some(content) = journal.settle()? {
             Step::List(content, Listing::begin(&mut archive))
         } else if self.may_fetch(&resources) {
             let needs_snapshot = usable_log_end(directory, recording.as_ref(), settings).is_none();

@@ -18,10 +18,14 @@ pub(crate) const FILE_NAME: &str = "machines.dat";
 pub(crate) struct MachinesFile(SlotWriter);
 
 impl MachinesFile {
+    pub(crate) fn slots(ports: &Ports, directory: &Path) -> SlotFile {
+        SlotFile::new(&ports.files, directory, FILE_NAME, Layout::ChecksumFirst)
+    }
+
     /// Reads the newest valid slot, if there is one. Blocks.
     pub(crate) fn open(ports: &Ports, directory: &Path) -> io::Result<(Self, Machines)> {
-        let mut file = SlotFile::new(&ports.files, directory, FILE_NAME, Layout::ChecksumFirst);
-        file.sync()?;
+        let file = Self::slots(ports, directory);
+        file.settle()?;
         let machines = file.read(|text| Machines::parse(std::str::from_utf8(text).ok()?))?;
         Ok((Self(SlotWriter::new(file, ports)), machines.unwrap_or_default()))
     }
@@ -44,7 +48,7 @@ mod tests {
     use runtime::files::write_all_at;
 
     use super::*;
-    use crate::slot_file::SLOT_LENGTH;
+    use crate::slot_file::BLOCK_LENGTH;
     use crate::testing;
 
     #[test]
@@ -60,14 +64,17 @@ mod tests {
         assert!(stored.is_empty());
         for generation in 1..=2 {
             file.store(&machines(generation));
-            file.poll().unwrap();
-            world.run_for(Nanos::from_secs(1));
+            while !file.0.poll().unwrap() {
+                world.run_for(Nanos::from_secs(1));
+            }
         }
         assert_eq!(read().1, machines(2));
         let raw = ports.files.open(&directory.join(FILE_NAME)).unwrap();
         write_all_at(&*raw, b"x", 20).unwrap();
-        assert_eq!(read().1, machines(1));
-        write_all_at(&*raw, &[0xff], SLOT_LENGTH as u64 + 7).unwrap();
+        assert_eq!(read().1, machines(2));
+        for slot in [0, BLOCK_LENGTH as u64] {
+            write_all_at(&*raw, &[0xff], slot + 7).unwrap();
+        }
         assert!(read().1.is_empty());
     }
 }

@@ -86,21 +86,20 @@ impl Copier {
         self.current.is_some()
     }
 
-    /// The member to copy from, if one has a newer snapshot than `own` within the committed log.
+    /// The member to copy from, if one has a snapshot that this member could use.
     /// Followers are preferred, and after a failure the next member is tried.
     pub(super) fn choose<'a>(
         &self,
         own: &Status,
         others: &[&'a Status],
-        (committed, leader): (Position, Option<MemberId>),
+        (is_usable, leader): (impl Fn(&SnapshotSet) -> bool, Option<MemberId>),
         now: Nanos,
     ) -> Option<&'a Status> {
         if self.is_copying() || own.is_taking_snapshot || now < self.retry_at {
             return None;
         }
-        let useful = own.snapshot_position().0 + 1..=committed.0;
-        let positions = others.iter().map(|status| status.snapshot_position());
-        let newest = positions.filter(|position| useful.contains(&position.0)).max()?;
+        let sets = others.iter().filter_map(|status| status.newest.as_ref()).map(|(set, _)| set);
+        let newest = sets.filter(|set| is_usable(set)).map(|set| set.position).max()?;
         let mut sources = others.to_vec();
         sources.retain(|status| status.snapshot_position() == newest);
         sources.sort_by_key(|status| Some(status.member) == leader);

@@ -8,11 +8,12 @@ use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
 
 use super::copy::{SnapshotCopy, entries};
-use super::journal::{FetchedSnapshot, Journal, JournalChange, Signature};
+use super::journal::{FetchedSnapshot, Journal, Signature};
 use super::leftovers::{Deletions, Listing};
 use super::remote::{Descriptions, SnapshotSearch};
 use super::terms::TermCollector;
 use super::{JoinContext, JoinError};
+use crate::slot_file::SlotWriter;
 
 /// How a fetch has ended.
 #[derive(Debug)]
@@ -75,7 +76,7 @@ enum Step {
     Copy(Box<Copying>),
     Clean(Box<Cleaning>),
     /// Continues with the given step once the change of the journal is durable.
-    Sync(Box<(JournalChange, Self)>),
+    Sync(Box<(SlotWriter, Self)>),
     Finished(FetchResult),
 }
 
@@ -126,7 +127,7 @@ impl Fetch {
         let next = match std::mem::replace(&mut self.step, Step::Begin) {
             Step::Copy(copying) => copying.advance(context, now),
             Step::Clean(cleaning) => cleaning.advance(context, ids_in_use, now),
-            Step::Sync(mut syncing) => match (syncing.0.poll(context.journal), &syncing.1) {
+            Step::Sync(mut syncing) => match (syncing.0.poll(), &syncing.1) {
                 (Ok(false), _) => Step::Sync(syncing),
                 // Even after a failed sync, the journal on disk may describe the snapshot. So the
                 // copies are kept. The next attempt or the next start deletes or installs them.
@@ -230,7 +231,7 @@ fn prepare_copy(step: Step, context: &mut JoinContext<'_>, now: Now) -> Result<S
             journal.fetched = None;
             journal.add_copies(originals.iter().map(Signature::of));
             let copy = SnapshotCopy::begin(context, (source, &set), originals, log, now)?;
-            let change = context.journal.begin_store(&journal)?;
+            let change = context.journal.begin_store(&journal);
             context.progress.phase = JoinPhase::Copying;
             let copying = Step::Copy(Box::new(Copying { archive, copy, journal, terms }));
             Ok(Step::Sync(Box::new((change, copying))))
@@ -256,7 +257,7 @@ impl Copying {
         &mut self,
         context: &mut JoinContext<'_>,
         now: Now,
-    ) -> Result<Option<JournalChange>, JoinError> {
+    ) -> Result<Option<SlotWriter>, JoinError> {
         let _ = self.archive.poll(now)?;
         let Some((log, snapshots)) = self.copy.poll(context, &mut self.archive, now)? else {
             return Ok(None);
@@ -265,7 +266,7 @@ impl Copying {
         progress.bytes_copied = progress.bytes_total;
         let (terms, source) = (std::mem::take(&mut self.terms), progress.source);
         let fetched = Some(FetchedSnapshot { source, log, terms, snapshots });
-        Ok(Some(context.journal.begin_store(&Journal { fetched, ..self.journal.clone() })?))
+        Ok(Some(context.journal.begin_store(&Journal { fetched, ..self.journal.clone() })))
     }
 
     fn abort(self: Box<Self>, result: FetchResult) -> Step {

@@ -3,8 +3,8 @@
 //! The file exists from the beginning of the copy until all recordings that are no longer needed
 //! are deleted.
 //!
-//! The file is a sequence of `i64`, then their CRC-32C as `u32`. It has five lists, each of which
-//! begins with the number of its items:
+//! The file has two slots (docs/small-files.md), each with a sequence of `i64`. That has five
+//! lists, each of which begins with the number of its items:
 //!
 //! | list | fields of an item |
 //! |---|---|
@@ -13,23 +13,19 @@
 //! | new log, with no item until the copy is complete | source member id, recording id |
 //! | terms | term, base |
 //! | parts of the snapshot | recording id, term, position, cluster time, service id |
-//!
-//! A change replaces the whole file, so a crash leaves the old or the new content.
 
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 
 use archive_client::Recording;
 use consensus::{LeadershipTermId, MemberId, RecordingId, SnapshotEntry, TermRecord};
 use runtime::Ports;
-use runtime::background::{Background, Job, Outcome, Workers};
-use runtime::files::{File, Files, SyncKind, read_exact_at, write_all_at};
+use runtime::files::Files;
 use wire::position::Position;
 
+use crate::slot_file::{Layout, SlotFile, SlotWriter};
+
 const FILE_NAME: &str = "snapshot-join.dat";
-/// Name of the temporary file to which new content is written. It is then renamed to `FILE_NAME`.
-const NEW_FILE_NAME: &str = "snapshot-join.dat.new";
 
 /// The content of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,6 +60,11 @@ impl Signature {
 }
 
 impl Journal {
+    /// A journal that lists only these recordings for deletion.
+    pub(crate) fn of_replaced(replaced: Vec<i64>) -> Self {
+        Self { replaced, ..Self::default() }
+    }
+
     pub(super) fn add_copies(&mut self, signatures: impl Iterator<Item = Signature>) {
         for signature in signatures {
             if !self.copies.contains(&signature) {
@@ -82,17 +83,24 @@ impl Journal {
         write_list(&mut bytes, fetched.map_or(&[], |it| &it.snapshots), |it| {
             [it.recording_id.0, it.term.0, it.position.0, it.timestamp, it.service_id.into()]
         });
-        let checksum = crc32c::crc32c(&bytes);
-        bytes.extend(checksum.to_le_bytes());
         bytes
     }
 
-    /// `None` if the bytes are corrupt.
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let (content, checksum) = bytes.split_last_chunk()?;
-        if crc32c::crc32c(content) != u32::from_le_bytes(*checksum) {
-            return None;
-        }
+    /// Accepts only the exact length, so that the content of another small file is no journal.
+    fn decode_slot(content: &[u8]) -> Option<Self> {
+        Self::decode(content).filter(|journal| journal.encode() == content)
+    }
+
+    /// Decodes a file of an earlier version: the content, and its CRC-32C. The first write of a
+    /// slot appends zeros to it.
+    fn decode_plain(bytes: &[u8]) -> Option<Self> {
+        let journal = Self::decode(bytes)?;
+        let content = journal.encode();
+        let checksum = crc32c::crc32c(&content).to_le_bytes();
+        bytes.strip_prefix(&content[..])?.starts_with(&checksum).then_some(journal)
+    }
+
+    fn decode(content: &[u8]) -> Option<Self> {
         let words = &mut content.as_chunks().0.iter().map(|word| i64::from_le_bytes(*word));
         let copies = read_list(words, |fields| Some(Signature(fields)))?;
         let replaced = read_list(words, |[id]| Some(id))?;
@@ -133,108 +141,55 @@ fn read_list<T, const N: usize>(
 
 /// The journal's file in a cluster directory. The file may not exist.
 pub(crate) struct JournalFile {
-    files: Arc<dyn Files>,
-    workers: Arc<dyn Workers>,
-    directory: PathBuf,
-}
-
-/// A change of the journal whose syncs run in the background. Only one may be under way at a time.
-pub(super) struct JournalChange {
-    jobs: Box<dyn Background>,
-    /// Whether the running job syncs the new file. Otherwise it syncs the directory.
-    syncs_new_file: bool,
-}
-
-impl JournalChange {
-    /// Returns true once the change is durable.
-    pub(super) fn poll(&mut self, file: &JournalFile) -> io::Result<bool> {
-        let mut ended = None;
-        self.jobs.poll(&mut |_, outcome| ended = Some(outcome));
-        match ended {
-            None => Ok(false),
-            Some(Outcome::Failed(error)) => Err(error),
-            Some(_) if std::mem::take(&mut self.syncs_new_file) => {
-                file.replace_by_new_file()?;
-                self.jobs.submit(file.directory_sync());
-                Ok(false)
-            }
-            Some(_) => Ok(true),
-        }
-    }
+    slots: SlotFile,
+    ports: Ports,
 }
 
 impl JournalFile {
     pub(crate) fn new(ports: &Ports, directory: &Path) -> Self {
-        let (files, workers) = (Arc::clone(&ports.files), Arc::clone(&ports.workers));
-        Self { files, workers, directory: directory.to_path_buf() }
+        let slots = SlotFile::new(&ports.files, directory, FILE_NAME, Layout::SequenceFirst);
+        Self { slots, ports: ports.clone() }
     }
 
     pub(super) fn files(&self) -> &dyn Files {
-        &*self.files
+        &*self.ports.files
     }
 
     /// Reads the journal; `None` if there is no file. A corrupt file counts as an empty journal:
     /// the member then installs nothing, and fetches the snapshot again.
     pub(crate) fn read(&self) -> io::Result<Option<Journal>> {
-        self.remove_file(NEW_FILE_NAME)?;
-        let path = self.directory.join(FILE_NAME);
-        if self.files.entry(&path)?.is_none() {
-            return Ok(None);
-        }
-        let file = self.files.open(&path)?;
-        let mut bytes = vec![0; usize::try_from(file.length()?).map_err(io::Error::other)?];
-        read_exact_at(&*file, &mut bytes, 0)?;
-        Ok(Some(Journal::decode(&bytes).unwrap_or_default()))
+        let journal = self.slots.read_or(Journal::decode_slot, Journal::decode_plain)?;
+        Ok(self.slots.exists()?.then(|| journal.unwrap_or_default()))
+    }
+
+    /// Like [`Self::read`], for a member that is starting and acts on the journal. Blocks.
+    pub(crate) fn settle(&self) -> io::Result<Option<Journal>> {
+        self.slots.settle()?;
+        self.read()
     }
 
     /// Replaces the journal, and blocks until the new content is durable. Only for a member that is
     /// starting.
-    pub(super) fn store(&self, journal: &Journal) -> io::Result<()> {
-        self.write_new_file(journal)?.sync(SyncKind::All)?;
-        self.replace_by_new_file()?;
-        self.files.sync_directory(&self.directory)
+    pub(crate) fn store(&self, journal: &Journal) -> io::Result<()> {
+        self.slots.store(&journal.encode())
     }
 
     /// Removes the journal, and blocks until that is durable. Only for a member that is starting.
     pub(crate) fn remove(&self) -> io::Result<()> {
-        self.remove_file(FILE_NAME)?;
-        self.files.sync_directory(&self.directory)
+        self.slots.remove()
     }
 
-    /// Like [`Self::store`], without blocking.
-    pub(super) fn begin_store(&self, journal: &Journal) -> io::Result<JournalChange> {
-        let (files, mut jobs) = (vec![self.write_new_file(journal)?], self.workers.open());
-        jobs.submit(Job::Sync { files, sync: SyncKind::All, directories: Vec::new() });
-        Ok(JournalChange { jobs, syncs_new_file: true })
+    /// Like [`Self::store`], without blocking. Only one change may be under way at a time.
+    pub(super) fn begin_store(&self, journal: &Journal) -> SlotWriter {
+        let mut writer = SlotWriter::new(self.slots.clone(), &self.ports);
+        writer.store(journal.encode());
+        writer
     }
 
     /// Like [`Self::remove`], without blocking.
-    pub(super) fn begin_removal(&self) -> io::Result<JournalChange> {
-        self.remove_file(FILE_NAME)?;
-        let mut jobs = self.workers.open();
-        jobs.submit(self.directory_sync());
-        Ok(JournalChange { jobs, syncs_new_file: false })
-    }
-
-    fn write_new_file(&self, journal: &Journal) -> io::Result<Arc<dyn File>> {
-        self.remove_file(NEW_FILE_NAME)?;
-        let file = self.files.create(&self.directory.join(NEW_FILE_NAME))?;
-        write_all_at(&*file, &journal.encode(), 0)?;
-        Ok(file)
-    }
-
-    fn replace_by_new_file(&self) -> io::Result<()> {
-        self.files.rename(&self.directory.join(NEW_FILE_NAME), &self.directory.join(FILE_NAME))
-    }
-
-    fn directory_sync(&self) -> Job {
-        let directories = vec![self.directory.clone()];
-        Job::Sync { files: Vec::new(), sync: SyncKind::All, directories }
-    }
-
-    fn remove_file(&self, name: &str) -> io::Result<()> {
-        let path = self.directory.join(name);
-        self.files.entry(&path)?.map_or(Ok(()), |_| self.files.remove(&path))
+    pub(super) fn begin_removal(&self) -> io::Result<SlotWriter> {
+        let mut writer = SlotWriter::new(self.slots.clone(), &self.ports);
+        writer.remove().map(|()| writer)
     }
 }
 
@@ -275,13 +230,16 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_or_truncated_journal_is_refused() {
-        let bytes = complete().encode();
+    fn a_file_without_slots_is_read_unless_it_is_changed_or_truncated() {
+        let mut bytes = complete().encode();
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        assert_eq!(Journal::decode_plain(&bytes), Some(complete()));
+        assert_eq!(Journal::decode_plain(&[&bytes[..], &[0; 99]].concat()), Some(complete()));
         for index in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[index] ^= 1;
-            assert_eq!(Journal::decode(&changed), None, "byte {index}");
-            assert_eq!(Journal::decode(&bytes[..index]), None, "{index} bytes");
+            assert_eq!(Journal::decode_plain(&changed), None, "byte {index}");
+            assert_eq!(Journal::decode_plain(&bytes[..index]), None, "{index} bytes");
         }
     }
 }

@@ -24,7 +24,7 @@ use runtime::config::Setting;
 use runtime::files::{FileLock, Files, lock_with_retries};
 use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
 
-use super::probe::find_reachable;
+use super::probe::Probe;
 use crate::backup::{self, Contents, Directories, Scope};
 
 /// The file that a promotion or a replacement of a copy keeps locked.
@@ -136,7 +136,9 @@ pub(crate) fn prepare(
         return refuse(format!("another --promote or --replace is running in {directory}"));
     }
     let checked = match promotion {
-        Promotion::Off => check_replacement(config, &settings, old_members, stop),
+        Promotion::Off => Probe::run(config, |probe| {
+            check_replacement((probe, directory), &settings, old_members, stop)
+        }),
         Promotion::Checked => check_old_cluster_is_lost(config, &settings, old_members, stop),
         Promotion::Forced => Ok(()),
     };
@@ -236,15 +238,18 @@ fn check_old_cluster_is_lost(
         return refuse(format!("{text}. {advice}"));
     }
     old_members.retain(|it| it.consensus != settings.own.consensus);
-    let running = find_reachable(&old_members, config, |found| !found.is_empty() || is_set(stop))?;
-    running.first().map_or(Ok(()), |member| {
-        refuse(format!("the old cluster still answers: {}. {advice}", name_of(member)))
+    Probe::run(config, |probe| {
+        let running = probe.find_reachable(&old_members, |found| !found.is_empty() || is_set(stop));
+        running.first().map_or(Ok(()), |member| {
+            refuse(format!("the old cluster still answers: {}. {advice}", name_of(member)))
+        })
     })
 }
 
-/// Checks that the old machine of the member is gone, and that enough members run to consent.
+/// Checks that the old machine of the member is gone, that enough members run to consent, and that
+/// the copy in `directory` is one of their log.
 fn check_replacement(
-    config: &Config,
+    (probe, directory): (&Probe<'_>, &Path),
     settings: &Settings,
     mut machines: Vec<ClusterMember>,
     stop: &AtomicBool,
@@ -254,7 +259,7 @@ fn check_replacement(
     machines.extend(settings.members.iter().filter(|it| it.id != own.id).cloned());
     let is_decided =
         |found: &[&ClusterMember]| is_set(stop) || found.iter().any(|it| it.id == own.id);
-    let running = find_reachable(&machines, config, is_decided)?;
+    let running = probe.find_reachable(&machines, is_decided);
     if let Some(old) = running.iter().find(|it| it.id == own.id) {
         let old = name_of(old);
         return refuse(format!(
@@ -263,7 +268,17 @@ fn check_replacement(
     }
     let needed = (count / 2 + 1).min(count.saturating_sub(1));
     if running.len() >= needed {
-        return Ok(());
+        let files: Arc<dyn Files> = Arc::new(OsFiles);
+        let Some(copied) = cluster::identity::read(&files, directory)? else { return Ok(()) };
+        let cluster = probe.find_identity((own, &running), || is_set(stop));
+        return cluster.filter(|it| it.id != copied.id).map_or(Ok(()), |cluster| {
+            refuse(format!(
+                "cannot replace member {}: the cluster has {cluster}, but the copy in {} has \
+                 {copied}. The copy is unchanged. Use an empty directory (docs/log-identity.md)",
+                own.id.0,
+                directory.display()
+            ))
+        });
     }
     let silent = machines.iter().filter(|it| it.id != own.id && !running.contains(it));
     refuse(format!(

@@ -264,7 +264,7 @@ fn crash_images(events: &[Event]) -> Vec<Image> {
     for event in events {
         match event {
             Event::Created { path, .. } if path.starts_with("/dev") => continue,
-            Event::Created { path, .. } => is_joining |= path.ends_with("snapshot-join.dat.new"),
+            Event::Created { path, .. } => is_joining |= path.ends_with("snapshot-join.dat"),
             _ => {}
         }
         disk.apply(event);
