@@ -35,7 +35,7 @@ pub enum FileKind {
     MarkFile,
     /// A `*.sum` file: the header checksums of a segment, or the write-ahead log of another file.
     ChecksumsOrWal,
-    /// A file with two slots: `membership.dat` or `log-identity.dat`.
+    /// A small file with two slots, such as `membership.dat`.
     Slots,
 }
 
@@ -155,7 +155,8 @@ pub fn run(selection: DamageSelection) -> Totals {
 fn undamaged_nodes(seed: u64) -> Result<[UndamagedNode; 2], CheckFailure> {
     let make = |is_killed: bool| {
         let ended = snapshots::run_node(seed, is_killed)?;
-        let (image, old_image, now) = (ended.image, ended.old_image, ended.now);
+        let (old_image, now) = (ended.old_image, ended.now);
+        let image = with_small_files(ended.image, seed).map_err(CheckFailure::in_run)?;
         let read_state = read_image(&image, now, seed).map_err(CheckFailure::in_run)?;
         if !read_state.findings.is_empty() || !read_state.errors.is_empty() {
             return Err(CheckFailure::in_run(format!(
@@ -167,6 +168,25 @@ fn undamaged_nodes(seed: u64) -> Result<[UndamagedNode; 2], CheckFailure> {
         Ok(UndamagedNode { process_end, image, old_image, now, state: read_state.state })
     };
     Ok([make(true)?, make(false)?])
+}
+
+/// Adds the files that a member has only after a loss, a replacement or during a join. Each is
+/// written twice, so that it has an old content which could come back.
+fn with_small_files(mut image: Image, seed: u64) -> Result<Image, String> {
+    let mut world = World::new(seed);
+    let host = world.add_host("host", &[]);
+    world.load(host, &image);
+    let process = world.spawn(host, |_| Vec::new());
+    let (ports, directory) = (world.ports(process), snapshots::config()?.cluster.member.directory);
+    for number in 1..=2 {
+        cluster::small_files::store(&ports, &directory, number).map_err(|it| it.to_string())?;
+    }
+    let written = world.image(host).files;
+    for path in damage::SLOT_FILES.map(|name| directory.join(name)) {
+        let bytes = written.get(&path).ok_or_else(|| format!("{} is missing", path.display()))?;
+        image.files.insert(path, Arc::clone(bytes));
+    }
+    Ok(image)
 }
 
 /// Loads an image onto a simulated host, and reads the state as a node does at its start, 1 s after
@@ -221,8 +241,8 @@ fn damage_one(node: &UndamagedNode, seed: u64, number: u64, totals: &mut Totals)
 /// The recovery accepted damaged data, or lost data without reporting it.
 fn classify(read_state: &ReadState, expected: &DurableState) -> Result<Outcome, String> {
     let is_same = read_state.state == *expected;
-    // The member reports a lost identity later in its start, and learns it again.
-    if !is_same && read_state.state == expected.without_identity() {
+    // The member notices that these contents are lost, and gets them again from the others.
+    if !is_same && read_state.state == expected.with_losses_of(&read_state.state) {
         return Ok(Outcome::Reported);
     }
     if !is_same && !read_state.errors.is_empty() && read_state.state.is_part_of(expected) {

@@ -86,11 +86,11 @@ fn a_purge_without_a_quorum_is_found() {
 }
 
 /// In the member's own archive, the recording ids of another archive name other snapshots (I-15) or
-/// no recording (I-17).
+/// no recording (I-17). A standby that has copied such a snapshot ends (I-33).
 #[test]
 fn a_copied_snapshot_with_foreign_recording_ids_is_found() {
     let violation = first_violation(InjectedBug::CopyWithForeignIds, 5);
-    assert!(violation.starts_with("I-15") || violation.starts_with("I-17"), "{violation}");
+    assert!(["I-15", "I-17", "I-33"].iter().any(|id| violation.starts_with(id)), "{violation}");
 }
 
 /// A leader that commits more than it has recorded violates I-5 or I-6: a committed entry must be

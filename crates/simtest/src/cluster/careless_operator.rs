@@ -178,6 +178,7 @@ impl SimulationRun {
         self.operate_beside(stray, rng)?;
         self.observe_member(forgotten, observer);
         self.start_on(forgotten, &files, rng);
+        self.interrupt_start(forgotten, rng)?;
         // The operator waits for the fork before doing anything else.
         self.heal_links();
         let deadline = self.world.elapsed() + RECOVERY_TIME_MAX;
@@ -233,6 +234,15 @@ impl SimulationRun {
         self.restore_files(member, files);
         self.reopen_disk(member);
         self.members[member].start_at = self.world.elapsed() + draw_duration(rng, 0, 1_000);
+    }
+
+    /// Ends a member while it makes its first start on new files, and starts it again.
+    fn interrupt_start(&mut self, member: usize, rng: &mut Rng) -> Result<(), Failure> {
+        self.members[member].start_at = self.world.elapsed();
+        self.run(Nanos::from_micros(rng.below(150_000).cast_signed()))?;
+        let end = if rng.chance(0.5) { World::kill } else { World::stop };
+        self.end_member(member, 300, rng, end);
+        Ok(())
     }
 
     /// Whether all members are listed and have the identity, and none has lost or may lose files.

@@ -12,8 +12,8 @@ use super::frames::Disk;
 use super::node::{CoreView, leader_timeout};
 use super::oracle::Oracle;
 use super::recovery::RecoveryTimes;
-use super::retention;
 use super::votes::Votes;
+use super::{records, retention};
 use crate::lock;
 
 /// Time in which a running archive reads and checks all its recordings. It reads 64 KiB every 100
@@ -356,6 +356,9 @@ impl MemberChecker {
                 lock(&self.oracle).fail(violation);
             }
         }
+        if view.has_joined && !last.has_joined {
+            self.check_installed_term(member, view.term);
+        }
         let record = &mut self.members[member];
         record.commit_max = record.commit_max.max(view.commit);
         // The leader may still count the lost part of the log for the quorum.
@@ -404,6 +407,17 @@ impl MemberChecker {
             lock(&self.oracle).fail(violation);
         } else if view.commit > last.commit {
             self.check_commit(member, view.term, last.commit, view.commit);
+        }
+    }
+
+    /// Checks that a member has stored the term of the snapshot that it has installed (I-12).
+    fn check_installed_term(&self, member: usize, term: i64) {
+        let stored = records::stored_term(self.members[member].disk.ports());
+        if let Some(stored) = stored.filter(|&it| it < term && !self.is_corrupt(member)) {
+            lock(&self.oracle).fail(format!(
+                "I-12: member {member} has installed a snapshot of term {term}, but has stored \
+                 only term {stored}"
+            ));
         }
     }
 

@@ -85,6 +85,7 @@ impl SimulationRun {
             FaultKind::ReplaceMachine => self.replace_machine(member, rng),
             FaultKind::RestartBackup => self.restart_backup(rng),
             FaultKind::DeposeLeader => self.depose_leader(event.number),
+            FaultKind::DistantFollower => self.delay_follower(event.number),
             _ if FaultKind::LASTING.contains(&kind) => return self.draw_lasting_fault(kind, rng),
             _ => return self.make_mistake(kind, member, rng),
         }

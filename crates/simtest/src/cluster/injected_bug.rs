@@ -55,8 +55,8 @@ named! {
         StalledReplayStays: "stalled-replay-stays",
         /// A member with an empty log copies the leader's log from wherever that begins.
         CopiesOverAGap: "copies-over-a-gap",
-        /// A member gives up acknowledged entries for a snapshot, and goes on voting.
-        InstallsWithoutLoss: "installs-without-loss",
+        /// A member installs a snapshot of a leadership term that it has not stored.
+        InstallsBeforeTheTerm: "installs-before-the-term",
         /// A member uses a copied snapshot that lies outside its committed log.
         CopyOutsideTheLog: "copy-outside-the-log",
         /// A member purges what the snapshots of others cover, but not its own.

@@ -196,7 +196,7 @@ impl SimulationRun {
             FaultKind::SlowIo => {
                 self.add_host_fault(member, HostFault::SlowDisk(millis(&[10, 100])))
             }
-            FaultKind::SilentNameServer => self.add_host_fault(member, HostFault::HungLookups),
+            FaultKind::SilentNameServer => self.silence_name_server(member, rng),
             FaultKind::NoMemory => self.add_host_fault(member, HostFault::FullMemory),
             FaultKind::HungService => self.slow_service(member, FOREVER),
             FaultKind::SlowService => self.slow_service(member, millis(&[100, 500, 2_000])),
@@ -231,6 +231,22 @@ impl SimulationRun {
         };
         self.log(&description);
         self.expect_same_leader(description, span);
+    }
+
+    /// If the sound members share the name server, they know all addresses, and have to elect a
+    /// leader with them. A member that starts knows none, so it finds the name server answering.
+    fn silence_name_server(&mut self, member: usize, rng: &mut Rng) -> String {
+        let time = self.add_host_fault(member, HostFault::HungLookups);
+        if rng.chance(0.3) {
+            return time;
+        }
+        for (state, view) in self.members.iter().zip(self.checker.views()) {
+            if view.is_election_closed() {
+                self.world.slow_lookups(state.host, FOREVER);
+            }
+        }
+        self.end_member(member, 3_000, rng, World::kill);
+        format!("{time}, also on the members that run")
     }
 
     fn slow_service(&self, member: usize, span: Nanos) -> String {

@@ -5,7 +5,7 @@
 //! - I-37: if all members are equally slow, the leader stays.
 //! - I-38: sound members purge their logs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use runtime::{Nanos, Ports};
 
@@ -47,6 +47,8 @@ pub(super) struct Liveness {
     steady_leader: Option<(usize, i64)>,
     /// Times at which all sound members had the snapshots for a purge, and up to which position.
     due_purges: VecDeque<(Nanos, i64)>,
+    /// By sick member: the end of its log, and when that last changed.
+    sick_log_ends: BTreeMap<usize, (i64, Nanos)>,
     /// See [`Outcome::longest_wait`](super::Outcome::longest_wait).
     pub(super) longest_wait: Option<Nanos>,
 }
@@ -158,8 +160,18 @@ impl SimulationRun {
         let ports = |&member: &usize| self.world.ports(self.members[member].observer);
         let disks: Vec<Ports> = sound.iter().map(ports).collect();
         let limit = |disk| records::snapshot_positions(disk).get(oldest_kept).copied().unwrap_or(0);
-        let due_purges = &mut self.liveness.due_purges;
+        let Liveness { due_purges, sick_log_ends, .. } = &mut self.liveness;
         due_purges.push_back((now, disks.iter().map(limit).min()?));
+        // A member that is slow, but not stuck, gets the rest of the log.
+        let views = self.checker.views();
+        for &member in &self.lasting.sick {
+            let end = views[member].append;
+            let known = sick_log_ends.entry(member).or_insert((end, now));
+            if known.0 < end {
+                *known = (end, now);
+                due_purges.iter_mut().for_each(|(_, position)| *position = end.min(*position));
+            }
+        }
         due_purges.front().filter(|(at, _)| now > *at + PURGE_DELAY_MAX)?;
         let (at, position) = due_purges.pop_front()?;
         sound.iter().zip(&disks).find_map(|(member, disk)| {

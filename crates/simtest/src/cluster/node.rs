@@ -61,6 +61,8 @@ pub(super) struct CoreView {
     pub(super) state_differs: bool,
     /// How often the module has started in this process.
     pub(super) starts: u64,
+    /// Whether the module has installed a snapshot in its last start.
+    pub(super) has_joined: bool,
     pub(super) counters: Counters,
 }
 
@@ -78,6 +80,7 @@ impl Default for CoreView {
             has_lost_entries: false,
             state_differs: false,
             starts: 0,
+            has_joined: false,
             counters: Counters::default(),
         }
     }
@@ -114,6 +117,7 @@ fn observer(
             has_lost_entries: core.loss().is_some(),
             state_differs: core.health().stall == StallCause::StateDiffers,
             starts: joins.starts,
+            has_joined: module.has_joined_from_snapshot(),
             counters: core.counters(),
         };
     }

@@ -142,6 +142,9 @@ named! {
         ForgottenBackup: "forgotten-backup",
         /// An operator restores the cluster or runs `keep-log`, and forgets old directories.
         Fork: "fork",
+        /// What the leader sends to one follower takes longer and longer, up to 0.9 s, and the
+        /// members take a snapshot.
+        DistantFollower: "distant-follower",
         /// No sync of a member returns.
         HungSync: "hung-sync",
         /// No read, write or sync of a member returns.
@@ -169,7 +172,7 @@ named! {
         HungService: "hung-service",
         /// The service of a member takes 0.1 to 2 s for each event.
         SlowService: "slow-service",
-        /// No name lookup of a member returns.
+        /// No name lookup of a member returns. The other members may share its name server.
         SilentNameServer: "silent-dns",
         /// The shared memory of a member's host has no space.
         NoMemory: "no-memory",
@@ -204,6 +207,7 @@ impl FaultKind {
         Self::ForeignDirectory,
         Self::ForgottenBackup,
         Self::Fork,
+        Self::DistantFollower,
     ];
 
     /// Lasting faults: they begin when the cluster has recovered from all other faults, and the
@@ -243,6 +247,7 @@ impl FaultKind {
         match self {
             Self::ReplaceDisk | Self::DeposeLeader => 2,
             Self::FailSnapshot | Self::TransferLeadership | Self::Sigterm => 3,
+            Self::DistantFollower => 4,
             _ => 1,
         }
     }

@@ -9,6 +9,7 @@ use runtime::Ports;
 use runtime::files::read_exact_at;
 use wire::archive::catalog::{self, CatalogHeader, Frame, RecordingState};
 use wire::bytes::Reader;
+use wire::cluster::node_state;
 use wire::cluster::recording_log::{Entry, EntryKind};
 use wire::frame::{DATA_HEADER_LENGTH, TERM_ID_OFFSET};
 use wire::position::is_term_length;
@@ -126,6 +127,12 @@ pub(super) fn log_content(ports: &Ports) -> Vec<u8> {
         }
     }
     bytes
+}
+
+/// The candidate term in `node-state.dat`; `None` if the file cannot be read.
+pub(super) fn stored_term(ports: &Ports) -> Option<i64> {
+    let bytes = read_file(ports, &Path::new(CLUSTER_DIRECTORY).join(node_state::FILE_NAME))?;
+    Some(node_state::find(&bytes).ok()?.candidate.candidate_term_id)
 }
 
 /// Where the oldest leadership term of `recording.log` begins; 0 without one.

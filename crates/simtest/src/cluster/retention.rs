@@ -34,20 +34,28 @@ pub(super) fn draw(seed: u64) -> SnapshotConfig {
     config
 }
 
+/// Options with which members take, copy and purge as often as a short run allows.
+pub(super) fn with_frequent_purges() -> SnapshotConfig {
+    let mut config = SnapshotConfig::default();
+    (config.log_length, config.by, config.keep) = (16 << 10, SnapshotBy::Follower, 1);
+    config
+}
+
 /// What the test has seen of a member's snapshots and of the start of its log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PurgeHistory {
     /// The position of the newest snapshot that the member has ever had.
     snapshot_max: i64,
-    /// The member's start count and election count at the last check, and where its log began.
-    /// `None` if the member was down or in an election, or if its disk was corrupt.
-    last: Option<((u64, u64), i64)>,
+    /// The member's start count and election count at the last check, where its log began, and its
+    /// newest snapshot. `None` if the member was down or in an election, or had a corrupt disk.
+    last: Option<((u64, u64), i64, i64)>,
 }
 
 impl SimulationRun {
     /// Checks the purges since the last call (invariant I-30 in docs/simulation.md). A member may
     /// purge its log up to a position only if it has a snapshot at or after that position. A quorum
-    /// of members must also have had such a snapshot.
+    /// of members must also have had such a snapshot. And a member adds only snapshots that
+    /// lie in its committed log.
     ///
     /// The start of a log also moves when its member joins from a snapshot. That happens only in an
     /// election, so the check ignores moves across an election or a restart.
@@ -69,15 +77,20 @@ impl SimulationRun {
             let is_checked = view.is_election_closed() && !self.checker.is_corrupt(member);
             let start = is_checked.then(|| records::log_start(&disks[member])).flatten();
             let last = &mut self.members[member].purges.last;
-            let earlier = std::mem::replace(last, start.map(|start| (period, start)));
-            let (Some(start), Some((earlier_period, earlier_start))) = (start, earlier) else {
+            let own_snapshot = newest[member];
+            let earlier = std::mem::replace(last, start.map(|start| (period, start, own_snapshot)));
+            let earlier = earlier.filter(|(earlier_period, ..)| *earlier_period == period);
+            let (Some(start), Some((_, earlier_start, earlier_snapshot))) = (start, earlier) else {
                 continue;
             };
-            let own_snapshot = newest[member];
-            if period == earlier_period
-                && start > earlier_start
-                && start > own_snapshot.min(quorum_snapshot)
-            {
+            if own_snapshot > earlier_snapshot.max(view.commit) {
+                lock(&self.oracle).fail(format!(
+                    "I-30: member {member} has added a snapshot at {own_snapshot}, but has \
+                     committed only {}",
+                    view.commit
+                ));
+            }
+            if start > earlier_start && start > own_snapshot.min(quorum_snapshot) {
                 lock(&self.oracle).fail(format!(
                     "I-30: member {member} has purged its log up to {start}, but its own snapshot \
                      is at {own_snapshot}, and those of a quorum reach {quorum_snapshot}"

@@ -86,6 +86,13 @@ impl Scenario {
         Self { end: FIRST_FAULT_MS, ..self }
     }
 
+    /// This scenario with frequent snapshots by a follower, and a purge after each.
+    #[must_use]
+    pub fn with_purges(mut self) -> Self {
+        (self.plan.snapshots, self.plan.joins) = (retention::with_frequent_purges(), true);
+        self
+    }
+
     /// Draws settings, user events, and the faults that end.
     fn draw_passing_faults(seed: u64, requested: &[FaultKind]) -> Self {
         let mut scenario = Self::draw_settings_and_faults(seed);

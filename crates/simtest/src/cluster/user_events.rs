@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use archive::config::SyncLevel;
 use runtime::Nanos;
 use runtime::random::Rng;
-use sim::{HostId, Image, World};
+use sim::{Delay, HostId, Image, LinkFaults, World};
 
 use super::faults::draw_duration;
 use super::plan::{FaultKind, Plan, draw_index};
@@ -123,6 +123,22 @@ impl SimulationRun {
         }
         self.world.set_clock_drift(leader, -750_000);
         self.count_fault(FaultKind::DeposeLeader);
+    }
+
+    /// Three steps add to the delay from the leader to one follower, each by less than a heartbeat
+    /// timeout. That follower then learns of snapshots that lie beyond its log. The last step
+    /// restores the links.
+    pub(super) fn delay_follower(&mut self, number: u64) {
+        let step = (number % 10).cast_signed();
+        let Some(leader) = self.checker.leader().filter(|_| step < 3) else {
+            return self.heal_links();
+        };
+        let [from, to] = [leader, leader + 1].map(|it| self.members[it % self.members.len()].host);
+        let span = Nanos::from_millis(300 * (step + 1));
+        let delay = Delay::Uniform { min: span, max: span };
+        self.world.set_link(from, to, LinkFaults { delay, ..self.links });
+        self.request_snapshot();
+        self.count_fault(FaultKind::DistantFollower);
     }
 
     /// Restarts one member or all members with other options.

@@ -7,6 +7,10 @@ use sim::crash::SECTOR;
 
 use super::{FileKind, UndamagedNode};
 
+/// The names of the files of [`FileKind::Slots`].
+pub(super) const SLOT_FILES: [&str; 5] =
+    ["membership.dat", "log-identity.dat", "log-loss.dat", "machines.dat", "snapshot-join.dat"];
+
 /// One case of damage.
 pub(super) struct Damage {
     /// The kind of damage, for the totals.
@@ -30,7 +34,7 @@ fn is_of_kind(file_kind: FileKind, node: &UndamagedNode, path: &Path) -> bool {
         FileKind::NodeState => name == "node-state.dat",
         FileKind::MarkFile => name == "archive-mark.dat" || name == "cluster-mark.dat",
         FileKind::ChecksumsOrWal => name.ends_with(".sum"),
-        FileKind::Slots => name == "membership.dat" || name == "log-identity.dat",
+        FileKind::Slots => SLOT_FILES.contains(&name.as_str()),
     }
 }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use archive::catalog::Recording;
-use consensus::{Incarnation, LogIdentity, SnapshotEntry, TermRecord};
+use cluster::small_files::{self, SmallFiles};
+use consensus::{Incarnation, KnownMemberships, LogIdentity, SnapshotEntry, TermRecord};
 use runtime::{Now, Ports};
 
 use crate::crash_images::snapshots;
@@ -20,8 +21,9 @@ pub(super) struct DurableState {
     snapshots: Vec<SnapshotEntry>,
     candidate_term: i64,
     /// `None` if the member has reported that it counts as one with a new disk.
-    incarnation: Option<Incarnation>,
+    incarnation: Option<(Incarnation, Option<KnownMemberships>)>,
     identity: Option<LogIdentity>,
+    small_files: SmallFiles,
 }
 
 /// The state that was read from the files, and the problems that were found.
@@ -51,10 +53,12 @@ pub(super) fn open(ports: &Ports, now: Now) -> Result<ReadState, String> {
         recordings.insert(recording.id, recording);
     }
     let is_new_disk = cluster.findings.iter().any(|text| text.contains("with a new disk"));
-    let identity =
-        cluster::identity::read(&ports.files, &snapshots::config()?.cluster.member.directory);
+    let directory = snapshots::config()?.cluster.member.directory;
+    let identity = cluster::identity::read(&ports.files, &directory);
+    let (recovery, _) = cluster.recovery(1, None);
     let state = DurableState {
-        incarnation: (!is_new_disk).then(|| cluster.recovery(1, None).0.incarnation),
+        incarnation: (!is_new_disk).then_some((recovery.incarnation, recovery.known)),
+        small_files: small_files::read(ports, &directory).map_err(|error| error.to_string())?,
         identity: identity.map_err(|error| error.to_string())?,
         log_recording_id: cluster.recording_id().map_or(-1, |id| id.0),
         recordings,
@@ -68,12 +72,19 @@ pub(super) fn open(ports: &Ports, now: Now) -> Result<ReadState, String> {
 }
 
 impl DurableState {
-    pub(super) fn without_identity(&self) -> Self {
-        Self { identity: None, ..self.clone() }
+    /// This state without the identity and the small files that `other` has lost.
+    pub(super) fn with_losses_of(&self, other: &Self) -> Self {
+        let (own, kept) = (self.small_files.clone(), &other.small_files);
+        let small_files = SmallFiles {
+            loss: kept.loss.and(own.loss),
+            machines: kept.machines.as_ref().and(own.machines),
+            journal: kept.journal.as_ref().and(own.journal),
+        };
+        Self { identity: other.identity.and(self.identity), small_files, ..self.clone() }
     }
 
     /// Whether all of this state is also in `original`: recordings may be missing or shorter,
-    /// incarnation and identity may be lost, and everything else must be equal.
+    /// the content of small files may be lost, and everything else must be equal.
     pub(super) fn is_part_of(&self, original: &Self) -> bool {
         let matches_original = |(id, recording): (&i64, &Recording)| {
             original.recordings.get(id).is_some_and(|expected| {
@@ -87,7 +98,8 @@ impl DurableState {
         };
         self.recordings.iter().all(matches_original)
             && self.contents.iter().all(is_prefix)
-            && self.incarnation.is_none_or(|it| Some(it) == original.incarnation)
+            && (self.incarnation.is_none() || self.incarnation == original.incarnation)
+            && self.small_files == original.with_losses_of(self).small_files
             && self.identity.is_none_or(|it| Some(it) == original.identity)
             && (self.log_recording_id, &self.terms, &self.snapshots, self.candidate_term)
                 == (
@@ -124,7 +136,10 @@ impl DurableState {
         if self.candidate_term != original.candidate_term {
             differences.push(format!("candidate term {}", self.candidate_term));
         }
-        if (self.incarnation, self.identity) != (original.incarnation, original.identity) {
+        if self.small_files != original.small_files {
+            differences.push(format!("{:.200}", format!("{:?}", self.small_files)));
+        }
+        if (&self.incarnation, self.identity) != (&original.incarnation, original.identity) {
             differences.push(format!("{:?}, {:?}", self.incarnation, self.identity));
         }
         differences.join("; ")

@@ -67,6 +67,9 @@ struct ClusterTest {
     /// Leave out the faults and user events before the lasting faults.
     #[arg(long)]
     only_lasting: bool,
+    /// Let a follower take frequent snapshots, and all members purge after each.
+    #[arg(long)]
+    purges: bool,
 }
 
 /// Parses a value of `--with`. Only user events and lasting faults have a separate schedule for
@@ -186,6 +189,7 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
 impl ClusterTest {
     fn draw(&self, seed: u64) -> cluster::Scenario {
         let scenario = cluster::Scenario::draw_with(seed, &self.with);
+        let scenario = if self.purges { scenario.with_purges() } else { scenario };
         if self.only_lasting { scenario.with_only_lasting_faults() } else { scenario }
     }
 
@@ -193,8 +197,9 @@ impl ClusterTest {
         let with: String =
             self.with.iter().map(|kind| format!(" --with {}", kind.name())).collect();
         let only_lasting = if self.only_lasting { " --only-lasting" } else { "" };
+        let purges = if self.purges { " --purges" } else { "" };
         let inject = self.inject.map_or_else(String::new, |it| format!(" --inject {}", it.name()));
-        self.seeds.sweep("cluster", &(inject + &with + only_lasting))
+        self.seeds.sweep("cluster", &(inject + &with + only_lasting + purges))
     }
 }
 
