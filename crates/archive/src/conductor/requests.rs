@@ -6,7 +6,7 @@ use client::CorrelationId;
 use runtime::event_log::codes::archive as codes;
 use wire::archive::request::{AuthConnectRequest, Request};
 use wire::archive::response::{ArchiveErrorCode, ControlResponseCode};
-use wire::message::MessageHeader;
+use wire::message::{Message, MessageHeader};
 use wire::time::Now;
 use wire::uri::key;
 
@@ -37,6 +37,15 @@ pub(crate) struct Requester {
     pub(super) image: CorrelationId,
 }
 
+/// Converts a `ConnectRequest`, which clients such as aeron-go send, into the `AuthConnectRequest`
+/// that has replaced it. That has the same fields, and two more of variable length.
+fn with_empty_credentials(bytes: &[u8]) -> Option<Vec<u8>> {
+    const CONNECT_REQUEST: u16 = 2;
+    MessageHeader::decode(bytes).ok().filter(|header| header.template_id == CONNECT_REQUEST)?;
+    let template_id = <AuthConnectRequest<'_> as Message<'_>>::TEMPLATE_ID.to_le_bytes();
+    Some([&bytes[..2], &template_id, &bytes[4..], &[0; 8]].concat())
+}
+
 impl Conductor {
     /// Handles new requests in order, and closes the sessions of images that are gone.
     pub(super) fn serve_requests(&mut self, now: Now) -> usize {
@@ -56,7 +65,8 @@ impl Conductor {
     }
 
     fn on_request(&mut self, inbound: &RawRequest, now: Now) {
-        let request = match Request::decode(&inbound.bytes) {
+        let converted = with_empty_credentials(&inbound.bytes);
+        let request = match Request::decode(converted.as_deref().unwrap_or(&inbound.bytes)) {
             Ok(Some(request)) => request,
             // Newer clients may send messages that this version does not know.
             Ok(None) => return,
@@ -450,4 +460,24 @@ fn ids(request: &Request<'_>) -> Option<(i64, i64)> {
         StartRecordingRequest2 ExtendRecordingRequest2 StopRecordingByIdentityRequest
         ReplicateRequest2 MaxRecordedPositionRequest ArchiveIdRequest PurgeRecordingRequest
         ReplayTokenRequest UpdateChannelRequest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connect_request_without_credentials_is_one_with_empty_credentials() {
+        let header = [16, 0, 2, 0, 101, 0, 6, 0];
+        let block = [7, 0, 0, 0, 0, 0, 0, 0, 20, 0, 0, 0, 0, 5, 1, 0];
+        let bytes = [&header[..], &block, &[9, 0, 0, 0], b"aeron:ipc"].concat();
+        let converted = with_empty_credentials(&bytes).unwrap();
+        let Ok(Some(Request::AuthConnectRequest(request))) = Request::decode(&converted) else {
+            panic!("{converted:?}");
+        };
+        assert_eq!((request.correlation_id, request.response_stream_id), (7, 20));
+        assert_eq!(request.response_channel, b"aeron:ipc");
+        assert!(request.encoded_credentials.is_empty());
+        assert_eq!(with_empty_credentials(&converted), None);
+    }
 }
