@@ -7,10 +7,10 @@ extern crate coracle_consensus as consensus;
 
 mod bench;
 
-use bench::{Bench, ONE, canvass, new_leadership_term};
+use bench::{Bench, ONE, at, canvass, new_leadership_term};
 use consensus::{
-    ArchiveAction, ArchiveInput, CatchupPosition, ElectionState, LeadershipTermId,
-    NewLeadershipTerm, PeerAction, PeerMessage,
+    ArchiveAction, ArchiveInput, CatchupPosition, ElectionState, Input, LeadershipTermId,
+    NewLeadershipTerm, PeerAction, PeerMessage, RecordingId, Recovery, ServiceId, ServiceInput,
 };
 use wire::position::Position;
 
@@ -42,6 +42,37 @@ fn a_follower_repeats_its_request_until_the_replay_arrives() {
     bench.on_archive(ArchiveInput::ImageJoined { session_id: 11, position: Position(0) });
     bench.tick(1_000);
     assert_eq!(requests(&mut bench), 0);
+}
+
+#[test]
+fn a_follower_reports_what_it_catches_up_only_once_its_services_have_joined() {
+    let mut bench = Bench::with(3, &Recovery::empty(), |config| config.service_count = 1);
+    let ack = |ack_id, log_position| ServiceInput::Ack {
+        service: ServiceId(0),
+        ack_id,
+        log_position,
+        relevant_id: 0,
+    };
+    bench.core.handle(at(0), Input::Service(ack(0, Position(0))));
+    let PeerMessage::NewLeadershipTerm(m) = new_leadership_term(&[(0, 0)], 0, -1) else { return };
+    let (position, log_position) = (Position(0), Position(960));
+    bench.receive(PeerMessage::NewLeadershipTerm(NewLeadershipTerm { log_position, ..m }));
+    bench.on_archive(ArchiveInput::CatchupReady);
+    bench.on_archive(ArchiveInput::ImageJoined { session_id: 11, position });
+    bench.on_archive(ArchiveInput::RecordingStarted { recording_id: RecordingId(0), position });
+    bench.core.handle(at(bench.ms), Input::Recorded(log_position));
+    let reported = |bench: &mut Bench| {
+        (0..3).for_each(|_| bench.tick(200));
+        bench.peers().iter().rev().find_map(|action| match action {
+            PeerAction::Send { message: PeerMessage::AppendPosition(it), .. } => {
+                Some(it.log_position)
+            }
+            _ => None,
+        })
+    };
+    assert_eq!(reported(&mut bench), Some(position));
+    bench.core.handle(at(bench.ms), Input::Service(ack(1, position)));
+    assert_eq!(reported(&mut bench), Some(log_position));
 }
 
 #[test]

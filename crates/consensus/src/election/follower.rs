@@ -524,7 +524,14 @@ impl Follower {
     /// position instead, and only as a heartbeat.
     fn report(&mut self, ctx: &mut Context) {
         let (now, interval) = (ctx.mono(), ctx.wait(Wait::HeartbeatInterval));
-        let recorded = ctx.log.recorded;
+        // The leader ends a catch-up when the report reaches the end of its log. A service of Aeron
+        // that has not joined by then would wait for that stream for ever.
+        let recorded = match self.step {
+            Step::Catchup { join, .. } if join != Join::Joined => {
+                ctx.log.recorded.min(ctx.log.position)
+            }
+            _ => ctx.log.recorded,
+        };
         let is_due_now = self.last_report.is_none_or(|(position, at)| {
             is_heartbeat_due(Some(at), interval, now) || position < recorded && !self.is_copying()
         });
