@@ -11,12 +11,8 @@ use wire::position::{SessionId, StreamId};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientEvent {
     /// A receiver rejected a publication of this client, or reported an error in the publication's
-    /// stream. The driver also sends this event in three other cases, with the receiver id -1:
-    ///
-    /// - [`ErrorCode::IMAGE_REJECTED`]: a subscriber rejected an IPC publication.
-    /// - [`ErrorCode::STORAGE_SPACE`]: the publication has to wait for disk space.
-    /// - [`ErrorCode::CHANNEL_ENDPOINT_ERROR`]: the host of the receiver refuses datagrams, because
-    ///   no socket is bound to the destination port. The receiver's process has probably ended.
+    /// stream. If a subscriber has rejected an IPC publication, the receiver id is -1 and the code
+    /// is [`ErrorCode::IMAGE_REJECTED`].
     PublicationError {
         /// The log's registration id: [`Publication::original_registration_id`].
         ///

@@ -98,6 +98,14 @@ macro_rules! common_publication_methods {
             !self.is_closed() && self.setup.log.is_connected()
         }
 
+        /// How often the receiver's host has begun to refuse datagrams, because no socket is bound
+        /// to the port. The receiver's process has then probably ended. Always 0 with Aeron's
+        /// driver.
+        #[must_use]
+        pub fn refusal_count(&self) -> i32 {
+            self.setup.log.refusal_count()
+        }
+
         /// The position up to which the driver currently allows publishing; the current position if
         /// the publication is closed.
         #[must_use]

@@ -27,8 +27,7 @@ mod transfer;
 use std::collections::{BTreeMap, VecDeque};
 
 use client::{
-    AddError, ClientEvent, ErrorCode, ExclusivePublication, FragmentAssembler, Handle, OfferError,
-    Pending, Subscription,
+    AddError, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
 };
 use consensus::{Introduction, MemberId, PeerMessage};
 use runtime::{Nanos, Now};
@@ -39,6 +38,7 @@ use wire::cluster::proof::PROOF_LENGTH;
 use wire::cluster::query::MemberRead;
 use wire::cluster::state_hash::StateHash;
 use wire::cluster::transfer::MemberTransfer;
+use wire::control::CorrelationId;
 use wire::position::StreamId;
 
 use crate::authentication::MemberAccess;
@@ -112,6 +112,8 @@ pub struct Peers {
     assembler: FragmentAssembler,
     /// For each other member, the channel of the publication to it, and the publication.
     links: BTreeMap<MemberId, (String, Link)>,
+    /// By member: the publication whose refusal was last reported, and its count of refusals.
+    refusals: BTreeMap<MemberId, (CorrelationId, i32)>,
     /// This member's cluster id and list of members, to compare with those in introductions.
     options: introduction::Options,
     /// For each member, how its options differed in its last introduction, as a text for the error
@@ -173,6 +175,7 @@ impl Peers {
             subscription,
             assembler: FragmentAssembler::new(),
             links: others.map(link).collect(),
+            refusals: BTreeMap::new(),
             options: introduction::Options::new(settings.cluster_id, &settings.members),
             differences: BTreeMap::new(),
             proofs: Proofs::new(settings.cluster_id, settings.own.id, other_ids),
@@ -321,27 +324,17 @@ impl Peers {
         self.from_backups.pop_front()
     }
 
-    /// If `event` reports that a member's host refuses messages because no socket is bound to the
-    /// member's port, returns that member. Only Coracle's driver reports this error.
-    pub(crate) fn unreachable_member(&self, event: &ClientEvent) -> Option<MemberId> {
-        let &ClientEvent::PublicationError {
-            registration_id,
-            // -1: the error comes from the driver, not from a receiver.
-            receiver_id: -1,
-            code: ErrorCode::CHANNEL_ENDPOINT_ERROR,
-            ..
-        } = event
-        else {
-            return None;
-        };
-        self.links.iter().find_map(|(&member, (_, link))| match link {
-            Link::Open(publication)
-                if publication.original_registration_id() == registration_id =>
-            {
-                Some(member)
+    /// Calls `on_refusal` for each member whose host has begun to refuse messages since the last
+    /// call, because no socket is bound to the member's port. Only Coracle's driver shows this.
+    pub(crate) fn poll_refusals(&mut self, mut on_refusal: impl FnMut(MemberId)) {
+        for (&member, (_, link)) in &self.links {
+            let Link::Open(publication) = link else { continue };
+            let count = publication.refusal_count();
+            let seen = (publication.original_registration_id(), count);
+            if count != 0 && self.refusals.insert(member, seen) != Some(seen) {
+                on_refusal(member);
             }
-            _ => None,
-        })
+        }
     }
 
     /// Sends a message to a member. Drops the message if it cannot be sent now: the core (crate

@@ -46,7 +46,6 @@ use runtime::files::{FileLock, Files};
 use runtime::network::Network;
 use runtime::random::Rng;
 use runtime::{Agent, Halt, Nanos, Now, Work};
-use wire::control::ErrorCode;
 use wire::counters::SystemCounter;
 use wire::ring::to_driver::HEARTBEAT_CLOSED;
 
@@ -331,7 +330,6 @@ impl Conductor {
                 self.config.directory.path.display()
             );
             self.proxy.error(&text);
-            self.report_local_error(id, ErrorCode::STORAGE_SPACE, &text);
         }
     }
 

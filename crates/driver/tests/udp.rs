@@ -12,7 +12,7 @@ use memory::log::append::AppendError;
 use runtime::Nanos;
 use sim::{HostId, LinkFaults, ProcessId, Verdict, World};
 use testkit::simulated::start_driver;
-use wire::control::{CorrelationId, ErrorCode, Request};
+use wire::control::{CorrelationId, Request};
 use wire::counters::{CounterTypeId, SystemCounter};
 use wire::frame::{Frame, decode};
 
@@ -303,15 +303,12 @@ fn a_publisher_learns_at_once_that_the_driver_of_its_subscriber_has_ended() {
     pair.world.kill(ProcessId(1));
     let mut reports = |span| {
         let events = pair.publisher.run(&mut pair.world, span);
-        let is_report = |event: &&ClientEvent| {
-            matches!(event, ClientEvent::PublicationError { id, code, .. }
-                if *id == publication.ready.id && *code == ErrorCode::CHANNEL_ENDPOINT_ERROR)
-        };
-        events.iter().filter(is_report).count()
+        assert!(events.is_empty(), "other clients would get {events:?}");
+        publication.log.refusal_count()
     };
     // The publication sends a heartbeat every 100 ms. Only the first refusal is reported.
     assert_eq!(reports(Nanos::from_millis(150)), 1);
-    assert_eq!(reports(Nanos::from_secs(1)), 0);
+    assert_eq!(reports(Nanos::from_secs(1)), 1);
 }
 
 #[test]

@@ -204,6 +204,18 @@ impl LogBuffer {
         self.metadata.store_i32_release(layout::IS_CONNECTED_OFFSET, i32::from(connected));
     }
 
+    /// How often the receiver's host has begun to refuse datagrams, according to the driver.
+    #[must_use]
+    pub fn refusal_count(&self) -> i32 {
+        self.metadata.load_i32_acquire(layout::REFUSAL_COUNT_OFFSET)
+    }
+
+    /// Adds 1 to [`Self::refusal_count`]. Called by the driver's sender only.
+    pub fn count_refusal(&self) {
+        let count = self.refusal_count().wrapping_add(1);
+        self.metadata.store_i32_release(layout::REFUSAL_COUNT_OFFSET, count);
+    }
+
     /// Position of the end of the stream; `i64::MAX` until it is known.
     #[must_use]
     pub fn end_of_stream_position(&self) -> Position {

@@ -29,6 +29,9 @@ pub const IS_CONNECTED_OFFSET: usize = 136;
 /// Offset of the number of sources from which the driver receives the stream (`i32`). Only images
 /// use it.
 pub const ACTIVE_TRANSPORT_COUNT_OFFSET: usize = 140;
+/// Offset of the number of times that the receiver's host has begun to refuse the datagrams of a
+/// publication (`i32`). Only Coracle's driver writes it; for Aeron these bytes are padding.
+pub const REFUSAL_COUNT_OFFSET: usize = 252;
 /// Offset of the registration id of the publication or the correlation id of the image (`i64`).
 pub const CORRELATION_ID_OFFSET: usize = 256;
 /// Offset of the initial term id (`i32`).

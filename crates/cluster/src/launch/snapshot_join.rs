@@ -136,10 +136,9 @@ impl SnapshotJoin {
         let Self { resources: Resources { client, peers, startup, .. }, step, .. } = self;
         let findings = &mut startup.directory.findings;
         peers.advance(now, |error| findings.push(error.to_string()));
-        client.poll_events(|event| {
-            if let (Some(member), Step::Search(search)) =
-                (peers.unreachable_member(&event), &mut *step)
-            {
+        client.poll_events(drop);
+        peers.poll_refusals(|member| {
+            if let Step::Search(search) = step {
                 search.on_leaderless(member);
             }
         });

@@ -117,11 +117,9 @@ impl Module {
     /// refusal makes the core begin an election.
     pub(super) fn receive_unreachable_ports(&mut self, now: Now) {
         let Self { client, core, peers, .. } = self;
-        client.poll_events(|event| {
-            if let Some(member) = peers.unreachable_member(&event) {
-                core.handle(now, Input::PortUnreachable(member));
-            }
-        });
+        // The module needs none of the driver's events, but they must not pile up.
+        client.poll_events(drop);
+        peers.poll_refusals(|member| core.handle(now, Input::PortUnreachable(member)));
     }
 
     /// Receives messages of clients, unless this member is in an election.

@@ -71,10 +71,8 @@ impl Conductor {
     }
 
     fn on_publication_error(&mut self, error: &ReceivedError) {
-        // Logs the error only if a receiver has rejected its image. The sender also reports when
-        // the receiver's host refuses datagrams, but that is normal whenever a receiver's process
-        // ends. The text omits session id and port, so that repeated rejections share one entry in
-        // the error log.
+        // Logs the error only if a receiver has rejected its image. The text omits session id and
+        // port, so that repeated rejections share one entry in the error log.
         if error.code == ErrorCode::IMAGE_REJECTED.0 {
             let (host, stream) = (error.source.ip(), error.stream.0);
             let text = format!("a receiver at {host} has rejected stream {stream}: {}", error.text);

@@ -15,7 +15,7 @@ use wire::uri::TimestampOffset;
 
 use super::destinations::{DESTINATION_TIMEOUT, Destination, Destinations};
 use super::publication::{DatagramSender, SenderPublication};
-use super::refusals::{Refusals, publication_error};
+use super::refusals::Refusals;
 use crate::messages::{ConductorEvent, DestinationKey, EndpointId, ReceivedError};
 use crate::poll_limit::datagrams_per_poll;
 use crate::queue::Outbox;
@@ -315,26 +315,20 @@ impl SendEndpoint {
             handler.on_datagram(datagram.source, &datagram.bytes[..datagram.length]);
         }
         self.inbox = inbox;
-        count + usize::from(self.report_refusals(events))
+        count + usize::from(self.report_refusals())
     }
 
-    /// If the receiver's host refuses datagrams, reports an error for each publication that has a
+    /// If the receiver's host refuses datagrams, counts that for each publication that has a
     /// receiver. Returns whether there was something to report.
-    fn report_refusals(&mut self, events: &mut Outbox<ConductorEvent>) -> bool {
-        let Destinations::Connected { address: Some(address) } = self.transport.destinations else {
+    fn report_refusals(&mut self) -> bool {
+        let Destinations::Connected { address: Some(_) } = self.transport.destinations else {
             return false;
         };
-        let count = self.transport.socket.refused_datagrams();
-        // If the conductor cannot take the reports now, a later pass repeats them.
-        if events.is_full() || !self.refusals.on_count(count) {
+        if !self.refusals.on_count(self.transport.socket.refused_datagrams()) {
             return false;
         }
-        for publication in
-            self.publications.iter().filter(|publication| publication.shared.has_receivers())
-        {
-            let error = publication_error(&publication.shared, address);
-            events.push(ConductorEvent::PublicationError(Box::new(error)));
-        }
+        let shared = self.publications.iter().map(|publication| &publication.shared);
+        shared.filter(|it| it.has_receivers()).for_each(|it| it.log.count_refusal());
         true
     }
 

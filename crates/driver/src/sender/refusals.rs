@@ -1,16 +1,10 @@
 //! Detects that the host of a receiver refuses datagrams, because no socket is bound to their port
 //! (ICMP port unreachable). The process of the receiver has then probably ended.
 //!
-//! A firewall can refuse datagrams too, so the driver only notifies its clients and does not
-//! disconnect the publication. The publication stays connected until no status message has arrived
-//! for the length of the connection timeout.
-
-use std::net::SocketAddr;
-
-use wire::control::ErrorCode;
-
-use crate::messages::ReceivedError;
-use crate::shared::PublicationShared;
+//! A firewall can refuse datagrams too, so the driver only counts the refusal in the publication's
+//! log, and does not disconnect it. The publication stays connected until no status message has
+//! arrived for the length of the connection timeout. An event would reach all clients of the
+//! driver, and some end at an event that they do not know.
 
 /// What a send endpoint knows of refused datagrams.
 #[derive(Debug, Default)]
@@ -32,25 +26,6 @@ impl Refusals {
     /// A status message arrived, so there is a receiver.
     pub(crate) fn on_status_message(&mut self) {
         self.is_refused = false;
-    }
-}
-
-/// The error that clients get for a publication whose datagrams to `address` are refused. It does
-/// not come from a receiver, so the ids of receiver, destination and group are -1.
-pub(crate) fn publication_error(
-    publication: &PublicationShared,
-    address: SocketAddr,
-) -> ReceivedError {
-    ReceivedError {
-        registration_id: publication.registration_id,
-        destination: -1,
-        session: publication.shape.session,
-        stream: publication.shape.stream,
-        receiver_id: -1,
-        group_tag: -1,
-        source: address,
-        code: ErrorCode::CHANNEL_ENDPOINT_ERROR.0,
-        text: format!("no socket is bound to {address} (ICMP port unreachable)"),
     }
 }
 
