@@ -181,9 +181,12 @@ pub fn link(files: &dyn Files, directory: &Path, mark_directory: &Path) -> io::R
 pub fn activity(files: &dyn Files, directory: &Path) -> io::Result<Option<Activity>> {
     let Some(mapping) = map(files, &directory.join(MARK_FILE_NAME))? else { return Ok(None) };
     let buffer = AtomicBuffer::new(mapping.region().clone());
+    let mut beginning = [0; 32];
+    buffer.copy_out(0, &mut beginning);
+    let shift = wire::mark::shift(&beginning);
     Ok(Some(Activity {
-        version: SemanticVersion(buffer.load_i32_acquire(VERSION_OFFSET)),
-        timestamp_ms: buffer.load_i64_acquire(ACTIVITY_TIMESTAMP_OFFSET),
+        version: SemanticVersion(buffer.load_i32_acquire(VERSION_OFFSET - shift)),
+        timestamp_ms: buffer.load_i64_acquire(ACTIVITY_TIMESTAMP_OFFSET - shift),
     }))
 }
 

@@ -173,6 +173,7 @@ fn read_mark(cluster: &Path) -> Result<Mark, Failure> {
         None => cluster.to_path_buf(),
     };
     let bytes = read_only::read(&directory.join(MARK_FILE_NAME), ERROR_LOG_OFFSET as u64)?;
+    let bytes = coracle::wire::mark::with_header_of::<MarkFileHeader<'_>>(bytes);
     let header = MarkFileHeader::decode(&bytes).map_err(|error| error.to_string())?;
     if header.version <= 0 {
         return Err("the consensus module has not started yet, or failed to start".into());

@@ -308,6 +308,7 @@ impl Mark {
             return Ok(None);
         }
         let bytes = read_only::read(&path, ERROR_LOG_OFFSET as u64)?;
+        let bytes = coracle::wire::mark::with_header_of::<MarkFileHeader<'_>>(bytes);
         let Ok(header) = MarkFileHeader::decode(&bytes) else { return Ok(None) };
         let aeron_directory = String::from_utf8_lossy(header.aeron_directory).into_owned();
         Ok((header.version != 0).then(|| Self {

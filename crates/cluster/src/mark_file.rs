@@ -283,6 +283,24 @@ mod tests {
         Now { mono: nanos, epoch: EpochNanos(nanos.0) }
     }
 
+    #[test]
+    fn a_file_without_a_message_header_protects_its_directory_too() {
+        let (files, path) = directory();
+        let (mut config, started) = (config(), at(1_700_000_000));
+        let activity_timestamp = started.epoch_millis();
+        let old = MarkFileHeader { activity_timestamp, ..header(&config, context(7), started) };
+        let mut bytes = vec![0; 2 * ERROR_LOG_OFFSET];
+        old.encode(&mut bytes).unwrap();
+        write_all_at(&*files.create(&path.join(MARK_FILE_NAME)).unwrap(), &bytes[8..], 0).unwrap();
+        let take = |seconds| take_over(&*files, &path, |_, _| false, at(seconds));
+        assert!(matches!(take(1_700_000_001), Err(MarkFileError::Active { .. })));
+        assert!(check_member(&*files, &path, &config).unwrap());
+        config.member.member_id += 1;
+        let stranger = check_member(&*files, &path, &config);
+        assert!(matches!(stranger, Err(MarkFileError::Stranger { .. })));
+        assert!(take(1_700_000_011).is_ok());
+    }
+
     fn config() -> Config {
         let mut config = Config::default();
         config.channels.ingress_channel = "aeron:udp".into();

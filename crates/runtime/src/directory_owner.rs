@@ -161,6 +161,9 @@ impl EarlierMark {
         let buffer = AtomicBuffer::new(files.map(path)?.region().clone());
         let mut header = vec![0; error_log];
         buffer.copy_out(0, &mut header);
+        let shift = wire::mark::shift(&header);
+        let header = wire::mark::with_header(header, kind.schema_id, kind.template_id);
+        let (version, timestamp) = (version.saturating_sub(shift), timestamp.saturating_sub(shift));
         let is_of_kind = MessageHeader::decode(&header).is_ok_and(|sbe| {
             (sbe.schema_id, sbe.template_id) == (kind.schema_id, kind.template_id)
         });
@@ -181,7 +184,7 @@ impl EarlierMark {
         SemanticVersion(self.activity.version())
     }
 
-    /// The bytes before the error log.
+    /// The bytes before the error log, with a message header even if the file has none.
     #[must_use]
     pub fn header(&self) -> &[u8] {
         &self.header

@@ -21,6 +21,8 @@ pub mod frame;
 mod le;
 pub mod log;
 pub mod loss_report;
+#[doc(hidden)]
+pub mod mark;
 pub mod message;
 pub mod numbered;
 mod open_enum;

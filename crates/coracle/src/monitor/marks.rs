@@ -50,6 +50,7 @@ impl MarkFile {
         use wire::cluster::mark::{MARK_FILE_NAME, MarkFileHeader};
 
         let (path, bytes) = read_header(directory, MARK_FILE_NAME)?;
+        let bytes = wire::mark::with_header_of::<MarkFileHeader<'_>>(bytes);
         let header = MarkFileHeader::decode(&bytes).ok().filter(|header| header.version > 0);
         let header = header.ok_or_else(|| incomplete_error(&path))?;
         let owner = match header.component_type {
@@ -76,6 +77,7 @@ impl MarkFile {
         use wire::archive::mark::{MARK_FILE_NAME, MarkFileHeader};
 
         let (path, bytes) = read_header(directory, MARK_FILE_NAME)?;
+        let bytes = wire::mark::with_header_of::<MarkFileHeader<'_>>(bytes);
         let header = MarkFileHeader::decode(&bytes).ok().filter(|header| header.version > 0);
         let header = header.ok_or_else(|| incomplete_error(&path))?;
         Ok(Self {
