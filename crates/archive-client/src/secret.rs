@@ -81,21 +81,29 @@ impl Secret {
         &self.bytes
     }
 
-    /// Whether a client has sent this secret. Always false while the secret is not known.
+    /// Whether a client has sent this secret. Always false while the secret is not known. A byte
+    /// order mark and white space at the end do not count: programs often send a whole file.
     ///
     /// The time that the comparison takes does not depend on how many bytes are right, so clients
     /// cannot guess the secret byte by byte. The time may reveal the length of the secret.
     #[must_use]
     pub fn matches(&self, credentials: &[u8]) -> bool {
-        if self.bytes.is_empty() || self.bytes.len() != credentials.len() {
+        let (secret, credentials) = (essence(&self.bytes), essence(credentials));
+        if secret.is_empty() || secret.len() != credentials.len() {
             return false;
         }
-        let pairs = self.bytes.iter().zip(credentials);
+        let pairs = secret.iter().zip(credentials);
         let difference =
             pairs.fold(0_u8, |difference, (expected, sent)| difference | (expected ^ sent));
         // Keeps the compiler from ending the loop at the first difference.
         std::hint::black_box(difference) == 0
     }
+}
+
+/// A secret without what editors add to a file, unless nothing would be left.
+fn essence(bytes: &[u8]) -> &[u8] {
+    let trimmed = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).trim_ascii_end();
+    if trimmed.is_empty() { bytes } else { trimmed }
 }
 
 impl fmt::Debug for Secret {
@@ -219,7 +227,7 @@ mod tests {
     fn only_equal_credentials_match() {
         let secret = Secret::new(*b"open sesame");
         assert!(secret.matches(b"open sesame"));
-        for wrong in [&b""[..], b"open sesam", b"open sesame ", b"Open sesame", b"open sesamE"] {
+        for wrong in [&b""[..], b"open sesam", b"open sesame!", b"Open sesame", b"open sesamE"] {
             assert!(!secret.matches(wrong));
         }
         assert!(!Secret::default().matches(b""));
@@ -231,6 +239,15 @@ mod tests {
         assert_eq!((secret.show().as_str(), secret.bytes()), ("/etc/secret", &b"open sesame"[..]));
         assert_eq!(format!("{secret:?}"), "Secret(/etc/secret)");
         assert_eq!(format!("{:?}", Secret::new(*b"open sesame")), "Secret()");
+    }
+
+    #[test]
+    fn what_editors_add_to_a_file_is_no_part_of_the_secret() {
+        let spellings: [&[u8]; 4] = [b"word", b"word\n", b"word \r\n\n", b"\xef\xbb\xbfword"];
+        for (secret, sent) in spellings.iter().flat_map(|it| spellings.map(|sent| (it, sent))) {
+            assert!(Secret::new(*secret).matches(sent));
+        }
+        assert!(!Secret::new(" ").matches(b"") && !Secret::new("word").matches(b" word"));
     }
 
     #[test]

@@ -25,7 +25,10 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let directory = DriverDirectory::open(&arguments.place.find()?.aeron_directory)?;
+    let open = || -> Result<_, Failure> {
+        Ok(DriverDirectory::open(&arguments.place.find()?.aeron_directory)?)
+    };
+    let mut directory = open()?;
     loop {
         let now = os::clock::now();
         if arguments.json {
@@ -35,6 +38,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
         let Some(seconds) = arguments.watch else { return arguments.place.report_member() };
         os::thread::sleep(Nanos::from_secs(i64::from(seconds.max(1))));
+        // A driver that starts again has new files. Until then, the old one is shown as it ended.
+        directory = open().unwrap_or(directory);
         if !arguments.json {
             output::print(format_args!("\n"))?;
         }

@@ -455,6 +455,7 @@ impl NodeOptions {
             self.directory.as_deref().or_else(|| has_aeron_defaults.then(|| Path::new(".")));
         let directory = directory.ok_or(NodeOptionsError::Missing("directory"))?;
         let directory = std::path::absolute(directory).map_err(NodeOptionsError::Directory)?;
+        self.check_paths()?;
         let members = match (&self.members, &self.hosts, self.property(MEMBERS)) {
             (Some(_), Some(_), _) => return Err(NodeOptionsError::Members),
             (Some(members), None, _) => Members::Listed(members.clone()),
@@ -492,6 +493,23 @@ impl NodeOptions {
             properties,
             ..defaults
         })
+    }
+
+    /// Refuses what a template or a shell should have filled in.
+    fn check_paths(&self) -> Result<(), SettingsError> {
+        let refuse = |property, path: &Path, cause: &str| {
+            let (text, cause) = (path.display().to_string(), cause.to_string());
+            Err(SettingError::Invalid { property, text, cause }.into())
+        };
+        if let Some(path) = self.secret_file.as_ref().filter(|it| it.show().trim().is_empty()) {
+            let cause = "expected the path of a file. For a node without a secret, leave it out";
+            return refuse("secret_file", path, cause);
+        }
+        // An earlier version may have made a directory of that name.
+        match self.directory.as_ref().filter(|it| it.starts_with("~") && !it.exists()) {
+            Some(path) => refuse("directory", path, "only a shell expands ~: give the whole path"),
+            None => Ok(()),
+        }
     }
 
     /// Returns properties for the keys and defaults that have no field in [`Settings`].

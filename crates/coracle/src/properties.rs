@@ -14,6 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use node::config::{check_renamed, present_name};
+use runtime::Nanos;
 use runtime::config::{OptionRow, SettingError, parse, variable_name};
 
 use crate::directory_warning::directory_warning;
@@ -215,6 +216,7 @@ impl GivenOptions {
             match set(name, value) {
                 Ok(()) => {
                     applied.push((name.to_string(), value.to_string()));
+                    warnings.extend(self.warning_about_unit(option));
                     check_renamed(&applied).map_err(|error| option.error(&error))?;
                 }
                 Err(SettingError::Unknown(_)) => {
@@ -233,6 +235,17 @@ impl GivenOptions {
         }
         self.warnings.extend(warnings);
         Ok(())
+    }
+
+    /// A timeout below 1 ms without a unit was probably meant in milliseconds.
+    fn warning_about_unit(&self, option: &GivenOption) -> Option<String> {
+        let GivenOption { name, value, .. } = option;
+        let row = self.rows.iter().find(|row| row.property == name)?;
+        let is_timeout = name.ends_with(".timeout") && row.default.ends_with('s');
+        let span: Nanos = parse(row.property, value).ok().filter(|_| is_timeout)?;
+        let is_short = (1..1_000_000).contains(&span.0) && value.parse::<u64>().is_ok();
+        let text = || format!("{name}={value} is in nanoseconds: write {value}ms or {value}ns");
+        is_short.then(|| option.warning(&text()))
     }
 
     /// The warning about an option that the program does not have, if there is a reason for one.

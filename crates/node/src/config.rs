@@ -230,7 +230,12 @@ impl Config {
     /// # Errors
     /// See [`Secret::read`].
     pub fn read_secrets(&mut self, read: ReadFile<'_>) -> io::Result<()> {
+        let is_shared = self.archive.access.secret == self.cluster_access.secret;
         self.archive.access.secret.read(read)?;
+        if is_shared {
+            // The file may be a pipe, which can be read only once.
+            self.cluster_access.secret.clone_from(&self.archive.access.secret);
+        }
         self.cluster_access.secret.read(read)?;
         // Copies only the secret. `copy_shared_options` would overwrite other options that the
         // program may have changed.

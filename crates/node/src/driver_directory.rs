@@ -53,7 +53,7 @@ pub fn choose(files: &dyn Files, node: &Path, bytes: u64) -> io::Result<DriverDi
     let directory = in_memory(node);
     let remark = if files.entry(shared)?.is_none() {
         format!("there is no {SHARED_MEMORY}")
-    } else if files.entry(&directory.join(wire::cnc::FILE_NAME))?.is_some() {
+    } else if has_driver(files, &directory)? {
         return Ok(DriverDirectory { directory, remark: None });
     } else {
         let usable = files.usable_space(shared)?;
@@ -77,14 +77,24 @@ pub fn choose(files: &dyn Files, node: &Path, bytes: u64) -> io::Result<DriverDi
 /// # Errors
 /// The file system cannot be read.
 pub fn find(files: &dyn Files, node: &Path) -> io::Result<PathBuf> {
-    let has_driver = |directory: &Path| -> io::Result<bool> {
-        Ok(files.entry(&directory.join(wire::cnc::FILE_NAME))?.is_some())
-    };
     let (memory, disk) = (in_memory(node), on_disk(node));
     // If both directories have the files of a driver, those on disk are left from an earlier run:
     // `choose` always returns the directory in shared memory if it has such files.
-    let is_on_disk = !has_driver(&memory)? && has_driver(&disk)?;
+    let is_on_disk = !has_driver(files, &memory)? && has_driver(files, &disk)?;
     Ok(if is_on_disk { disk } else { memory })
+}
+
+fn has_driver(files: &dyn Files, directory: &Path) -> io::Result<bool> {
+    let entry = files.entry(&directory.join(wire::cnc::FILE_NAME)).map_err(|error| {
+        let advice = match error.kind() {
+            io::ErrorKind::PermissionDenied => {
+                ". It belongs to another user: run as that user, or remove it if its node has ended"
+            }
+            _ => "",
+        };
+        io::Error::new(error.kind(), format!("{}: {error}{advice}", directory.display()))
+    });
+    Ok(entry?.is_some())
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! The same settings give the same [`Config`] on every machine.
 
+use std::net::Ipv6Addr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -239,8 +240,8 @@ impl Settings {
         match &self.members {
             Members::Listed(text) if text.trim().is_empty() => Err(SettingsError::NoMembers),
             Members::Listed(text) => Ok(members::parse(text)?),
-            Members::Hosts { hosts, .. } if hosts.is_empty() => Err(SettingsError::NoMembers),
             Members::Hosts { hosts, base_port } => {
+                let hosts = checked_hosts(hosts)?;
                 (0..).zip(hosts).map(|(id, host)| member(id, host, *base_port)).collect()
             }
         }
@@ -345,6 +346,31 @@ fn set_channels(config: &mut Config, this_member: &ClusterMember) -> Result<(), 
 fn host_of(endpoint: &str) -> Result<&str, SettingsError> {
     let parts = endpoint.rsplit_once(':').filter(|(host, _)| !host.is_empty());
     parts.map(|(host, _)| host).ok_or_else(|| SettingsError::Endpoint(endpoint.to_string()))
+}
+
+/// Reads hosts as clients do: without the spaces around them, and without a comma at the end.
+fn checked_hosts(hosts: &[String]) -> Result<Vec<&str>, SettingsError> {
+    let mut trimmed: Vec<&str> = hosts.iter().map(|host| host.trim()).collect();
+    while trimmed.pop_if(|host| host.is_empty()).is_some() {}
+    let is_valid = |host: &str| {
+        let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-._".contains(it);
+        let address = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(host);
+        // An IPv6 address may end with the name of an interface, as in fe80::1%eth0.
+        let is_ipv6 = address.split('%').next().is_some_and(|it| it.parse::<Ipv6Addr>().is_ok());
+        is_ipv6 || !host.is_empty() && host.chars().all(is_allowed)
+    };
+    match trimmed.iter().enumerate().find(|(_, host)| !is_valid(host)) {
+        None if trimmed.is_empty() => Err(SettingsError::NoMembers),
+        None => Ok(trimmed),
+        Some((id, host)) => Err(SettingsError::Property(SettingError::Invalid {
+            property: "hosts",
+            text: hosts.join(","),
+            cause: format!(
+                "member {id} has the host {host:?}: expected one name or address without a port. \
+                 The ports follow from base_port, or from members"
+            ),
+        })),
+    }
 }
 
 fn member(id: i32, host: &str, base_port: u16) -> Result<ClusterMember, SettingsError> {

@@ -214,11 +214,13 @@ impl Setting for bool {
 
 macro_rules! settings_with_size {
     ($($type:ty),*) => {$(
-        /// A whole number, in hexadecimal after `0x`; `k`, `m` and `g` multiply by powers of 1024.
+        /// A whole number, in hexadecimal after `0x`; `k`, `m` and `g` multiply by powers of 1024,
+        /// also as in `1GB`, `1Gi` or `1GiB`.
         impl Setting for $type {
             fn parse(text: &str) -> Result<Self, String> {
                 parse_size(text).and_then(|value| value.try_into().ok()).ok_or_else(|| {
-                    format!("expected a whole number from {} to {}", Self::MIN, Self::MAX)
+                    let (min, max) = (Self::MIN, Self::MAX);
+                    format!("expected a whole number from {min} to {max}, or a size such as 64k")
                 })
             }
 
@@ -232,12 +234,12 @@ macro_rules! settings_with_size {
 settings_with_size!(i32, i64, u32, u64, usize);
 
 fn parse_size(text: &str) -> Option<i128> {
-    let (digits, factor) = match text.char_indices().last()? {
-        (at, 'k' | 'K') => (&text[..at], 1 << 10),
-        (at, 'm' | 'M') => (&text[..at], 1 << 20),
-        (at, 'g' | 'G') => (&text[..at], 1 << 30),
-        _ => (text, 1),
-    };
+    let lower_case = text.to_ascii_lowercase();
+    let with_unit = [('k', 10), ('m', 20), ('g', 30)].into_iter().find_map(|(unit, shift)| {
+        let (digits, rest) = lower_case.split_once(unit)?;
+        ["", "b", "i", "ib"].contains(&rest).then(|| (digits.trim_end(), 1 << shift))
+    });
+    let (digits, factor) = with_unit.unwrap_or((text, 1));
     // Java also accepts hexadecimal numbers in properties.
     let number = match digits.strip_prefix("0x") {
         Some(digits) => i128::from(u64::from_str_radix(digits, 16).ok()?),
@@ -254,7 +256,7 @@ impl Setting for Nanos {
             return Err("a duration must not be negative".to_string());
         }
         let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let factor = match &text[digits.len()..] {
+        let factor = match text[digits.len()..].to_ascii_lowercase().as_str() {
             "" | "ns" => Some(1),
             "us" => Some(1_000),
             "ms" => Some(1_000_000),
@@ -262,7 +264,7 @@ impl Setting for Nanos {
             _ => None,
         };
         factor
-            .zip(digits.parse::<i64>().ok())
+            .zip(digits.trim_end().parse::<i64>().ok())
             .and_then(|(factor, value)| value.checked_mul(factor))
             .map(Self)
             .ok_or_else(|| "expected a duration such as 10ms, with ns, us, ms or s".to_string())
@@ -402,6 +404,15 @@ mod tests {
         write_table(&Sample::options(), &mut table).unwrap();
         assert!(table.contains("| `sample.term.length` | 65536 | Length of a term, in bytes. |"));
         assert_eq!(variable_name("sample.timeout"), "SAMPLE_TIMEOUT");
+    }
+
+    #[test]
+    fn sizes_and_durations_may_be_spelled_as_elsewhere() {
+        for text in ["1g", "1GB", "1Gi", "1 GiB", "1024M", "0x400mb"] {
+            assert_eq!(u64::parse(text), Ok(1 << 30), "{text}");
+        }
+        assert!(["1b", "g", "1gg", "1.5g", "1tb"].iter().all(|text| u64::parse(text).is_err()));
+        assert_eq!(Nanos::parse("10 MS"), Ok(Nanos::from_millis(10)));
     }
 
     #[test]

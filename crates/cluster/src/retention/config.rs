@@ -48,8 +48,9 @@ pub struct Interval(pub Nanos);
 
 impl Setting for Interval {
     fn parse(text: &str) -> Result<Self, String> {
+        let text = &text.to_ascii_lowercase();
         let long = LONG_UNITS.iter().find_map(|&(unit, nanos)| {
-            let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
+            let count: u32 = text.strip_suffix(unit)?.trim_end().parse().ok()?;
             i64::from(count).checked_mul(nanos).map(Nanos)
         });
         // Requires a unit: `Nanos::parse` would read a bare number as nanoseconds.

@@ -51,15 +51,17 @@ impl Response {
         Self { status, content_type: "text/plain; charset=utf-8", body: format!("{line}\n") }
     }
 
-    fn encode(&self, has_body: bool) -> Vec<u8> {
+    fn encode(&self, has_body: bool, now: Now) -> Vec<u8> {
         let Self { status, content_type, body } = self;
         // The policy lets the status page run its own script, and load nothing from elsewhere.
         let head = format!(
             "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n\
+             Date: {}\r\n\
              Allow: GET, HEAD\r\nCache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n\
              Content-Security-Policy: default-src 'none'; connect-src 'self'; img-src data:; \
              script-src 'unsafe-inline'; style-src 'unsafe-inline'\r\nConnection: close\r\n\r\n",
-            body.len()
+            body.len(),
+            http_date(now.epoch_millis())
         );
         [head.as_str(), if has_body { body } else { "" }].concat().into_bytes()
     }
@@ -207,12 +209,32 @@ fn response_to(bytes: &[u8], handler: &mut impl Handler, now: Now) -> Option<Vec
         }
         Err(error) => Response::text("400 Bad Request", &format!("not an HTTP request: {error}")),
         Ok(_) if matches!(request.method, Some("GET" | "HEAD")) => {
-            let target = request.path.unwrap_or_default();
-            handler.respond(target.split_once('?').map_or(target, |(path, _)| path), now)
+            handler.respond(path_of(request.path.unwrap_or_default()), now)
         }
         Ok(_) => Response::text("405 Method Not Allowed", "expected GET or HEAD"),
     };
-    Some(response.encode(request.method != Some("HEAD")))
+    Some(response.encode(request.method != Some("HEAD"), now))
+}
+
+/// The path in the target of a request, which may be a whole URL (RFC 9112, 3.2.2).
+fn path_of(target: &str) -> &str {
+    let target = target.split_once('?').map_or(target, |(rest, _)| rest);
+    match target.split_once("://").filter(|_| !target.starts_with('/')) {
+        Some((_, rest)) => rest.find('/').map_or("/", |at| &rest[at..]),
+        None => target,
+    }
+}
+
+/// A time such as `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, 5.6.7).
+fn http_date(epoch_ms: i64) -> String {
+    let text = runtime::utc::utc(epoch_ms);
+    let parts: Vec<_> = text.split(['-', 'T', '.']).collect();
+    let [year, month, day, time, ..] = parts[..] else { return text };
+    let name = |names: &'static str, index: i64| names.split(' ').nth(index as usize).unwrap_or("");
+    let weekday = name("Thu Fri Sat Sun Mon Tue Wed", epoch_ms.div_euclid(86_400_000) % 7);
+    let months = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec";
+    let month = name(months, month.parse::<i64>().unwrap_or(1) - 1);
+    format!("{weekday}, {day} {month} {year} {time} GMT")
 }
 
 #[cfg(test)]
@@ -228,6 +250,13 @@ mod tests {
         fn respond(&mut self, path: &str, _: Now) -> Response {
             Response::text("200 OK", &path.repeat(if path == "/long" { 4 << 20 } else { 1 }))
         }
+    }
+
+    #[test]
+    fn a_target_may_be_a_whole_url_and_a_response_has_a_date() {
+        let targets = ["/a?b=http://c/d", "HTTP://h:1/a?b", "http://h", "http://h?/a", "/a://b"];
+        assert_eq!(targets.map(path_of), ["/a", "/a", "/", "/", "/a://b"]);
+        assert_eq!(http_date(784_111_777_000), "Sun, 06 Nov 1994 08:49:37 GMT");
     }
 
     fn server() -> Server {

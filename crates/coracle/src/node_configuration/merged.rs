@@ -74,8 +74,39 @@ impl MergedOptions {
         if has_replaced_members && !flags.has_members() {
             merged.keys.retain(|(key, _)| key.name != "members");
         }
+        merged.check_misplaced_keys()?;
+        let secrets = merged.given.options.iter().filter(|it| it.name.ends_with(".secret.file"));
+        let secrets: Vec<_> = secrets.filter(|it| !it.value.is_empty()).cloned().collect();
         merged.remove_overridden();
-        Ok(merged)
+        let is_lost = |option: &&GivenOption| {
+            merged.options.secret_file.is_none() && merged.given.last(&option.name).is_none()
+        };
+        match secrets.iter().find(is_lost) {
+            Some(option) => Err(option.error(&format!(
+                "a node with a configuration file or flags ignores this variable, and would run \
+                 without a secret: set the key secret_file, or -D {}=FILE",
+                option.name
+            ))),
+            None => Ok(merged),
+        }
+    }
+
+    /// A key that is given as a property would pass for a property of the application.
+    fn check_misplaced_keys(&mut self) -> Result<(), OptionsError> {
+        for option in &self.given.options {
+            let name = option.name.trim_start_matches('-').replace('-', "_").to_lowercase();
+            let text = format!("{name} is a key of the configuration file, not a property");
+            if name == "secret_file" && self.options.secret_file.is_none() {
+                return Err(option.error(&format!(
+                    "{text}, and the node would run without a secret: set the key, or the \
+                     properties coracle.archive.secret.file and coracle.cluster.secret.file"
+                )));
+            }
+            if matches!(option.origin, Origin::Flag(_)) && KEYS.iter().any(|key| key.name == name) {
+                self.given.warnings.push(option.warning(&format!("{text}: it is not used")));
+            }
+        }
+        Ok(())
     }
 
     fn remove_overridden(&mut self) {

@@ -219,3 +219,33 @@ fn the_error_for_missing_members_shows_a_misspelled_property() {
     let nothing = Input::default().read().unwrap_err();
     assert_eq!(nothing, "directory must be given, or the property aeron.cluster.members");
 }
+
+#[test]
+fn a_secret_that_is_meant_but_would_not_be_set_is_refused() {
+    let variables = &[("CORACLE_CLUSTER_SECRET_FILE", "/secret")];
+    let basic = || Input { toml: BASIC_TOML, ..Input::default() };
+    let mut flags = NodeOptions::default();
+    flags.add_property("secret-file=/secret").unwrap();
+    let empty = format!("{BASIC_TOML}secret_file = ''");
+    for input in [
+        Input { toml: &empty, ..basic() },
+        Input { variables, ..basic() },
+        Input { properties: "secret_file=/secret", ..basic() },
+        Input { flags, ..basic() },
+    ] {
+        let error = input.read().unwrap_err();
+        assert!(error.contains("without a secret"), "{error}");
+    }
+    let toml = &format!("{BASIC_TOML}secret_file = '/other'");
+    assert!(Input { variables, toml, ..basic() }.read().is_ok());
+}
+
+#[test]
+fn values_that_were_probably_meant_otherwise_are_reported() {
+    let toml = &BASIC_TOML.replace("/node", "~/node");
+    assert!(Input { toml, ..Input::default() }.read().unwrap_err().contains("only a shell"));
+    let properties = "aeron.cluster.session.timeout=5000";
+    let (_, warnings, _) =
+        Input { toml: BASIC_TOML, properties, ..Input::default() }.read().unwrap();
+    assert!(warnings.concat().contains("is in nanoseconds: write 5000ms"), "{warnings:?}");
+}

@@ -48,7 +48,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertyFileError> {
 }
 
 fn decode(bytes: &[u8]) -> Result<String, PropertyFileError> {
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+    // Without a byte order mark, the first character has a zero byte.
+    if matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..]) {
         return Err(PropertyFileError { line: 1, cause: "the file is UTF-16: save it as UTF-8" });
     }
     // Editors on Windows begin a file in UTF-8 with this byte order mark.

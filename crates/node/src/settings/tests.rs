@@ -257,3 +257,20 @@ fn old_snapshots_are_removed_only_by_a_node_that_syncs() {
     let error = settings.config().unwrap_err().to_string();
     assert!(error.starts_with("coracle.cluster.keep.snapshots=2: without syncs"), "{error}");
 }
+
+#[test]
+fn hosts_are_read_as_clients_read_them() {
+    let read = |list: &str| {
+        let hosts = list.split(',').map(str::to_string).collect();
+        let members =
+            Settings::new("/node", 0, Members::Hosts { hosts, base_port: 9_000 }).members();
+        let ingress = |all: Vec<ClusterMember>| all.into_iter().map(|it| it.ingress).collect();
+        members.map(ingress).map_err(|error| error.to_string())
+    };
+    let expected = ["a:9002", "[::1]:9102", "[fe80::1%eth0]:9202"].map(String::from).to_vec();
+    assert_eq!(read(" a, ::1 ,[fe80::1%eth0],"), Ok(expected));
+    for list in ["a:9000", "a,,b", "a b", "0=a", "[::1]:9000", "udp://a"] {
+        assert!(read(list).is_err_and(|it| it.contains("without a port")), "{list}");
+    }
+    assert_eq!(read(" "), Err("no members are given".to_string()));
+}
