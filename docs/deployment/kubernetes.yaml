@@ -19,6 +19,7 @@ data:
     ]
     snapshot_log_length = "1g"
     keep_snapshots = 3
+    secret_file = "/etc/coracle-secret/secret"
 
     [properties]
     "coracle.monitor.address" = "0.0.0.0:9880"
@@ -36,6 +37,28 @@ spec:
   selector: {app: member}
   ports:
     - {name: monitor, port: 9880}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: member
+  namespace: orders
+spec:
+  podSelector:
+    matchLabels: {app: member}
+  policyTypes: [Ingress]
+  ingress:
+    # Members and clients also use ports that the system chooses.
+    - from:
+        - podSelector:
+            matchLabels: {app: member}
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels: {orders-client: "true"}
+      ports:
+        - {protocol: UDP}
+    - ports:
+        - {protocol: TCP, port: 9880}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -104,10 +127,13 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: configuration, mountPath: /etc/coracle}
+            - {name: secret, mountPath: /etc/coracle-secret}
             - {name: shared-memory, mountPath: /dev/shm}
       volumes:
         - name: configuration
           configMap: {name: member}
+        - name: secret
+          secret: {secretName: member, defaultMode: 0440}
         - name: shared-memory
           emptyDir: {medium: Memory, sizeLimit: 512Mi}
   volumeClaimTemplates:
