@@ -289,7 +289,7 @@ impl Context {
         // The leader reads no messages of clients during a snapshot, so this time must not count
         // towards the timeouts of their sessions.
         let now = self.mono();
-        self.state.sessions.touch_all(now);
+        self.state.sessions.on_pause_ended(now);
     }
 
     /// As the leader: terminates all members once they have applied the log up to `position`.

@@ -126,7 +126,7 @@ fn append_request(
         Request::Resume => {
             ctx.control.change(position, ModuleState::Active);
             ctx.control.toggle = Toggle::Neutral;
-            ctx.state.sessions.touch_all(ctx.now.mono);
+            ctx.state.sessions.on_pause_ended(ctx.now.mono);
         }
         Request::Snapshot | Request::Shutdown => {
             ctx.control.change(position, ModuleState::Snapshot);

@@ -118,6 +118,8 @@ pub(crate) struct Sessions {
     max: usize,
     /// How long a client may be silent, and how long it may take to accept its last event.
     timeout: Nanos,
+    /// When the timeouts were last checked.
+    checked_at: Nanos,
     /// From this time on, a session whose client is missing yields its place to a new one.
     missing_deadline: Nanos,
     pub(crate) timed_out: u64,
@@ -142,6 +144,7 @@ impl Sessions {
             refusal: None,
             max,
             timeout,
+            checked_at: Nanos(0),
             missing_deadline: Nanos::MAX,
             timed_out: 0,
             over_limit: 0,
@@ -339,10 +342,12 @@ impl Sessions {
         }
     }
 
-    /// Counts all sessions as active, after a pause that their clients did not cause.
-    pub(crate) fn touch_all(&mut self, now: Nanos) {
+    /// Extends all timeouts by a pause that the clients did not cause: the time since the last
+    /// [`Self::expire`]. If they began anew, frequent snapshots would keep dead sessions for ever.
+    pub(crate) fn on_pause_ended(&mut self, now: Nanos) {
+        let pause = now - core::mem::replace(&mut self.checked_at, now);
         for session in self.sessions.values_mut() {
-            session.last_activity = now;
+            session.last_activity = now.min(session.last_activity + pause);
         }
     }
 
@@ -389,6 +394,7 @@ impl Sessions {
 
     /// As the leader: closes sessions that were silent for too long.
     pub(crate) fn expire(&mut self, now: Nanos) {
+        self.checked_at = now;
         let mut expired = Vec::new();
         for (&id, session) in &mut self.sessions {
             if session.last_activity + self.timeout > now {

@@ -50,6 +50,19 @@ fn open(sessions: &mut Sessions, position: i64) -> ClusterSessionId {
 }
 
 #[test]
+fn pauses_extend_the_timeout_of_a_session_only_by_their_length() {
+    let mut sessions = Sessions::new(10, TIMEOUT);
+    let id = open(&mut sessions, 64);
+    // Each round has a pause of 3,000, and 2,000 in which the leader would have heard the client.
+    let closed_in = (1..20).find(|&round| {
+        sessions.expire(NOW + Nanos(5_000 * round - 3_000));
+        sessions.on_pause_ended(NOW + Nanos(5_000 * round));
+        !sessions.is_open(id)
+    });
+    assert_eq!(closed_in, Some(5));
+}
+
+#[test]
 fn a_session_opens_when_its_event_is_appended() {
     let mut sessions = Sessions::new(10, TIMEOUT);
     let id = open(&mut sessions, 64);
@@ -293,7 +306,7 @@ fn a_session_whose_client_a_new_leader_cannot_reach_makes_room_for_a_new_one() {
     sessions.on_connected(reached, NOW);
     sessions.touch(heard, NOW);
     // The end of a snapshot is no sign of a client.
-    sessions.touch_all(NOW);
+    sessions.on_pause_ended(NOW);
     assert_eq!(sessions.connect(&request(768), CLUSTER, deadline - Nanos(1)), None);
     let new = sessions.connect(&request(768), CLUSTER, deadline).unwrap();
     assert_eq!(sessions.connect(&request(768), CLUSTER, deadline), None);
