@@ -195,6 +195,11 @@ pub(crate) fn restart(ctx: &mut Context) -> Election {
     Election::Init
 }
 
+/// Returns to the canvass, as after the timeout of a ballot.
+pub(crate) fn leave_ballot(ctx: &mut Context) -> Election {
+    canvass::enter(ctx)
+}
+
 /// Continues the election once the log is closed and its recording ends at `recorded`. Halts this
 /// member if the recording lacks committed entries, unless their loss is known.
 fn on_log_left(ctx: &mut Context, recorded: Position) -> Election {

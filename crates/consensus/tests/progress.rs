@@ -9,8 +9,8 @@ mod bench;
 
 use bench::{Bench, ONE, TWO, append, at, canvass, commit, records, request, term, vote, votes};
 use consensus::{
-    ArchiveInput, ElectionState, Input, LeadershipTermId, MemberId, Observation, PeerMessage,
-    Recovery, Timeouts, Vote,
+    ArchiveInput, ElectionState, Input, KnownMemberships, LeadershipTermId, MemberId, Membership,
+    Observation, PeerMessage, Recovery, Timeouts, Vote,
 };
 use wire::cluster::progress::{
     ABLE, GAVE_WAY, IN_SERVICE, MemberCondition, ProgressReport, Rank, StallCause,
@@ -300,6 +300,32 @@ fn a_leader_that_gave_way_tells_the_others_and_neither_stands_nor_vetoes_at_firs
 }
 
 #[test]
+fn a_stalled_member_does_not_stand_aside_if_an_older_list_of_members_needs_its_vote() {
+    let waits = |list: &[MemberId]| {
+        let settled = Some(Membership::first(list));
+        let known = Some(KnownMemberships { settled, proposed: Vec::new() });
+        let (terms, recorded) = (records(&[(0, 0)]), Position(192));
+        let mut bench = member(3, &Recovery { terms, recorded, known, ..Recovery::empty() });
+        let mut own = Observation::default();
+        own.state_differs = true;
+        (1..100).find(|_| {
+            bench.ms += 50;
+            bench.core.observe_progress(&own, at(bench.ms));
+            for id in [ONE, TWO] {
+                bench.core.on_progress_report(&report(id), at(bench.ms));
+                bench.receive(canvass(id, 0, 96));
+            }
+            bench.core.election_state() != ElectionState::Canvass
+        })
+    };
+    let (needed, unneeded) = (waits(&[MemberId(0), ONE]), waits(&[MemberId(0), ONE, TWO]));
+    assert!(
+        needed.is_some_and(|steps| steps < 5) && unneeded > Some(20),
+        "{needed:?} {unneeded:?}"
+    );
+}
+
+#[test]
 fn a_member_whose_state_differs_gives_way_even_without_a_better_quorum() {
     let mut leader = Leader::new();
     leader.followers.pop();
@@ -368,4 +394,24 @@ fn a_follower_leaves_only_its_own_leader_when_that_gives_way() {
     assert_eq!(bench.core.election_state(), ElectionState::Init);
     bench.core.on_progress_report(&ProgressReport { member_id: 7, ..gave_way }, at(bench.ms));
     assert_eq!(bench.core.counters().refused, 1);
+}
+
+#[test]
+fn a_winner_that_cannot_create_its_log_tells_its_voters_who_then_stop_waiting() {
+    let mut winner = member(3, &Recovery::empty());
+    let won = winner.win_election();
+    winner.on_archive(ArchiveInput::Failed);
+    winner.core.observe_progress(&Observation::default(), at(winner.ms));
+    let mut sent = None;
+    winner.core.drain_progress_reports(|_, report| sent = Some(report));
+    let sent = ProgressReport { member_id: ONE.0, ..sent.unwrap() };
+    assert_eq!((sent.rank, sent.flags & GAVE_WAY), (Rank::Stalled, GAVE_WAY));
+    for (ballot, expected) in
+        [(won.0, ElectionState::Canvass), (won.0 + 1, ElectionState::FollowerBallot)]
+    {
+        let mut voter = member(3, &Recovery::empty());
+        assert_eq!(votes(&voter.receive(request(ONE, ballot, -1, 0))), [true]);
+        voter.core.on_progress_report(&sent, at(voter.ms));
+        assert_eq!(voter.core.election_state(), expected);
+    }
 }

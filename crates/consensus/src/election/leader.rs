@@ -247,6 +247,7 @@ impl Leader {
             Input::Archive(ArchiveInput::RecordingStopped { .. } | ArchiveInput::Failed)
                 if ctx.control.state != ModuleState::Terminating =>
             {
+                ctx.on_log_failure(&self);
                 return restart(ctx);
             }
             _ => {

@@ -94,6 +94,18 @@ impl Consensus {
 }
 
 impl Context {
+    /// Called when a leader cannot create or record its log. In its election that counts as giving
+    /// way. Otherwise its voters would wait for it, and it would win again.
+    pub(crate) fn on_log_failure(&mut self, leader: &Leader) {
+        if leader.is_election_complete() {
+            return;
+        }
+        let is_out_of_memory = self.progress.observation.is_out_of_memory;
+        let cause = if is_out_of_memory { StallCause::SharedMemory } else { StallCause::Recording };
+        let (term, at) = (self.leadership.term, self.mono());
+        self.progress.gave_way = Some(GaveWay { term, cause, at, is_back: false });
+    }
+
     fn reason_to_give_way(&self, leader: &Leader) -> Option<StallCause> {
         let (progress, measures) = (&self.progress, &self.progress.measures);
         if self.control.termination.is_some() {

@@ -1,5 +1,7 @@
 //! Which members stand first in an election, and whose vote against a candidate counts.
 
+use alloc::vec::Vec;
+
 use wire::cluster::progress::{HAS_SERVED, Rank, StallCause};
 use wire::position::Position;
 use wire::time::Nanos;
@@ -10,7 +12,7 @@ use crate::context::Context;
 use crate::election::Election;
 use crate::id::{LeadershipTermId, MemberId};
 use crate::member::Member;
-use crate::membership::Membership;
+use crate::membership::{Membership, Seat};
 use crate::waits::Wait;
 
 /// A fault of a link or a disk often shows only while a member leads. So after a member has given
@@ -113,13 +115,21 @@ impl Context {
         let heard = self.peers().filter(|member| is_heard(member)).count();
         let heard_by_candidate = self.report_of(candidate.id).map_or(0, |it| it.able_count);
         let unheard = usize::try_from(heard_by_candidate).unwrap_or(0).saturating_sub(heard);
-        let refuses = |id: MemberId| match self.members.get(id) {
-            _ if id == self.id() => self.own_log() > log,
-            member => member.is_some_and(|it| it.reported_log > Some(log)),
+        // The vote that a seat may give: none from a newer log, and with its present directory.
+        let vote = |&seat: &Seat| {
+            if seat.member == self.id() {
+                let incarnation = self.electorate.incarnation;
+                return (self.own_log() <= log).then_some(Seat { incarnation, ..seat });
+            }
+            let member = self.members.get(seat.member);
+            let introduction = member.and_then(|it| it.introduction.as_ref());
+            let incarnation = introduction.map_or(seat.incarnation, |it| it.incarnation);
+            (member.and_then(|it| it.reported_log) <= Some(log))
+                .then_some(Seat { incarnation, ..seat })
         };
-        // After a change of the member list, a candidate needs a majority of the old list too.
+        // After a change of the member list or of a disk, the old membership has to agree too.
         let allows = |known: &&Membership| {
-            known.seats.iter().filter(|seat| !refuses(seat.member)).count() >= known.quorum()
+            known.allows(&known.seats.iter().filter_map(vote).collect::<Vec<_>>())
         };
         votes + unheard >= self.config.quorum() && self.constraints().iter().all(allows)
     }

@@ -72,6 +72,13 @@ impl Consensus {
         if has_leader_left && ctx.control.termination.is_none() && ctx.halt.is_none() {
             self.election = election::restart(ctx);
         }
+        // And this spares its voters the timeout of the ballot.
+        if has_flag(report, GAVE_WAY)
+            && report.leadership_term_id == ctx.votes.candidate().0
+            && matches!(self.election, Election::FollowerBallot(_))
+        {
+            self.election = election::leave_ballot(ctx);
+        }
     }
 
     /// Calls `send` for each other member, if a report is due. Returns the number of calls. The

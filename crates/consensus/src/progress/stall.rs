@@ -254,10 +254,10 @@ impl Context {
         };
         // Services that lag hold up the log too, and it moves again only a moment after they do.
         let replication = replication.filter(|_| self.keeps_up() && self.could_followers_record());
-        let is_serving = matches!(election, Election::Leader(_))
-            && is_in_service(election)
-            && self.control.state == ModuleState::Active
-            && self.is_able(election);
+        let leads = matches!(election, Election::Leader(_)) && is_in_service(election);
+        let is_serving =
+            leads && self.control.state == ModuleState::Active && self.is_able(election);
+        let is_in_snapshot = leads && self.control.state == ModuleState::Snapshot;
         let has_heard_client = core::mem::take(&mut self.progress.has_heard_client);
         let usual = self.wait(Wait::UsualLag);
         let is_new = matches!(election, Election::Leader(it) if !it.has_replicated_base());
@@ -267,7 +267,10 @@ impl Context {
         measures.replication.observe(replication, span);
         // A leader whose log is held up does not read what clients send.
         let is_reading = is_serving && measures.commit.duration < usual;
-        measures.ingress.observe(is_reading && !has_heard_client, span);
+        // A snapshot only interrupts the measure, or frequent ones would hide the fault.
+        if has_heard_client || !is_in_snapshot {
+            measures.ingress.observe(is_reading && !has_heard_client, span);
+        }
     }
 
     /// A number that changes whenever a member reports another end of its log. The questions with
