@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster::identity;
+use cluster::recording_log::RecordingLog;
 use consensus::{LogIdentity, MemberId};
 use runtime::random::Rng;
 use runtime::{Agent, Nanos, Now, Ports};
@@ -75,9 +76,23 @@ struct Stray {
     host: HostId,
     /// It has no agents if it has refused to start, which is right too.
     process: ProcessId,
-    /// Its log before it started.
+    /// Its log and its files before it started.
     log: Vec<u8>,
+    files: Image,
     description: String,
+}
+
+/// The log in these files, once a start has completed the last change of `recording.log` from its
+/// write-ahead log.
+fn completed_log(files: &Image) -> Vec<u8> {
+    let mut world = World::new(0);
+    let host = world.add_host("host", &[]);
+    world.load(host, files);
+    let observer = world.spawn_observer(host);
+    let ports = world.ports(observer);
+    // After an error the log is as before.
+    let _ = RecordingLog::open(&ports.files, Path::new(CLUSTER_DIRECTORY), true);
+    records::log_content(&ports)
 }
 
 impl SimulationRun {
@@ -310,12 +325,13 @@ impl SimulationRun {
         launch: impl FnOnce(&Ports, Now) -> Result<Box<dyn Agent>, String>,
     ) -> Stray {
         let (log, now) = (self.inspect(host, records::log_content), self.world.now(host));
+        let files = self.world.image(host);
         let mut refusal = None;
         let process = self.world.spawn(host, |ports| {
             launch(ports, now).map_err(|reason| refusal = Some(reason)).into_iter().collect()
         });
         self.log(format_args!("{description} starts: {refusal:?}"));
-        Stray { host, process, log, description }
+        Stray { host, process, log, files, description }
     }
 
     /// Runs the cluster beside a stray, with an election in half of the cases. Then stops the
@@ -326,12 +342,13 @@ impl SimulationRun {
             self.end_member(leader, 500, rng, World::kill);
         }
         self.operate_for(draw_duration(rng, 500, 2_000))?;
-        let Stray { host, process, log, description } = stray;
+        let Stray { host, process, log, files, description } = stray;
         if let Some((name, halt)) = self.world.halts(process).pop() {
             return Err(self.failure(format!("I-40: {description} ends: {name}: {halt}")));
         }
         self.world.stop(process);
-        if self.inspect(host, records::log_content) != log {
+        let after = self.inspect(host, records::log_content);
+        if after != log && after != completed_log(&files) {
             return Err(self.failure(format!("I-40: {description} has changed its log")));
         }
         Ok(())

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use runtime::{Nanos, Ports};
 
-use super::node::SEGMENT_LENGTH;
+use super::node::{SEGMENT_LENGTH, TERM_LENGTH};
 use super::plan::FaultKind;
 use super::simulation::SimulationRun;
 use super::{Failure, node, records};
@@ -43,6 +43,9 @@ pub(super) struct Liveness {
     majority_since: Option<Nanos>,
     /// When a sick leader was last seen in a snapshot.
     sick_snapshot_at: Option<Nanos>,
+    /// When a sick leader last finished a snapshot. A slow service catches up at each one, and is
+    /// measured afresh: see docs/progress.md, "What is not noticed".
+    sick_snapshot_end: Nanos,
     /// The leader and its term, if all members are equally slow.
     steady_leader: Option<(usize, i64)>,
     /// Times at which all sound members had the snapshots for a purge, and up to which position.
@@ -120,7 +123,12 @@ impl SimulationRun {
         let is_in_sick_snapshot = self.checker.leader().is_some_and(|leader| {
             self.lasting.sick.contains(&leader) && self.checker.views()[leader].is_in_snapshot
         });
+        let is_leader_sick =
+            self.checker.leader().is_some_and(|it| self.lasting.sick.contains(&it));
         let liveness = &mut self.liveness;
+        if is_leader_sick && !is_in_sick_snapshot && liveness.wait_max >= PATIENT_WAIT_MAX {
+            liveness.sick_snapshot_end = liveness.sick_snapshot_at.unwrap_or_default();
+        }
         liveness.sick_snapshot_at =
             liveness.sick_snapshot_at.max(is_in_sick_snapshot.then_some(now));
         liveness.majority_since = has_majority.then(|| liveness.majority_since.unwrap_or(now));
@@ -134,7 +142,7 @@ impl SimulationRun {
         }
         let is_patient = liveness.sick_snapshot_at >= Some(submitted);
         let margin = if is_patient { SNAPSHOT_MARGIN } else { Nanos(0) };
-        (wait > liveness.wait_max + margin).then(|| {
+        (wait.min(now - liveness.sick_snapshot_end) > liveness.wait_max + margin).then(|| {
             format!(
                 "I-36: no answer to a {request} for {} ms from a sound majority",
                 wait.as_millis()
@@ -142,9 +150,17 @@ impl SimulationRun {
         })
     }
 
-    fn check_leader(&self) -> Option<String> {
+    fn check_leader(&mut self) -> Option<String> {
         let (leader, term) = self.liveness.steady_leader?;
-        let view = self.checker.views()[leader];
+        let views = self.checker.views();
+        let view = views[leader];
+        // A receiver ignores what lies more than half a term ahead of it, heartbeats too. Once one
+        // follower has drawn the log that far from a majority, only an election repairs that.
+        let followers = views.iter().filter(|it| !it.is_leading && it.term == term);
+        if followers.map(|it| it.append).max() > Some(view.commit + i64::from(TERM_LENGTH / 2)) {
+            self.liveness.steady_leader = None;
+            return None;
+        }
         (!view.is_leading || view.term != term).then(|| {
             format!("I-37: member {leader} no longer leads term {term}, but all are equally slow")
         })

@@ -118,8 +118,8 @@ pub(super) struct Oracle {
     executed_messages: BTreeMap<u64, MessageId>,
     /// Ids of the timers that have fired, except negative ids, which are used again.
     fired_timers: BTreeSet<i64>,
-    /// Ids of the open sessions.
-    open_sessions: BTreeSet<i64>,
+    /// The open sessions by id, each with the time at which it was opened, in milliseconds.
+    open_sessions: BTreeMap<i64, i64>,
     /// Number of the last message of the service to itself.
     last_service_message: i64,
     /// State hash of the main service in each snapshot, by log position.
@@ -163,7 +163,7 @@ impl Oracle {
             standby: None,
             executed_messages: BTreeMap::new(),
             fired_timers: BTreeSet::new(),
-            open_sessions: BTreeSet::new(),
+            open_sessions: BTreeMap::new(),
             last_service_message: 0,
             snapshots: BTreeMap::new(),
             snapshots_written: 0,
@@ -332,11 +332,11 @@ impl Oracle {
                 (number != expected).then(describe)
             }
             Event::Opened { session } => {
-                let is_new = self.open_sessions.insert(session);
+                let is_new = self.open_sessions.insert(session, self.now.as_millis()).is_none();
                 (!is_new).then(|| format!("I-18: session {session} opened twice"))
             }
             Event::Closed { session } => {
-                let was_open = self.open_sessions.remove(&session);
+                let was_open = self.open_sessions.remove(&session).is_some();
                 (!was_open).then(|| format!("I-18: session {session} closed without being open"))
             }
         };
@@ -440,8 +440,8 @@ impl Oracle {
     /// there are no more sessions than clients (I-18).
     pub(super) fn check_end(&mut self, clients: usize) {
         if self.open_sessions.len() > clients {
-            let sessions = self.open_sessions.len();
-            self.fail(format!("I-18: {sessions} open sessions, but only {clients} clients"));
+            let sessions = &self.open_sessions;
+            self.fail(format!("I-18: open sessions {sessions:?}, but only {clients} clients"));
         }
         self.violations.extend(self.clients.find_lost_messages());
     }

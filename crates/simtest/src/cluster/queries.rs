@@ -103,9 +103,16 @@ impl Reader {
     }
 }
 
+/// What the service of a member answers whose state is known to differ.
+pub(super) const BARRED_ANSWER: &[u8] = b"barred";
+
 impl Oracle {
     fn on_query_answered(&mut self, member: i32, lowest: u64, answer: &[u8]) {
         self.totals.queries += 1;
+        if answer == BARRED_ANSWER {
+            return self
+                .fail(format!("I-39: member {member} answers a query although its state differs"));
+        }
         let (&[count, hash], []) = answer.as_chunks::<8>() else {
             return self.fail(format!("I-14: member {member} answers a query with {answer:?}"));
         };

@@ -17,6 +17,7 @@ use wire::numbered::{Marked, OpenEpoch, RequestHeader};
 
 use super::contents::LONGEST_MESSAGE;
 use super::oracle::{AppliedEvent, Event, Oracle};
+use super::queries::BARRED_ANSWER;
 use super::service_faults::SnapshotFault;
 use crate::lock;
 
@@ -465,12 +466,10 @@ impl ClusteredService for HashChainService {
 
     /// An empty query reads the state. Scenarios send the other ones.
     fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
-        let (mut oracle, member) = (lock(&self.oracle), self.member);
-        if oracle.queries.barred_members.contains(&member) {
-            oracle
-                .fail(format!("I-39: member {member} answers a query although its state differs"));
-        }
+        let (oracle, member) = (lock(&self.oracle), self.member);
         match query.message() {
+            // The member must keep this answer from the client.
+            _ if oracle.queries.barred_members.contains(&member) => answer.extend(BARRED_ANSWER),
             _ if oracle.queries.unsupported_by.contains(&member) => {
                 return Err(QueryError::Unsupported);
             }

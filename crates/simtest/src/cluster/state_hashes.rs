@@ -19,7 +19,7 @@ const COMPARISON_COUNT: CounterTypeId = CounterTypeId(941);
 
 impl SimulationRun {
     /// Checks that no member leads once it knows, or has to know, that its state differs. Such a
-    /// member is also barred from answering queries: the service checks that.
+    /// member is also barred from answering queries: the clients check that.
     pub(super) fn check_differing_states(&self, majority_since: Option<Nanos>) -> Option<String> {
         let (now, views) = (self.world.elapsed(), self.checker.views());
         let mut oracle = lock(&self.oracle);
