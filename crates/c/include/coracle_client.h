@@ -3,7 +3,8 @@
  * message executed exactly once. docs/clients.md is its manual.
  *
  * Any number of threads may use a connection at the same time. A forked child process must open
- * its own connection. No function keeps a pointer that the caller has passed.
+ * its own connection. No function keeps a pointer that the caller has passed. The threads of the
+ * library take none of the program's signals.
  */
 #ifndef CORACLE_CLIENT_H
 #define CORACLE_CLIENT_H
@@ -60,8 +61,8 @@ enum {
     CORACLE_UNANSWERED = 5,
     /* count: so many messages and events were dropped, because 16 MiB of them were not received. */
     CORACLE_DROPPED = 6,
-    /* number, payload: the next report for the option `recipient`. The next coracle_receive or
-     * coracle_close acknowledges it. */
+    /* number, payload: the next report for the option `recipient`. By default the next
+     * coracle_receive or coracle_close acknowledges it. */
     CORACLE_REPORT = 7,
     /* count, number: the service has discarded so many reports, the last one with this number. */
     CORACLE_REPORTS_LOST = 8
@@ -111,6 +112,9 @@ int coracle_send(coracle_connection *connection, const void *message, size_t len
  * waits without a limit. Unless the result is CORACLE_OK, *received is all zeros.
  */
 int coracle_receive(coracle_connection *connection, int64_t timeout_ms, coracle_received *received);
+
+/* Acknowledges all reports up to the one with this number: for auto_acknowledge=false. */
+int coracle_acknowledge(coracle_connection *connection, uint64_t number);
 
 /* Frees the payload, and sets all fields to zero. The caller must not have changed the fields. */
 void coracle_received_free(coracle_received *received);

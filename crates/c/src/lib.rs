@@ -57,7 +57,7 @@ pub unsafe extern "C" fn coracle_request(
 ) -> c_int {
     catch_errors(|| {
         let answer = required(answer, "answer")?.write(CReceived::EMPTY);
-        let connection = required(connection, "connection")?;
+        let connection = usable(connection)?;
         // SAFETY: the caller passes null or `length` bytes.
         let payload = connection.request(unsafe { read_message(message, length) }?)?;
         *answer = Received::Answer { number: 0, payload }.into();
@@ -79,7 +79,7 @@ pub unsafe extern "C" fn coracle_query(
 ) -> c_int {
     catch_errors(|| {
         let answer = required(answer, "answer")?.write(CReceived::EMPTY);
-        let connection = required(connection, "connection")?;
+        let connection = usable(connection)?;
         // SAFETY: the caller passes null or `length` bytes.
         let payload = connection.query(unsafe { read_message(query, length) }?)?;
         *answer = Received::Answer { number: 0, payload }.into();
@@ -99,7 +99,7 @@ pub unsafe extern "C" fn coracle_send(
     number: Out<'_, u64>,
 ) -> c_int {
     catch_errors(|| {
-        let connection = required(connection, "connection")?;
+        let connection = usable(connection)?;
         // SAFETY: the caller passes null or `length` bytes.
         let sent = connection.send(unsafe { read_message(message, length) }?)?;
         if let Some(number) = number {
@@ -119,12 +119,21 @@ pub extern "C" fn coracle_receive(
     catch_errors(|| {
         let received = required(received, "received")?.write(CReceived::EMPTY);
         let timeout = u64::try_from(timeout_ms).map_or(Duration::MAX, Duration::from_millis);
-        let Some(next) = required(connection, "connection")?.receive(timeout)? else {
+        let Some(next) = usable(connection)?.receive(timeout)? else {
             return Ok(NOTHING);
         };
         *received = next.into();
         Ok(OK)
     })
+}
+
+/// Acknowledges all reports up to the one with this number.
+#[unsafe(no_mangle)]
+pub extern "C" fn coracle_acknowledge(
+    connection: Option<&ClusterConnection>,
+    number: u64,
+) -> c_int {
+    catch_errors(|| usable(connection)?.acknowledge(number).map(|()| OK))
 }
 
 /// Frees the payload, and sets all fields to zero.
@@ -144,7 +153,7 @@ pub unsafe extern "C" fn coracle_received_free(received: Option<&mut CReceived>)
 pub extern "C" fn coracle_longest_message(connection: Option<&ClusterConnection>) -> usize {
     let mut longest = 0;
     catch_errors(|| {
-        longest = required(connection, "connection")?.longest_message();
+        longest = usable(connection)?.longest_message();
         Ok(OK)
     });
     longest
@@ -155,7 +164,7 @@ pub extern "C" fn coracle_longest_message(connection: Option<&ClusterConnection>
 pub extern "C" fn coracle_log_id(connection: Option<&ClusterConnection>) -> u64 {
     let mut id = 0;
     catch_errors(|| {
-        id = required(connection, "connection")?.log_identity().map_or(0, |it| it.id.0);
+        id = usable(connection)?.log_identity().map_or(0, |it| it.id.0);
         Ok(OK)
     });
     id
@@ -164,7 +173,7 @@ pub extern "C" fn coracle_log_id(connection: Option<&ClusterConnection>) -> u64 
 /// Waits for the answers that have not arrived yet, and closes the connection.
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_close(connection: Option<&ClusterConnection>) -> c_int {
-    catch_errors(|| required(connection, "connection")?.close().map(|()| OK))
+    catch_errors(|| usable(connection)?.close().map(|()| OK))
 }
 
 /// Closes the connection without waiting for answers, and frees it.
@@ -180,6 +189,10 @@ pub extern "C" fn coracle_free(connection: Option<Box<ClusterConnection>>) {
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_last_error() -> *const c_char {
     result::last_error()
+}
+
+fn usable(connection: Option<&ClusterConnection>) -> Result<&ClusterConnection, ConnectionError> {
+    required(connection, "connection")?.check_process()
 }
 
 fn required<T>(pointer: Option<T>, name: &str) -> Result<T, ConnectionError> {

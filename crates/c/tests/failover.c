@@ -28,7 +28,7 @@ static void check_invalid_connects(const char *members) {
     CHECK(coracle_connect(members, NULL, NULL) == CORACLE_INVALID_ARGUMENT);
     CHECK(coracle_connect(members, without_value, &cluster) == CORACLE_INVALID_ARGUMENT);
     CHECK(coracle_connect(members, unknown, &cluster) == CORACLE_INVALID_ARGUMENT);
-    CHECK(strstr(coracle_last_error(), "colour=red: unknown option") != NULL);
+    CHECK(strstr(coracle_last_error(), "colour=...: unknown option") != NULL);
 }
 
 static void check_invalid_calls(coracle_connection *cluster) {
@@ -43,6 +43,7 @@ static void check_invalid_calls(coracle_connection *cluster) {
     CHECK(coracle_request(cluster, "a", 1, NULL) == CORACLE_INVALID_ARGUMENT);
     CHECK(coracle_receive(cluster, 0, &received) == CORACLE_NOTHING && received.payload == NULL);
     CHECK(coracle_longest_message(cluster) > 0 && coracle_longest_message(NULL) == 0);
+    CHECK(coracle_acknowledge(cluster, 1) == CORACLE_INVALID_ARGUMENT);
     CHECK(coracle_log_id(cluster) != 0 && coracle_log_id(NULL) == 0);
     coracle_received_free(&received);
     coracle_received_free(NULL);

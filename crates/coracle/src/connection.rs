@@ -56,6 +56,8 @@ pub struct ClusterConnection {
     worker: Arc<WorkerThread>,
     timeout: Duration,
     is_numbered: bool,
+    auto_acknowledge: bool,
+    reports_after: u64,
 }
 
 impl ClusterConnection {
@@ -92,10 +94,11 @@ impl ClusterConnection {
     ) -> Result<Self, ConnectionError> {
         options.check()?;
         let members = members::parse(members, options.base_port)?;
-        let (timeout, is_numbered) = (options.timeout, options.is_numbered);
+        let ConnectOptions { timeout, is_numbered, auto_acknowledge, reports_after, .. } = options;
         let (worker, mailbox) = WorkerThread::spawn(members, options)?;
         Call::new(&mailbox).wait_until_open().await?;
-        Ok(Self { mailbox, worker: Arc::new(worker), timeout, is_numbered })
+        let worker = Arc::new(worker);
+        Ok(Self { mailbox, worker, timeout, is_numbered, auto_acknowledge, reports_after })
     }
 
     /// Sends a message, and returns the service's answer to it.
@@ -166,7 +169,8 @@ impl ClusterConnection {
     /// Returns what arrived next: an answer to [`ClusterConnection::send`], another message of the
     /// service, or an event of the connection. Returns `None` if nothing arrives within `timeout`.
     ///
-    /// Each call acknowledges every [`Received::Report`] that earlier calls have returned.
+    /// Each call acknowledges every [`Received::Report`] that earlier calls have returned, unless
+    /// [`ConnectOptions::auto_acknowledge`] is false.
     ///
     /// # Errors
     /// The connection has ended, and earlier calls have returned everything that had arrived.
@@ -179,8 +183,26 @@ impl ClusterConnection {
     /// # Errors
     /// As [`ClusterConnection::receive`].
     pub async fn receive_async(&self) -> Result<Received, ConnectionError> {
-        self.mailbox.confirm_reports();
+        self.acknowledge_returned();
         Call::new(&self.mailbox).receive().await
+    }
+
+    /// Acknowledges all reports up to the one with this number, so that the service may delete
+    /// them. Does not wait. If the process ends before the acknowledgement has arrived, the
+    /// recipient's next client gets these reports again.
+    ///
+    /// # Errors
+    /// `receive` has not returned that report yet, or the connection has ended.
+    pub fn acknowledge(&self, number: u64) -> Result<(), ConnectionError> {
+        // The connection has acknowledged those when it opened.
+        let number = if number > self.reports_after { number } else { 0 };
+        self.mailbox.confirm_reports_up_to(number)
+    }
+
+    fn acknowledge_returned(&self) {
+        if self.auto_acknowledge {
+            self.mailbox.confirm_reports();
+        }
     }
 
     /// Waits until all messages are answered. Without numbered messages, waits until the media
@@ -201,7 +223,7 @@ impl ClusterConnection {
     pub fn close(&self) -> Result<(), ConnectionError> {
         let flushed = block_on(pin!(self.flush_async()), self.timeout);
         let flushed = flushed.unwrap_or_else(|| Err(answer_timeout(&self.mailbox, self.timeout)));
-        self.mailbox.confirm_reports();
+        self.acknowledge_returned();
         self.worker.stop();
         flushed
     }
@@ -242,6 +264,19 @@ impl ClusterConnection {
     #[must_use]
     pub fn log_identity(&self) -> Option<cluster_client::LogIdentity> {
         self.mailbox.log_identity()
+    }
+
+    /// For the libraries of other languages, whose programs fork.
+    ///
+    /// # Errors
+    /// This is a forked child, which lacks the connection's thread.
+    #[doc(hidden)]
+    pub fn check_process(&self) -> Result<&Self, ConnectionError> {
+        if self.worker.is_in_this_process() {
+            return Ok(self);
+        }
+        let text = "the connection belongs to the parent process: connect again after a fork";
+        Err(ConnectionError::Failed(text.to_string()))
     }
 
     fn block_until_accepted<T>(

@@ -350,6 +350,22 @@ fn reports_arrive_once_despite_back_pressure_lost_sessions_and_new_processes() {
 }
 
 #[test]
+fn without_auto_acknowledgement_only_acknowledged_reports_are_gone() {
+    let fixture = Fixture::new(28_710);
+    let _node = fixture.launch(Reporter::default());
+    let options = || fixture.options().recipient(7).auto_acknowledge(false);
+    let first = connect(options()).unwrap();
+    first.request(&[20; 20]).unwrap();
+    (1..=10).for_each(|number| assert_eq!(next_report(&first), Ok(number)));
+    assert!(matches!(first.acknowledge(11), Err(ConnectionError::InvalidArgument(_))));
+    [6, 3].into_iter().for_each(|number| first.acknowledge(number).unwrap());
+    first.close().unwrap();
+    assert_eq!(first.acknowledge(7), Err(ConnectionError::Closed));
+    assert_eq!(next_report(&connect(options()).unwrap()), Ok(7));
+    assert_eq!(connect(options().reports_after(9)).unwrap().acknowledge(9), Ok(()));
+}
+
+#[test]
 fn a_connection_without_numbers_learns_that_the_service_needs_them() {
     let fixture = Fixture::new(28_720);
     let _node = fixture.launch(Reporter::default());

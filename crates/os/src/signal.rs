@@ -46,6 +46,25 @@ pub fn end_if_interrupted() {
     }
 }
 
+/// Calls `action` while this thread takes no signals but those of its own faults and of profilers.
+/// Threads that `action` starts keep that setting.
+#[doc(hidden)]
+pub fn with_signals_blocked<T>(action: impl FnOnce() -> T) -> T {
+    let (mut blocked, mut before) = (MaybeUninit::zeroed(), MaybeUninit::zeroed());
+    // SAFETY: the pointer is that of a signal set, which the call fills.
+    unsafe { libc::sigfillset(blocked.as_mut_ptr()) };
+    for fault in [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGPROF] {
+        // SAFETY: the set was filled above.
+        unsafe { libc::sigdelset(blocked.as_mut_ptr(), fault) };
+    }
+    // SAFETY: the call reads the first set, and fills the second.
+    unsafe { libc::pthread_sigmask(libc::SIG_BLOCK, blocked.as_ptr(), before.as_mut_ptr()) };
+    let result = action();
+    // SAFETY: the call above has filled `before`.
+    unsafe { libc::pthread_sigmask(libc::SIG_SETMASK, before.as_ptr(), ptr::null_mut()) };
+    result
+}
+
 /// A flag that the first SIGINT, SIGTERM or SIGHUP sets.
 ///
 /// A further SIGINT or SIGTERM ends the process at once, with exit code 130, if it comes three

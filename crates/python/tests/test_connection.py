@@ -99,9 +99,11 @@ class ConnectionTest(unittest.TestCase):
             self.assertEqual(cluster.query(b"state"), b"state")
 
     def test_invalid_arguments_are_named(self) -> None:
-        for name, value in [("window", 0), ("timeout", -1), ("colour", "red")]:
-            with self.assertRaisesRegex(ValueError, f"^{name}={value}: "):
+        # The value of an unknown option may be a secret.
+        for name, value, shown in [("window", 0, "0"), ("timeout", -1, "-1"), ("a", "red", "...")]:
+            with self.assertRaises(ValueError) as raised:
                 coracle.connect(MEMBERS, **{name: value})  # type: ignore[arg-type]
+            self.assertTrue(str(raised.exception).startswith(f"{name}={shown}: "))
 
     def test_a_process_that_ends_without_close_leaves_no_file(self) -> None:
         self.assertEqual(self.start_client("pass").wait(30), 0)

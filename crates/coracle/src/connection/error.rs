@@ -17,7 +17,10 @@ pub enum ConnectionError {
     #[error("cannot connect to the cluster within {waited:?}: {cause}")]
     ConnectTimeout { waited: Duration, cause: String },
     /// The cluster requires a secret, and the client has none or a different one.
-    #[error("the cluster refused the credentials ({detail}): set the option secret or secret_file")]
+    #[error(
+        "the cluster refused the credentials ({detail}): set the option secret or secret_file to \
+         the secret of the members"
+    )]
     Rejected { detail: String },
     /// A session was opened, but the service does not use `Deduplication`, which handles the
     /// numbers that the client puts on its messages.

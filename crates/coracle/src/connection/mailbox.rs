@@ -136,6 +136,17 @@ impl Mailbox {
         }
     }
 
+    /// Lets the worker acknowledge the service's reports up to `number`.
+    pub(super) fn confirm_reports_up_to(&self, number: u64) -> Result<(), ConnectionError> {
+        let confirm = |state: &mut State| {
+            state.error_if_ended().unwrap_or_else(|| state.report_progress.confirm_up_to(number))
+        };
+        if self.with_state(confirm)? {
+            self.wake_worker();
+        }
+        Ok(())
+    }
+
     /// The number of the service's last report that may be acknowledged.
     pub(super) fn processed_report(&self) -> i64 {
         self.with_state(|state| state.report_progress.processed.cast_signed())

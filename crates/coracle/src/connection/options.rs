@@ -47,6 +47,7 @@ pub struct ConnectOptions {
     pub(super) name: String,
     pub(super) recipient: Option<i64>,
     pub(super) reports_after: u64,
+    pub(super) auto_acknowledge: bool,
 }
 
 impl Default for ConnectOptions {
@@ -71,6 +72,7 @@ impl ConnectOptions {
             name: String::new(),
             recipient: None,
             reports_after: 0,
+            auto_acknowledge: true,
         }
     }
 
@@ -153,6 +155,13 @@ impl ConnectOptions {
         Self { reports_after: number, ..self }
     }
 
+    /// Whether `receive` and `close` acknowledge the reports that `receive` has returned before;
+    /// true by default. Otherwise only
+    /// [`ClusterConnection::acknowledge`](super::ClusterConnection::acknowledge) does.
+    pub fn auto_acknowledge(self, auto_acknowledge: bool) -> Self {
+        Self { auto_acknowledge, ..self }
+    }
+
     /// Sets an option from text, as the libraries for C and Python do. The options have the names
     /// of the methods: see docs/clients.md, "Options".
     ///
@@ -161,7 +170,7 @@ impl ConnectOptions {
     pub fn set(self, option: &str, text: &str) -> Result<Self, ConnectionError> {
         self.parse_option(option, text).map_err(|rule| {
             // A misspelled option may have the secret as its value.
-            let shown = if option.contains("secret") { "..." } else { text };
+            let shown = if rule.starts_with("unknown option") { "..." } else { text };
             invalid(option, shown, &rule)
         })
     }
@@ -180,13 +189,15 @@ impl ConnectOptions {
             "driver" => self.driver(parse_driver(text)?),
             "name" => self.name(text),
             "recipient" => self.recipient(text.parse().map_err(|_| "expected a whole number")?),
+            "auto_acknowledge" => self.auto_acknowledge(Setting::parse(text)?),
             "reports_after" => {
                 self.reports_after(text.parse().map_err(|_| "expected the number of a report")?)
             }
             _ => {
                 return Err("unknown option, expected numbered, secret, secret_file, \
                             connect_timeout, timeout, window, base_port, local_address, \
-                            term_length, driver, name, recipient or reports_after"
+                            term_length, driver, name, recipient, reports_after or \
+                            auto_acknowledge"
                     .to_string());
             }
         })
@@ -257,7 +268,7 @@ mod tests {
         assert_eq!(error_of("window", "0"), "window=0: expected 1 to 4096");
         assert!(error_of("timeout", "5").starts_with("timeout=5: expected a time with a unit"));
         assert!(error_of("term_length", "70000").contains("power of two"));
-        assert!(error_of("colour", "red").starts_with("colour=red: unknown option"));
+        assert!(error_of("colour", "red").starts_with("colour=...: unknown option"));
     }
 
     #[test]

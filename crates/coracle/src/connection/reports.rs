@@ -30,9 +30,9 @@ pub(super) fn on_message(
 #[derive(Default)]
 pub(super) struct ReportProgress {
     returned: u64,
-    /// A report counts as processed once the caller asks for more, or closes the connection. So if
-    /// a process crashes while it handles a report, the recipient's next client gets that report
-    /// again.
+    /// A report counts as processed once the caller says so. By default that is when it asks for
+    /// more, or closes the connection. So if a process crashes while it handles a report, the
+    /// recipient's next client gets that report again.
     pub(super) processed: u64,
 }
 
@@ -43,6 +43,19 @@ impl ReportProgress {
         {
             self.returned = *number;
         }
+    }
+
+    /// Counts the reports up to `number` as processed. Returns whether that changes anything.
+    pub(super) fn confirm_up_to(&mut self, number: u64) -> Result<bool, ConnectionError> {
+        if number > self.returned {
+            return Err(ConnectionError::InvalidArgument(format!(
+                "cannot acknowledge report {number}: the last one that receive has returned is {}",
+                self.returned
+            )));
+        }
+        let is_new = number > self.processed;
+        self.processed = self.processed.max(number);
+        Ok(is_new)
     }
 
     /// Counts the returned reports as processed. Returns whether that changes anything.

@@ -78,15 +78,21 @@ impl WorkerThread {
                 mailbox.end(error);
             }
         };
-        let thread = thread::Builder::new().name("coracle-client".to_string()).spawn(body);
+        // A program that waits for signals on one of its threads must get them there.
+        let builder = thread::Builder::new().name("coracle-client".to_string());
+        let thread = os::signal::with_signals_blocked(|| builder.spawn(body));
         let thread = Mutex::new(Some(thread.map_err(cannot_start)?));
         let process_id = std::process::id();
         Ok((Self { mailbox: Arc::clone(&mailbox), thread, has_resolved, process_id }, mailbox))
     }
 
+    pub(super) fn is_in_this_process(&self) -> bool {
+        std::process::id() == self.process_id
+    }
+
     /// Ends the connection, and waits until the thread has removed its files.
     pub(super) fn stop(&self) {
-        if std::process::id() != self.process_id {
+        if !self.is_in_this_process() {
             return;
         }
         self.mailbox.end(ConnectionError::Closed);
