@@ -38,7 +38,9 @@ fn run_tests(programs: &Programs) -> Result<String, String> {
     let members = cluster.members();
     expect_output(cluster.client(&programs.hello).arg(&members), "hello\n")?;
     expect_output(python("examples/python/hello.py").arg(&members), "hello\none\ntwo\n")?;
-    output_of(python("crates/python/tests/test_connection.py").env("MEMBERS", &members))?;
+    for tests in ["test_connection", "test_aio"] {
+        output_of(python(&format!("crates/python/tests/{tests}.py")).env("MEMBERS", &members))?;
+    }
 
     let clients = [
         ("C (shared library)", cluster.client(&programs.failover_shared)),
@@ -105,11 +107,12 @@ impl Drop for Process {
 }
 
 /// Runs a program to its end, and returns its standard output. If the program fails, the error
-/// contains its standard error output.
+/// contains all its output.
 fn output_of(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|error| format!("{}: {error}", program_of(command)))?;
     if !output.status.success() {
-        let messages = String::from_utf8_lossy(&output.stderr);
+        let messages = [output.stdout, output.stderr].concat();
+        let messages = String::from_utf8_lossy(&messages);
         return Err(format!("{}: {}\n{}", program_of(command), output.status, messages.trim()));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())

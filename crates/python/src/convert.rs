@@ -16,6 +16,7 @@ pub(crate) fn to_options(arguments: Option<&Bound<'_, PyDict>>) -> PyResult<Conn
         let name: String = name.extract()?;
         options = match name.as_str() {
             "numbered" => options.numbered(value.extract()?),
+            "auto_acknowledge" => options.auto_acknowledge(value.extract()?),
             "connect_timeout" => options.connect_timeout(to_duration(&name, value.extract()?)?),
             "timeout" => options.timeout(to_duration(&name, value.extract()?)?),
             "secret_file" => options.secret_file(value.extract::<PathBuf>()?),

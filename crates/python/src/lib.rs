@@ -6,11 +6,12 @@
 #![forbid(unsafe_code)]
 
 mod convert;
+mod operations;
 
 use std::pin::pin;
 use std::time::Duration;
 
-use coracle::connection::block_on;
+use coracle::connection::{PendingQuery, block_on};
 use coracle::{ClusterConnection, ConnectionError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
@@ -24,7 +25,8 @@ const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Connects to "host1,host2,host3", "host1:9002,..." or "0=host1:9002,...".
 ///
 /// Options: numbered, secret, secret_file, connect_timeout, timeout, window, base_port,
-/// local_address, term_length, driver, name, recipient, reports_after. Times are in seconds.
+/// local_address, term_length, driver, name, recipient, reports_after, auto_acknowledge. Times are
+/// in seconds.
 #[pyfunction]
 #[pyo3(signature = (members, **options))]
 fn connect(
@@ -36,15 +38,13 @@ fn connect(
     // The connection enforces its connect timeout itself.
     let cluster = wait(py, connecting, Duration::MAX)?;
     let cluster = cluster.ok_or_else(|| to_exception(ConnectionError::Closed))?;
-    Ok(Connection { cluster, process_id: std::process::id() })
+    Ok(Connection { cluster })
 }
 
 /// A connection to a cluster. Any number of threads may use it at the same time.
 #[pyclass(frozen, module = "coracle")]
 struct Connection {
     cluster: ClusterConnection,
-    /// The process in which the connection's thread runs.
-    process_id: u32,
 }
 
 #[pymethods]
@@ -83,13 +83,7 @@ impl Connection {
         if let Some(answer) = wait(py, &mut pending, waited)? {
             return Ok(answer);
         }
-        // This returns at once, with an error that describes the state of each member.
-        pending.wait().map_err(|error| match error {
-            ConnectionError::QueryTimeout { cause, .. } => {
-                to_exception(ConnectionError::QueryTimeout { waited, cause })
-            }
-            other => to_exception(other),
-        })
+        end_query(&mut pending, waited).map_err(to_exception)
     }
 
     /// Sends a message, and returns its number. `receive` returns the answer with that number.
@@ -112,6 +106,16 @@ impl Connection {
         let timeout = timeout.map_or(Ok(Duration::MAX), |it| to_duration("timeout", it))?;
         let received = wait(py, self.cluster()?.receive_async(), timeout)?;
         received.map(|received| to_object(py, received)).transpose()
+    }
+
+    /// Acknowledges all reports up to the one with this number.
+    fn acknowledge(&self, number: u64) -> PyResult<()> {
+        self.cluster()?.acknowledge(number).map_err(to_exception)
+    }
+
+    /// Closes the connection. Neither waits for answers, nor acknowledges a report.
+    fn abort(&self, py: Python<'_>) {
+        py.detach(|| self.cluster.abort());
     }
 
     /// Waits for missing answers, then closes the connection. If the wait raises an exception, the
@@ -158,28 +162,17 @@ impl Connection {
         _error: &Bound<'_, PyAny>,
         _traceback: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
-        if self.is_in_forked_child() {
-            return Ok(());
-        }
-        if kind.is_none() {
+        if kind.is_none() && self.cluster.check_process().is_ok() {
             return self.close(kind.py(), None);
         }
-        kind.py().detach(|| self.cluster.abort());
+        self.abort(kind.py());
         Ok(())
     }
 }
 
 impl Connection {
     fn cluster(&self) -> PyResult<&ClusterConnection> {
-        if self.is_in_forked_child() {
-            let text = "the connection belongs to the parent process: connect again after a fork";
-            return Err(to_exception(ConnectionError::Failed(text.to_string())));
-        }
-        Ok(&self.cluster)
-    }
-
-    fn is_in_forked_child(&self) -> bool {
-        std::process::id() != self.process_id
+        self.cluster.check_process().map_err(to_exception)
     }
 
     /// The timeout that was passed to a call. If none was passed, the timeout of the connection.
@@ -194,6 +187,17 @@ impl Connection {
     fn answer_timeout(&self, waited: Duration) -> PyErr {
         to_exception(ConnectionError::AnswerTimeout { waited, status: self.cluster.status() })
     }
+}
+
+/// The result of a query whose time is over, and whose connection has a timeout of zero. The error
+/// describes the state of each member.
+fn end_query(pending: &mut PendingQuery, waited: Duration) -> Result<Vec<u8>, ConnectionError> {
+    pending.wait().map_err(|error| match error {
+        ConnectionError::QueryTimeout { cause, .. } => {
+            ConnectionError::QueryTimeout { waited, cause }
+        }
+        other => other,
+    })
 }
 
 /// Waits for `future` without holding the GIL; returns `None` after `timeout`. If a signal handler
@@ -223,5 +227,7 @@ fn wait<T: Send>(
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<Connection>()?;
+    module.add_class::<operations::Operations>()?;
+    module.add_class::<operations::Operation>()?;
     module.add_function(wrap_pyfunction!(connect, module)?)
 }

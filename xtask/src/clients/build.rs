@@ -11,6 +11,8 @@ use crate::tidy::root;
 
 /// The same range of versions as in the Python package's `pyproject.toml`.
 const MATURIN: &str = "maturin>=1.9.4,<2";
+/// The linter and the type checker.
+const CHECKERS: [&str; 2] = ["ruff", "mypy"];
 
 pub(super) struct Programs {
     pub(super) coracle: PathBuf,
@@ -21,22 +23,24 @@ pub(super) struct Programs {
     pub(super) failover_static: PathBuf,
 }
 
-/// Creates a virtual environment with maturin, unless it exists. The error says why the check
-/// cannot run on this machine.
+/// Creates a virtual environment with maturin and the checkers, unless it exists. The error says
+/// why the check cannot run on this machine.
 pub(super) fn install_tools(target: &Path) -> Result<(), String> {
     output_of(Command::new("cc").arg("--version")).map_err(|it| format!("no C compiler: {it}"))?;
-    if output_of(python_module(target, "maturin").arg("--version")).is_ok() {
+    let is_installed = |name| output_of(python_module(target, name).arg("--version")).is_ok();
+    if is_installed("maturin") && CHECKERS.into_iter().all(is_installed) {
         return Ok(());
     }
     let mut create = Command::new("python3");
     output_of(create.args(["-m", "venv", "--clear"]).arg(environment(target)))
         .map_err(|cause| format!("cannot create a virtual environment for Python: {cause}"))?;
-    output_of(python_module(target, "pip").args(["install", MATURIN]))
-        .map_err(|cause| format!("cannot install maturin: {cause}"))?;
+    output_of(python_module(target, "pip").args(["install", MATURIN]).args(CHECKERS))
+        .map_err(|cause| format!("cannot install the tools for Python: {cause}"))?;
     Ok(())
 }
 
 pub(super) fn build(target: &Path, is_dev: bool) -> Result<Programs, String> {
+    check_python(target)?;
     let (profile, directory) = if is_dev { ("dev", "debug") } else { ("release", "release") };
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let packages = ["--package", "coracle-cli", "--package", "coracle-c"];
@@ -62,6 +66,16 @@ pub(super) fn build(target: &Path, is_dev: bool) -> Result<Programs, String> {
     })
 }
 
+/// Runs the linter on all code in Python, and the type checker on the package.
+fn check_python(target: &Path) -> Result<(), String> {
+    let mut ruff = python_module(target, "ruff");
+    ruff.args(["check", "--no-cache", "crates/python", "examples/python"]);
+    output_of(ruff.current_dir(root()))?;
+    let mut mypy = python_module(target, "mypy");
+    mypy.args(["--strict", "crates/python/python/coracle", "--cache-dir"]);
+    output_of(mypy.arg(target.join("clients/mypy")).current_dir(root())).map(drop)
+}
+
 /// Builds a wheel and installs it, so that the tests use the files that users get.
 fn install_package(target: &Path, profile: &str) -> Result<(), String> {
     let wheels = target.join("clients/wheels");
@@ -72,7 +86,7 @@ fn install_package(target: &Path, profile: &str) -> Result<(), String> {
     output_of(maturin.arg("--manifest-path").arg(root().join("crates/python/Cargo.toml")))?;
     let mut pip = python_module(target, "pip");
     pip.args(["install", "--force-reinstall", "--no-index", "--find-links"]).arg(wheels);
-    output_of(pip.arg("coracle")).map(drop)
+    output_of(pip.arg("coracle-client")).map(drop)
 }
 
 fn compile_c(source: &str, program: &Path, link: &[OsString]) -> Result<(), String> {

@@ -50,7 +50,7 @@ class Dropped:
 
 @dataclass(frozen=True)
 class Report:
-    """The next report for the option `recipient`. The next `receive` or `close` acknowledges it."""
+    """The next report for the option `recipient`. See `acknowledge` and `auto_acknowledge`."""
 
     number: int
     payload: bytes

@@ -1,0 +1,115 @@
+"""The client for asyncio. Any number of tasks share a connection, and no call needs a thread::
+
+    async with await coracle.aio.connect("host1,host2,host3") as cluster:
+        answer = await cluster.request(b"hello")
+
+The calls, options and exceptions are those of `coracle.Connection`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any
+
+from ._errors import Error
+from ._waiter import Waiter
+
+if TYPE_CHECKING:
+    from . import _native
+    from ._received import Received
+
+__all__ = ["Connection", "connect"]
+
+
+async def connect(members: str, **options: Any) -> Connection:
+    """Like `coracle.connect`, but `auto_acknowledge` is false by default."""
+    waiter = Waiter()
+    if options.get("auto_acknowledge") is None:
+        options["auto_acknowledge"] = False
+    try:
+        return Connection(
+            await waiter.run(waiter.operations.connect(members, options), None), waiter
+        )
+    except BaseException:
+        waiter.release()
+        raise
+
+
+class Connection:
+    """A connection to a cluster, for the tasks of one event loop."""
+
+    def __init__(self, native: _native.Connection, waiter: Waiter) -> None:
+        """Use `connect` instead."""
+        self._native = native
+        self._waiter = waiter
+        self._begin = waiter.operations
+
+    async def request(self, message: bytes | bytearray, timeout: float | None = None) -> bytes:
+        """Sends a message, and returns its answer. If cancelled, it is executed once or never."""
+        operation = self._begin.request(self._native, message, timeout)
+        return await self._waiter.run(operation, self._native)
+
+    async def query(self, query: bytes | bytearray, timeout: float | None = None) -> bytes:
+        """Reads the service's state. A query adds nothing to the log, so it is safe to repeat."""
+        return await self._waiter.run(self._begin.query(self._native, query, timeout), self._native)
+
+    async def send(self, message: bytes | bytearray, timeout: float | None = None) -> int:
+        """Sends a message, and returns its number. If cancelled, nothing was sent."""
+        operation = self._begin.send(self._native, message, timeout)
+        return await self._waiter.run(operation, self._native, only_in_task=True)
+
+    async def receive(self, timeout: float | None = None) -> Received | None:
+        """Returns what arrives next, or None after `timeout`. If cancelled, nothing is lost."""
+        operation = self._begin.receive(self._native, timeout)
+        return await self._waiter.run(operation, self._native, only_in_task=True)
+
+    def acknowledge(self, number: int) -> None:
+        """Acknowledges all reports up to the one with this number."""
+        self._native.acknowledge(number)
+
+    async def close(self, timeout: float | None = None) -> None:
+        """Waits for missing answers. Closes the connection even if that fails or is cancelled."""
+        flush = self._begin.flush(self._native, timeout)
+        try:
+            await self._waiter.run(flush, self._native)
+            # The connection's thread takes some milliseconds to end.
+            with contextlib.suppress(Error):
+                await asyncio.to_thread(self._native.close, 0)
+        finally:
+            self.abort()
+
+    def abort(self) -> None:
+        """Closes the connection without waiting for answers. Blocks for about 20 ms."""
+        self._native.abort()
+        self._waiter.release()
+
+    @property
+    def longest_message(self) -> int:
+        """The longest message that can be sent, in bytes."""
+        return self._native.longest_message
+
+    @property
+    def log_id(self) -> str | None:
+        """See `coracle.Connection.log_id`."""
+        return self._native.log_id
+
+    @property
+    def status(self) -> str:
+        """Describes the session and the leader, or why no leader is connected."""
+        return self._native.status
+
+    async def __aenter__(self) -> Connection:
+        return self
+
+    async def __aexit__(self, kind: object, error: object, traceback: object) -> None:
+        """After an exception, does not wait for answers."""
+        if kind is None:
+            await self.close()
+        else:
+            self.abort()
+
+    def __del__(self) -> None:
+        # The loop keeps the waiter, and so its socket.
+        with contextlib.suppress(RuntimeError):
+            self._waiter.release()
