@@ -16,7 +16,8 @@ impl Module {
         let Self { core, log, peers, persister, settings, state, retention, .. } = self;
         let warnings = &mut state.warnings;
         let is_starting = core.module_state() == ModuleState::Init;
-        let joiner_status = self.snapshot_join.progress.status(settings.own.id, is_starting);
+        let joiner_status =
+            self.snapshot_join.progress.status(settings.own.id, is_starting, now.mono);
         let state_comparison = state.state_hashes.as_ref().map(StateHashes::comparison);
         let mut context = RetentionContext {
             core,

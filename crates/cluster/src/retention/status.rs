@@ -18,7 +18,7 @@ const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(10);
 /// process, starts again between the copy and the installation.
 const JOINER_LIFETIME: Nanos = Nanos::from_secs(10);
 /// Replaces `PROGRESS_TIMEOUT` for such a member, whose services show no progress while they load
-/// the snapshot. The member itself gives up a copy that makes no progress.
+/// the snapshot. Before that, the member itself stops asking if its join stands still.
 const JOINER_PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(300);
 /// Enough for a status with the highest number of services.
 const ENCODED_LENGTH_MAX: usize = 256;

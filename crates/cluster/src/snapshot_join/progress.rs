@@ -23,6 +23,10 @@ const COUNTERS: [(CounterTypeId, &str); 5] = [
     (PHASE_TYPE, "phase"),
 ];
 
+/// A member whose join has not advanced for this time no longer asks the others to keep anything.
+/// It cannot give the join up if its disk hangs.
+const STANDSTILL_TIME_MAX: Nanos = Nanos::from_secs(10);
+
 /// The values of the counters. The counters are created only when this member first begins to join
 /// from a snapshot.
 pub(crate) struct Progress {
@@ -34,6 +38,8 @@ pub(crate) struct Progress {
     pub(crate) source: MemberId,
     counters: Vec<Slot>,
     next_status: Nanos,
+    /// The values at the last status, and since when they have not changed.
+    unchanged: Option<([i64; COUNTERS.len()], Nanos)>,
 }
 
 enum Slot {
@@ -54,6 +60,7 @@ impl Progress {
             source: MemberId(-1),
             counters: Vec::new(),
             next_status: Nanos(0),
+            unchanged: None,
         }
     }
 
@@ -89,13 +96,21 @@ impl Progress {
     }
 
     /// The status with which this member asks the others to keep the snapshot that it joins from,
-    /// and the log after it. `None` before the snapshot is chosen, and once the services have
-    /// loaded it: `is_starting` is false from then on.
-    pub(crate) fn status(&self, member: MemberId, is_starting: bool) -> Option<Status> {
+    /// and the log after it. `None` before the snapshot is chosen, while the join stands still, and
+    /// once the services have loaded the snapshot: `is_starting` is false from then on.
+    pub(crate) fn status(
+        &mut self,
+        member: MemberId,
+        is_starting: bool,
+        now: Nanos,
+    ) -> Option<Status> {
+        let values = self.values();
+        let since = self.unchanged.filter(|it| it.0 == values).map_or(now, |it| it.1);
+        self.unchanged = Some((values, since));
         let is_joining = match self.phase {
             JoinPhase::Idle => false,
             JoinPhase::Installed => is_starting,
-            _ => self.position > Position(0),
+            _ => self.position > Position(0) && now < since + STANDSTILL_TIME_MAX,
         };
         is_joining.then(|| Status::of_joiner(member, self.position, self.bytes_copied))
     }
@@ -103,7 +118,8 @@ impl Progress {
     /// Sends that status at intervals. For a module that is starting: a running one sends it in
     /// place of its usual status.
     pub(crate) fn send_status(&mut self, member: MemberId, peers: &mut Peers, now: Nanos) {
-        let Some(status) = self.status(member, true).filter(|_| now >= self.next_status) else {
+        let Some(status) = self.status(member, true, now).filter(|_| now >= self.next_status)
+        else {
             return;
         };
         self.next_status = now + STATUS_INTERVAL;
@@ -121,5 +137,31 @@ impl Progress {
     fn values(&self) -> [i64; COUNTERS.len()] {
         let (source, phase) = (i64::from(self.source.0), self.phase as i64);
         [self.bytes_copied, self.bytes_total, self.position.0, source, phase]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asks_to_keep(progress: &mut Progress, seconds: i64) -> bool {
+        progress.status(MemberId(1), true, Nanos::from_secs(seconds)).is_some()
+    }
+
+    #[test]
+    fn a_join_that_stands_still_holds_up_no_purge_unless_the_services_load() {
+        let mut progress = Progress::new(0);
+        progress.position = Position(64);
+        for (start, phase) in
+            [(0, JoinPhase::Copying), (20, JoinPhase::Restarting), (40, JoinPhase::Installing)]
+        {
+            progress.phase = phase;
+            let asks = [0, 9, 10].map(|after| asks_to_keep(&mut progress, start + after));
+            assert_eq!(asks, [true, true, false], "{phase:?}");
+            progress.bytes_copied += 1;
+            assert!(asks_to_keep(&mut progress, start + 11), "{phase:?} advances again");
+        }
+        progress.phase = JoinPhase::Installed;
+        assert!(asks_to_keep(&mut progress, 60) && asks_to_keep(&mut progress, 200));
     }
 }
