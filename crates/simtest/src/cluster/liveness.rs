@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use consensus::ElectionState;
 use runtime::{Nanos, Ports};
 
 use super::node::{SEGMENT_LENGTH, TERM_LENGTH};
@@ -41,6 +42,9 @@ pub(super) struct Liveness {
     wait_max: Nanos,
     /// Since when a sound majority has run without a further lasting fault.
     majority_since: Option<Nanos>,
+    /// Since when that majority has also been in service. It may run and not get the log, if a sick
+    /// leader reaches another majority.
+    in_service_since: Option<Nanos>,
     /// When a sick leader was last seen in a snapshot.
     sick_snapshot_at: Option<Nanos>,
     /// When a sick leader last finished a snapshot. A slow service catches up at each one, and is
@@ -62,6 +66,7 @@ impl Liveness {
         let is_patient = matches!(kind, HungService | SlowService | SlowSync | SlowIo);
         let wait_max = if is_patient { PATIENT_WAIT_MAX } else { WAIT_MAX };
         (self.wait_max, self.majority_since) = (self.wait_max.max(wait_max), None);
+        self.in_service_since = None;
         self.due_purges.clear();
         self.faults.push(description);
     }
@@ -105,15 +110,31 @@ impl SimulationRun {
         if self.liveness.faults.is_empty() {
             return;
         }
+        let has_majority = self.sound_members_in_service() >= self.plan.quorum();
+        let since = self.liveness.in_service_since.unwrap_or(self.world.elapsed());
+        self.liveness.in_service_since = has_majority.then_some(since);
         let violation = self
             .check_answers()
             .or_else(|| self.check_leader())
-            .or_else(|| self.check_differing_states(self.liveness.majority_since))
+            .or_else(|| self.check_differing_states(self.liveness.in_service_since))
             .or_else(|| self.check_due_purges());
         if let Some(violation) = violation {
             let violation = self.describe_stall(&violation);
             lock(&self.oracle).fail(violation);
         }
+    }
+
+    /// How many sound members run and have completed their election.
+    fn sound_members_in_service(&self) -> usize {
+        let views = self.checker.views();
+        let is_in_service = |&member: &usize| {
+            self.members[member].id.is_some() && views[member].election == ElectionState::Closed
+        };
+        self.sound_members().into_iter().filter(is_in_service).count()
+    }
+
+    fn is_leader_sick(&self) -> bool {
+        self.checker.leader().is_some_and(|it| self.lasting.sick.contains(&it))
     }
 
     fn check_answers(&mut self) -> Option<String> {
@@ -123,8 +144,7 @@ impl SimulationRun {
         let is_in_sick_snapshot = self.checker.leader().is_some_and(|leader| {
             self.lasting.sick.contains(&leader) && self.checker.views()[leader].is_in_snapshot
         });
-        let is_leader_sick =
-            self.checker.leader().is_some_and(|it| self.lasting.sick.contains(&it));
+        let is_leader_sick = self.is_leader_sick();
         let liveness = &mut self.liveness;
         if is_leader_sick && !is_in_sick_snapshot && liveness.wait_max >= PATIENT_WAIT_MAX {
             liveness.sick_snapshot_end = liveness.sick_snapshot_at.unwrap_or_default();
@@ -169,7 +189,10 @@ impl SimulationRun {
     fn check_due_purges(&mut self) -> Option<String> {
         let (now, sound) = (self.world.elapsed(), self.sound_members());
         let oldest_kept = usize::try_from(self.plan.snapshots.keep).ok()?.checked_sub(1)?;
-        if !self.lasting.awaits_purges || sound.iter().any(|&it| self.members[it].id.is_none()) {
+        let is_one_down = sound.iter().any(|&it| self.members[it].id.is_none());
+        // A sick leader may stay as long as it reaches a majority. The others cannot follow it.
+        let is_one_cut_off = self.is_leader_sick() && self.sound_members_in_service() < sound.len();
+        if !self.lasting.awaits_purges || is_one_down || is_one_cut_off {
             self.liveness.due_purges.clear();
             return None;
         }

@@ -11,8 +11,8 @@ use super::oracle::Oracle;
 use super::simulation::SimulationRun;
 use crate::{counters, lock};
 
-/// Time after which a running member has to know that its state differs from that of a running
-/// majority. Members compare a hash once a second.
+/// Time after which a running member has to know that its state differs from that of a majority
+/// in service. Members compare a hash once a second.
 const DETECTION_TIME_MAX: Nanos = Nanos::from_secs(5);
 const MISMATCH_COUNT: CounterTypeId = CounterTypeId(940);
 const COMPARISON_COUNT: CounterTypeId = CounterTypeId(941);
