@@ -139,18 +139,28 @@ impl Context {
     }
 
     /// Stores a membership for which this member votes or is candidate, together with all others
-    /// that may be in force. Returns false, and stores nothing, if there are too many.
+    /// that may be in force. Returns false, and stores nothing, if there are too many, or if the
+    /// election [is futile](Self::is_futile).
     pub(crate) fn record_proposal(&mut self, membership: &Membership) -> bool {
         let constraints = self.constraints().into_iter().cloned();
         // Only a settled membership has no proposer.
         let (settled, proposed) = constraints.partition::<Vec<_>, _>(|known| known.by.is_none());
         let mut known =
             KnownMemberships { settled: settled.into_iter().next(), proposed: Vec::new() };
-        let has_room = proposed.iter().chain([membership]).all(|next| known.propose(next));
-        if has_room {
+        let is_possible = !known.settled.as_ref().is_some_and(|it| self.is_futile(membership, it))
+            && proposed.iter().chain([membership]).all(|next| known.propose(next));
+        if is_possible {
             self.persist_known(known);
         }
-        has_room
+        is_possible
+    }
+
+    /// Whether another member reports a settled membership that not even the votes of all members
+    /// of `proposal` satisfy. That happens after a restore, if a member still runs on its old
+    /// directory. The others have to wait for it. But if they stored its membership, they would
+    /// wait for their own old directories for ever.
+    fn is_futile(&self, proposal: &Membership, settled: &Membership) -> bool {
+        !self.electorate.known.covers(settled) && !settled.allows(&proposal.seats)
     }
 
     /// Whether this candidate has stored all memberships that may be in force. If not, it must not

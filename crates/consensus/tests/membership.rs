@@ -8,9 +8,10 @@ extern crate coracle_consensus as consensus;
 mod bench;
 mod world;
 
-use bench::{Bench, term};
+use bench::{Bench, canvass, request, term, votes};
 use consensus::{
-    Consensus, Incarnation, KnownMemberships, MemberId, Membership, Recovery, Rules, Seat,
+    Consensus, ElectionState, Incarnation, Introduction, KnownMemberships, MemberId, Membership,
+    Recovery, Rules, Seat,
 };
 use world::node::Disk;
 use world::{Faults, World};
@@ -260,4 +261,48 @@ fn a_candidate_makes_no_second_proposal_in_the_term_of_a_stored_one() {
     assert_eq!(bench.win_election(), term(6));
     let proposed = bench.core.introduction().known.proposed;
     assert_eq!(proposed, [membership(6, own, 3)], "the proposal of term 5 has ended");
+}
+
+/// Member 0 of three that were restored from a backup, and the introductions of the others. The
+/// directories have the incarnation 5, and had the incarnation 4 before the restore.
+fn restored_member() -> (Bench, [Introduction; 3]) {
+    let membership = |by, incarnation| {
+        let seat = |id| Seat { member: MemberId(id), incarnation: Incarnation(incarnation) };
+        Membership { since: term(0), by, seats: (0..3).map(seat).collect() }
+    };
+    let known = Some(KnownMemberships::default());
+    let recovery = Recovery { incarnation: Incarnation(5), known, ..Recovery::empty() };
+    let bench = Bench::with(3, &recovery, |_| {});
+    let restored = bench.core.introduction();
+    let candidate =
+        Introduction { membership: Some(membership(Some(MemberId(1)), 5)), ..restored.clone() };
+    let known = KnownMemberships { settled: Some(membership(None, 4)), proposed: Vec::new() };
+    let old = Introduction { incarnation: Incarnation(4), known, ..restored.clone() };
+    (bench, [restored, candidate, old])
+}
+
+#[test]
+fn a_restored_voter_does_not_store_the_membership_of_an_old_directory() {
+    let (mut bench, [restored, candidate, old]) = restored_member();
+    bench.core.introduce(MemberId(2), &old);
+    bench.core.introduce(MemberId(1), &candidate);
+    assert_eq!(votes(&bench.receive(request(MemberId(1), 0, -1, 0))), [false; 0]);
+    assert_eq!(bench.core.introduction().known, KnownMemberships::default());
+    bench.core.introduce(MemberId(2), &restored);
+    assert_eq!(votes(&bench.receive(request(MemberId(1), 0, -1, 0))), [true]);
+}
+
+#[test]
+fn a_restored_candidate_does_not_store_the_membership_of_an_old_directory() {
+    let (mut bench, [restored, _, old]) = restored_member();
+    for member in [MemberId(1), MemberId(2)] {
+        bench.core.introduce(member, &restored);
+        bench.receive(canvass(member, -1, 0));
+    }
+    assert_eq!(bench.core.election_state(), ElectionState::Nominate);
+    // A late message of the process that ran on the old directory.
+    bench.core.introduce(MemberId(2), &old);
+    bench.tick(1_000);
+    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.introduction().known, KnownMemberships::default());
 }

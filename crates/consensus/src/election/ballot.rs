@@ -103,12 +103,12 @@ pub(crate) fn force_election(ctx: &mut Context) {
 }
 
 /// Proposes and stores the membership with which this member wants to lead. Returns false if it
-/// cannot be stored, because there are [`PROPOSED_MAX`](crate::PROPOSED_MAX) different proposals
+/// is not stored, as when there are [`PROPOSED_MAX`](crate::PROPOSED_MAX) different proposals
 /// already.
 pub(crate) fn propose(ctx: &mut Context, membership: Membership) -> bool {
-    let has_room = ctx.record_proposal(&membership);
+    let is_stored = ctx.record_proposal(&membership);
     ctx.electorate.membership = Some(membership);
-    has_room
+    is_stored
 }
 
 /// Whether this member may vote for the candidate. Both must be configured with the same members,
@@ -122,7 +122,7 @@ fn may_vote_for(ctx: &Context, candidate: MemberId) -> bool {
 }
 
 /// Stores the membership that a candidate proposes, before the vote for the candidate. Returns
-/// false if there are too many proposals, as [`propose`] does: then this member may not vote.
+/// false if it is not stored, as [`propose`] does: then this member may not vote.
 fn accept_proposal(ctx: &mut Context, candidate: MemberId) -> bool {
     let membership = ctx.members.get(candidate).and_then(Member::membership);
     let Some(membership) = membership.cloned() else { return true };
