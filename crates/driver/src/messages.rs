@@ -113,6 +113,8 @@ pub(crate) enum ConductorEvent {
     PublicationReleased { registration_id: i64 },
     /// The receiver has released an image.
     ImageReleased { correlation_id: i64 },
+    /// A setup or data has arrived for a session whose image has timed out.
+    SenderReturned { endpoint: EndpointId, stream: i32, session: i32 },
     /// The sender has closed an endpoint's sockets.
     SendEndpointClosed(EndpointId),
     /// The receiver has closed an endpoint's sockets.

@@ -186,6 +186,21 @@ fn the_image_of_a_closed_publication_is_drained_and_then_unavailable() {
     assert!(!pair.subscriber.exists(&image.seen.log));
 }
 
+#[test]
+fn a_sender_that_returns_just_after_the_liveness_timeout_gets_a_new_image_at_once() {
+    for cut_ms in [10_050, 10_500, 11_000, 11_500] {
+        let mut pair = Pair::new(7);
+        let subscription = pair.subscriber.add_subscription(&mut pair.world, CHANNEL);
+        let _publication = pair.publisher.add_publication(&mut pair.world, CHANNEL);
+        pair.run_until_image(subscription);
+        pair.world.partition(&pair.hosts[..1]);
+        pair.run(Nanos::from_millis(cut_ms));
+        pair.world.restore_links();
+        pair.run(Nanos::from_millis(200));
+        assert_eq!(pair.subscriber.images(subscription).len(), 2, "after {cut_ms} ms");
+    }
+}
+
 /// The log of a new publication may become ready just when the last other publication on its
 /// endpoint closes that endpoint. The new publication must still be able to send.
 #[test]

@@ -42,6 +42,9 @@ impl Conductor {
             ConductorEvent::ImageReleased { correlation_id } => {
                 self.on_image_released(correlation_id);
             }
+            ConductorEvent::SenderReturned { endpoint, stream, session } => {
+                self.on_sender_returned(endpoint, (stream, session), now.mono);
+            }
             ConductorEvent::SendEndpointClosed(id) => {
                 self.on_send_endpoint_closed(id);
                 self.on_socket_closed(now);

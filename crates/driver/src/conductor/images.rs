@@ -7,6 +7,8 @@
 //! once no subscriber is left. If the sender falls silent, the receiver drops the image instead.
 //! The conductor makes the later transitions, usually in its timer passes.
 
+mod rejoin;
+
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -147,13 +149,13 @@ impl ImageRecord {
     /// Whether an image that began to drain at `since` can be released: either it is revoked, or
     /// all its data was consumed and the receiver has reported the end of stream for long enough.
     fn is_drained(&self, since: Nanos, status_timeout: Nanos, now: Nanos) -> bool {
-        if self.shared.is_revoked() {
-            return true;
-        }
+        self.shared.is_revoked()
+            || self.is_consumed() && now - since > Nanos(DRAIN_STATUS_TIMEOUTS * status_timeout.0)
+    }
+
+    fn is_consumed(&self) -> bool {
         let rebuilt = self.shared.rebuild_position.get();
-        let is_consumed =
-            self.subscribers.bounds(rebuilt).is_none_or(|(slowest, _)| slowest >= rebuilt);
-        is_consumed && now - since > Nanos(DRAIN_STATUS_TIMEOUTS * status_timeout.0)
+        self.subscribers.bounds(rebuilt).is_none_or(|(slowest, _)| slowest >= rebuilt)
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) enum SessionState {
     /// There is an image.
     Active,
     /// The image timed out although its stream had not ended.
-    CoolDown,
+    CoolDown { has_returned: bool },
 }
 
 /// What to do with a datagram.
@@ -44,7 +44,17 @@ pub(crate) enum DispatchAction {
     ElicitSetup,
     /// Ask the conductor to create an image.
     CreateImage,
+    /// Tell the conductor that the sender has returned, so that it can end the cool-down.
+    ReportReturn,
     Ignore,
+}
+
+/// Only the first datagram in a cool-down is reported.
+const fn on_return(has_returned: &mut bool) -> DispatchAction {
+    match std::mem::replace(has_returned, true) {
+        false => DispatchAction::ReportReturn,
+        true => DispatchAction::Ignore,
+    }
 }
 
 /// Which sessions of a stream the subscriptions want.
@@ -127,8 +137,9 @@ impl Dispatcher {
         is_end_of_stream: bool,
         now: Nanos,
     ) -> DispatchAction {
-        match self.sessions.get(&(stream, session)) {
+        match self.sessions.get_mut(&(stream, session)) {
             Some(SessionState::Active) => return DispatchAction::PassToImage,
+            Some(SessionState::CoolDown { has_returned }) => return on_return(has_returned),
             Some(_) => return DispatchAction::Ignore,
             None => {}
         }
@@ -144,11 +155,10 @@ impl Dispatcher {
     /// # Errors
     /// The stream has reached its session limit. The error holds the number of sessions.
     pub(crate) fn on_setup(&mut self, stream: i32, session: i32) -> Result<DispatchAction, usize> {
-        match self.sessions.get(&(stream, session)) {
+        match self.sessions.get_mut(&(stream, session)) {
             Some(SessionState::Active) => return Ok(DispatchAction::PassToImage),
-            Some(SessionState::Creating | SessionState::CoolDown) => {
-                return Ok(DispatchAction::Ignore);
-            }
+            Some(SessionState::Creating) => return Ok(DispatchAction::Ignore),
+            Some(SessionState::CoolDown { has_returned }) => return Ok(on_return(has_returned)),
             Some(SessionState::Pending { .. }) | None => {}
         }
         if !self.wants(stream, session) {
@@ -172,17 +182,17 @@ impl Dispatcher {
     /// The receiver dropped the image of a session whose stream has not ended. Its data is ignored
     /// until the conductor ends the cool-down.
     pub(crate) fn set_cool_down(&mut self, stream: i32, session: i32) {
-        self.sessions.insert((stream, session), SessionState::CoolDown);
+        self.sessions.insert((stream, session), SessionState::CoolDown { has_returned: false });
     }
 
     /// No image was created for the last setup.
     pub(crate) fn refuse(&mut self, stream: i32, session: i32) {
-        self.remove_if(stream, session, SessionState::Creating);
+        self.remove_if(stream, session, |state| *state == SessionState::Creating);
     }
 
     /// From now on, data of this session causes a request for a setup again.
     pub(crate) fn end_cool_down(&mut self, stream: i32, session: i32) {
-        self.remove_if(stream, session, SessionState::CoolDown);
+        self.remove_if(stream, session, |state| matches!(state, SessionState::CoolDown { .. }));
     }
 
     /// The image is gone, and a new one may be created at once.
@@ -190,8 +200,8 @@ impl Dispatcher {
         self.sessions.remove(&(stream, session));
     }
 
-    fn remove_if(&mut self, stream: i32, session: i32, state: SessionState) {
-        if self.sessions.get(&(stream, session)) == Some(&state) {
+    fn remove_if(&mut self, stream: i32, session: i32, is_meant: fn(&SessionState) -> bool) {
+        if self.sessions.get(&(stream, session)).is_some_and(is_meant) {
             self.sessions.remove(&(stream, session));
         }
     }
@@ -253,6 +263,7 @@ mod tests {
     fn a_session_is_ignored_until_its_cool_down_ends() {
         let mut dispatcher = dispatcher();
         dispatcher.set_cool_down(10, 1);
+        assert_eq!(dispatcher.on_setup(10, 1), Ok(DispatchAction::ReportReturn));
         assert_eq!(dispatcher.on_data(10, 1, false, NOW), DispatchAction::Ignore);
         assert_eq!(dispatcher.on_setup(10, 1), Ok(DispatchAction::Ignore));
         dispatcher.end_cool_down(10, 1);

@@ -477,6 +477,7 @@ impl DatagramHandler<'_> {
                 stream,
                 session,
             }),
+            DispatchAction::ReportReturn => self.report_return(stream, session),
             DispatchAction::PassToImage | DispatchAction::CreateImage | DispatchAction::Ignore => {}
         }
     }
@@ -490,12 +491,19 @@ impl DatagramHandler<'_> {
                 }
             }
             Ok(DispatchAction::CreateImage) => self.request_image(setup, source),
+            Ok(DispatchAction::ReportReturn) => self.report_return(stream, session),
             Ok(DispatchAction::ElicitSetup | DispatchAction::Ignore) => {}
             Err(count) => {
                 let text = format!("stream {stream} has reached the session limit of {count}");
                 self.events.offer(ConductorEvent::Error(text));
             }
         }
+    }
+
+    /// If the report is dropped, the conductor's timer ends the cool-down.
+    fn report_return(&mut self, stream: i32, session: i32) {
+        let endpoint = self.settings.id;
+        self.events.offer(ConductorEvent::SenderReturned { endpoint, stream, session });
     }
 
     fn request_image(&mut self, setup: &Setup, source: SocketAddr) {
