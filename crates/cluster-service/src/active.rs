@@ -119,8 +119,11 @@ impl Active {
     /// left unread because it hung.
     pub(crate) fn skip_earlier_commands(&mut self, link: &mut ModuleLink) -> Result<(), String> {
         for _ in 0..EARLIER_COMMANDS_MAX {
-            let Some(command) = link.poll()? else { break };
-            self.on_command(command);
+            match link.poll()? {
+                Some(command) => self.on_command(command),
+                None if link.has_unread_earlier_stream() => {}
+                None => break,
+            }
         }
         (self.next_join, self.commanded_snapshot) = (None, None);
         Ok(())

@@ -206,6 +206,14 @@ impl ModuleLink {
         });
         failure.map_or(Ok(command), Err)
     }
+
+    /// Whether the stream of a module that has ended still has messages. A poll that returns no
+    /// command does not tell that: it may have read only lists of members, or padding.
+    pub(crate) fn has_unread_earlier_stream(&self) -> bool {
+        self.subscription.images().any(|image| {
+            image.end_of_stream_position() < Position(i64::MAX) && !image.is_end_of_stream()
+        })
+    }
 }
 
 impl ModuleStream {

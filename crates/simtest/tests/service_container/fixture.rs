@@ -248,6 +248,15 @@ impl Fixture {
         self.container = start_container(&mut self.world, self.host, &self.defect);
     }
 
+    /// Closes the module's stream to the service and opens another one, as a new module does.
+    pub(crate) fn renew_stream_to_service(&mut self) {
+        // While the old publication is open, the driver would give out the same stream again.
+        let placeholder = self.wait_for(self.module.add_publication(wire::position::StreamId(999)));
+        let stream = self.module.replace_publication(placeholder);
+        let publication = self.wait_for(self.module.add_publication(stream));
+        self.module.replace_publication(publication);
+    }
+
     /// Lets the container do nothing more. Its subscriptions stay for the driver's timeout.
     pub(crate) fn freeze_container(&mut self) {
         self.world.pause(self.container, Nanos::from_secs(60));

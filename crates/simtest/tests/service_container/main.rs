@@ -82,6 +82,20 @@ fn a_new_container_skips_a_join_that_the_one_before_it_left_unread() {
 }
 
 #[test]
+fn a_new_container_skips_a_join_of_an_earlier_module_behind_many_other_messages() {
+    let mut fixture = Fixture::with_log(22, Role::Follower);
+    fixture.start_archive();
+    let snapshot = fixture.take_snapshot();
+    fixture.freeze_container();
+    fixture.module.fire_timer(1);
+    (0..50).for_each(|_| fixture.module.list_members());
+    fixture.join(Role::Follower);
+    fixture.renew_stream_to_service();
+    assert!(fixture.starts_from(snapshot));
+    assert!(!fixture.until(|fixture| !fixture.halts().is_empty()));
+}
+
+#[test]
 fn nothing_is_read_beyond_the_commit_position() {
     let mut fixture = Fixture::with_log(3, Role::Leader);
     let mut client = fixture.connect_client();

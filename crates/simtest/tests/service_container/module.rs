@@ -10,7 +10,9 @@ use wire::cluster::ingress::{Ingress, SessionMessageHeader};
 use wire::cluster::log::{
     ClusterAction, ClusterActionRequest, SessionCloseEvent, SessionOpenEvent, TimerEvent,
 };
-use wire::cluster::service::{JoinLog, ServiceAck, ServiceTerminationPosition, ToModule};
+use wire::cluster::service::{
+    ClusterMembersResponse, JoinLog, ServiceAck, ServiceTerminationPosition, ToModule,
+};
 use wire::cluster::{CloseReason, Role};
 use wire::message::Message;
 use wire::position::StreamId;
@@ -276,6 +278,26 @@ impl Module {
         };
         self.append(&encode(&action));
         self.log_position()
+    }
+
+    /// Answers a tool. That message goes over the stream to the service too.
+    pub(crate) fn list_members(&mut self) {
+        let list = ClusterMembersResponse {
+            correlation_id: 1,
+            leader_member_id: 0,
+            active_members: b"",
+            passive_followers: b"",
+        };
+        self.to_service.offer(&encode(&list)).unwrap();
+    }
+
+    pub(crate) fn add_publication(&self, stream: StreamId) -> Pending<Publication> {
+        self.handle.add_publication(CONTROL, stream)
+    }
+
+    /// Closes the present stream to the service, and returns its stream id.
+    pub(crate) fn replace_publication(&mut self, publication: Publication) -> StreamId {
+        std::mem::replace(&mut self.to_service, publication).stream_id()
     }
 
     pub(crate) fn request_termination(&mut self) {
