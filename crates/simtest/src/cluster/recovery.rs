@@ -2,7 +2,8 @@
 //!
 //! This time counts only while more than half of the members run and have recovered: each has read
 //! its log and its snapshot, has started its services, and has every committed entry. Members with
-//! new disks and new members must copy these entries first.
+//! new disks and new members must copy these entries first. A member that replays its log has not
+//! recovered yet: it takes all snapshots in that log again, which lasts as long as its disk needs.
 //!
 //! A fault can make a member terminate later, even after all faults have ended. If that leaves no
 //! majority, the time without a leader is counted from 0 again once a majority has recovered.
@@ -47,7 +48,11 @@ impl RecoveryTimes {
         committed: i64,
         now: Nanos,
     ) {
-        let has_recovered = |view: &CoreView| view.is_recovered && view.append >= committed;
+        let has_recovered = |view: &CoreView| {
+            use ElectionState::{FollowerReplay, LeaderReplay};
+            let is_replaying = matches!(view.election, FollowerReplay | LeaderReplay);
+            view.is_recovered && view.append >= committed && !is_replaying
+        };
         let recovered = views.clone().filter(has_recovered).count();
         if now < self.faults_end || recovered < self.quorum {
             self.leaderless_since = Some(now);
