@@ -111,7 +111,7 @@ impl SimulationRun {
             return;
         }
         let has_majority = self.sound_members_in_service() >= self.plan.quorum();
-        let since = self.liveness.in_service_since.unwrap_or(self.world.elapsed());
+        let since = self.liveness.in_service_since.unwrap_or_else(|| self.world.elapsed());
         self.liveness.in_service_since = has_majority.then_some(since);
         let violation = self
             .check_answers()
