@@ -102,6 +102,8 @@ pub(crate) enum JoinError {
     SnapshotNotInLog { term: LeadershipTermId, position: Position },
     #[error("the copy of the snapshot makes no progress")]
     Stalled,
+    #[error("the join makes no progress, and member {} seems to lead no longer", .0.0)]
+    LeaderGone(MemberId),
     #[error("the copy of recording {0} does not have the length of the original")]
     Incomplete(i64),
     #[error(transparent)]

@@ -147,6 +147,8 @@ impl SnapshotJoin {
             (Step::Fetch(fetch), PeerMessage::NewLeadershipTerm(term)) => {
                 fetch.on_leader_message(term, now);
             }
+            // This member does not vote yet, so there may be no next leader to hear from.
+            (Step::Fetch(fetch), PeerMessage::CanvassPosition(_)) => fetch.doubt_leader(),
             _ => {}
         };
         let fragments = peers.receive(on_message, |error| findings.push(error.to_string()));

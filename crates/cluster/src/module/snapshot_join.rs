@@ -15,7 +15,7 @@ use super::Module;
 use crate::config::Config;
 use crate::injected_bugs::storage_rules;
 use crate::log_archive::LogArchive;
-use crate::snapshot_join::{Fetch, FetchResult, JoinContext, JournalFile, Progress};
+use crate::snapshot_join::{Fetch, FetchResult, JoinContext, JoinError, JournalFile, Progress};
 
 /// How long the log may stay behind the leader's without growing, before the leader's archive is
 /// asked where its log begins.
@@ -187,6 +187,12 @@ impl Module {
         match result {
             FetchResult::Unnecessary => {}
             FetchResult::Fetched => join.progress.phase = JoinPhase::Restarting,
+            // The new leader is asked at once, and before the others.
+            FetchResult::Failed(error @ JoinError::LeaderGone(_)) => {
+                state.warnings.extend(was_needed.then(|| error.to_warning()));
+                (join.checked_until, join.next_fetch) = (Nanos(0), now.mono);
+                join.failed_attempts = 0;
+            }
             // The leader has sent nothing since the fetch began, so it has probably died. That
             // needs no entry in the error log.
             FetchResult::Failed(_) if !was_needed && join.leader.is_none() => {}

@@ -144,6 +144,11 @@ impl SnapshotCopy {
         Ok(None)
     }
 
+    /// Whether the copy still waits for the other member.
+    pub(super) const fn needs_source(&self) -> bool {
+        matches!(self.step, Step::Snapshot)
+    }
+
     /// Asks the archive to stop the replication that is under way.
     pub(super) fn stop(&self, archive: &mut ArchiveClient) {
         self.copies.stop(archive);

@@ -1,9 +1,11 @@
 //! [`Fetch`]: one attempt to get everything that this member needs to start from a snapshot.
 
+use std::mem::{Discriminant, discriminant};
+
 use archive_client::{ArchiveClient, Connecting, NoCredentials, Recording};
 use consensus::storage::LeaderLog;
-use consensus::{MemberId, NewLeadershipTerm, SnapshotSet, TermRecord};
-use runtime::Now;
+use consensus::{LeadershipTermId, MemberId, NewLeadershipTerm, SnapshotSet, TermRecord};
+use runtime::{Nanos, Now};
 use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
 
@@ -14,6 +16,10 @@ use super::remote::{Descriptions, SnapshotSearch};
 use super::terms::TermCollector;
 use super::{JoinContext, JoinError};
 use crate::slot_file::SlotWriter;
+
+/// How long a fetch still waits for another member after a sign that its leader is gone. The usual
+/// limits are too long then: the cluster may have no quorum until this member has joined.
+const WAIT_WITHOUT_LEADER: Nanos = Nanos::from_millis(500);
 
 /// How a fetch has ended.
 #[derive(Debug)]
@@ -34,6 +40,18 @@ pub(crate) struct Fetch {
     log_end: Option<Position>,
     failed_attempts: usize,
     step: Step,
+    /// The newest term that a leader has announced.
+    newest_term: LeadershipTermId,
+    doubt: Doubt,
+}
+
+/// Whether there was a sign that the leader is gone, and the fetch has not advanced since.
+#[derive(Clone, Copy)]
+enum Doubt {
+    None,
+    Raised,
+    /// The step and the number of copied bytes, and since when they have not changed.
+    Standing((Discriminant<Step>, i64), Nanos),
 }
 
 /// The snapshot to copy.
@@ -87,7 +105,8 @@ impl Fetch {
         log_end: Option<Position>,
         failed_attempts: usize,
     ) -> Self {
-        Self { leader, log_end, failed_attempts, step: Step::Begin }
+        let (newest_term, doubt) = (leader.leadership_term_id, Doubt::None);
+        Self { leader, log_end, failed_attempts, step: Step::Begin, newest_term, doubt }
     }
 
     pub(crate) const fn leader(&self) -> MemberId {
@@ -104,6 +123,28 @@ impl Fetch {
         if let Step::CollectTerms(collecting) = &mut self.step {
             collecting.1.on_answer(message, now);
         }
+        if message.leadership_term_id > self.newest_term {
+            self.newest_term = message.leadership_term_id;
+            self.doubt_leader();
+        }
+    }
+
+    /// Makes the fetch fail with [`JoinError::LeaderGone`] unless it advances soon. A copy from a
+    /// member that still runs goes on.
+    pub(crate) const fn doubt_leader(&mut self) {
+        if matches!(self.doubt, Doubt::None) {
+            self.doubt = Doubt::Raised;
+        }
+    }
+
+    fn has_waited_in_vain(&mut self, bytes_copied: i64, now: Nanos) -> bool {
+        let progress = (discriminant(&self.step), bytes_copied);
+        self.doubt = match self.doubt {
+            Doubt::Raised => Doubt::Standing(progress, now),
+            Doubt::Standing(known, _) if known != progress => Doubt::None,
+            unchanged => unchanged,
+        };
+        matches!(self.doubt, Doubt::Standing(_, since) if now >= since + WAIT_WITHOUT_LEADER)
     }
 
     /// Cancels the fetch. The caller must keep cancelling and polling, so that the fetch completes
@@ -124,7 +165,20 @@ impl Fetch {
         ids_in_use: impl FnOnce() -> Vec<i64>,
         now: Now,
     ) -> Option<FetchResult> {
+        let is_in_vain = self.has_waited_in_vain(context.progress.bytes_copied, now.mono);
+        let given_up = || FetchResult::Failed(JoinError::LeaderGone(self.leader.leader_member_id));
         let next = match std::mem::replace(&mut self.step, Step::Begin) {
+            Step::Copy(copying) if is_in_vain && copying.copy.needs_source() => {
+                copying.abort(given_up())
+            }
+            Step::CheckLog(_)
+            | Step::FindSnapshot(_)
+            | Step::CollectTerms(_)
+            | Step::Describe(_)
+                if is_in_vain =>
+            {
+                Step::Finished(given_up())
+            }
             Step::Copy(copying) => copying.advance(context, now),
             Step::Clean(cleaning) => cleaning.advance(context, ids_in_use, now),
             Step::Sync(mut syncing) => match (syncing.0.poll(), &syncing.1) {

@@ -180,12 +180,51 @@ fn a_member_joins_from_the_next_leader_if_the_source_dies_during_the_copy() -> T
     fixture.start(joiner);
     await_phase(&mut fixture, joiner, JoinPhase::Copying)?;
     fixture.kill(leader);
+    let has_given_up = |it: &Fixture| it.errors(joiner).contains("cannot join from a snapshot");
+    assert!(fixture.wait(2_000, |it| has_given_up(it))?);
     await_phase(&mut fixture, joiner, JoinPhase::Installed)?;
     assert_ne!(fixture.join_source(joiner), Some(leader));
     await_service(&mut fixture, joiner)?;
     assert_no_leftovers(&mut fixture, joiner)?;
-    assert!(fixture.errors(joiner).contains("cannot join from a snapshot"));
     fixture.finish().map(drop)
+}
+
+/// The last member cannot commit anything until the joiner is in service.
+fn lose_leader_during_the_copy(seed: u64, is_starting: bool) -> TestResult {
+    let mut fixture = cluster(seed, 3, "sync data\nchecksums yes\ntears no")?;
+    let leader = fixture.leader()?;
+    fixture.run(1_000)?;
+    let joiner = fixture.others(&[leader])[0];
+    if is_starting {
+        fixture.kill(joiner);
+    } else {
+        fixture.partition(&[joiner]);
+    }
+    let others = fixture.others(&[joiner]);
+    snapshot_and_purge(&mut fixture, &others)?;
+    if is_starting {
+        fixture.start(joiner);
+    } else {
+        fixture.heal_links();
+    }
+    await_phase(&mut fixture, joiner, JoinPhase::Copying)?;
+    fixture.cut_power(leader);
+    fixture.run(100)?;
+    let committed = fixture.committed();
+    let serves = fixture.wait(2_900, |it| it.applied(joiner) > committed)?;
+    assert!(serves, "{}", fixture.history());
+    fixture.finish().map(drop)
+}
+
+#[test]
+fn a_starting_joiner_that_loses_the_leader_restores_the_quorum_within_three_seconds() -> TestResult
+{
+    lose_leader_during_the_copy(21, true)
+}
+
+#[test]
+fn a_running_joiner_that_loses_the_leader_restores_the_quorum_within_three_seconds() -> TestResult {
+    lose_leader_during_the_copy(22, false)
 }
 
 #[test]
