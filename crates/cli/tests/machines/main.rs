@@ -226,7 +226,12 @@ fn a_standby_is_promoted_to_the_place_of_a_lost_member() {
     machines.start(9, &[1, 2, 9], "--replace");
     machines.await_failure(9, "still answers: check the member id");
     machines.kill(3);
+    // One of the members that must consent is restarting.
+    machines.kill(2);
     machines.start(9, &[1, 2, 9], "--replace");
+    machines.await_output(9, "waiting to replace member 2");
+    assert!(standby.try_wait().unwrap().is_none());
+    machines.start(2, &[1, 2, 3], "");
     machines.until("the end of the standby", |_| standby.try_wait().unwrap().is_some());
     machines.echo(1);
     machines.await_equal_services(1, 9);
@@ -244,11 +249,12 @@ fn a_copy_cannot_start_a_second_cluster_without_a_promotion() {
     machines.await_equal_services(1, 9);
     machines.start(9, &[9], "");
     machines.await_failure(9, "is the copy of another cluster");
-    // Too few members are left to consent, so the replacement is refused.
+    // Too few members are left to consent, so the replacement waits, and changes nothing.
     machines.kill(1);
     machines.kill(2);
     machines.start(9, &[9, 2, 3], "--replace");
-    machines.await_failure(9, "2 members must consent, and there is no answer from member 1");
+    machines.await_output(9, "2 members must consent, and there is no answer from member 1");
+    machines.interrupt(9);
     machines.start(9, &[9], "");
     machines.await_failure(9, "is the copy of another cluster");
     machines.start(9, &[9], "--promote");

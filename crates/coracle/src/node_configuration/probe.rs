@@ -73,7 +73,7 @@ impl<'a> Probe<'a> {
     /// `is_stopped`. They answer at a free port on the host of `own`.
     pub(super) fn find_identity(
         &self,
-        (own, members): (&ClusterMember, &[&ClusterMember]),
+        (own, members): (&ClusterMember, &[ClusterMember]),
         is_stopped: impl Fn() -> bool,
     ) -> Option<LogIdentity> {
         let replies = channel(&format!("{}:0", own.consensus.rsplit_once(':')?.0));

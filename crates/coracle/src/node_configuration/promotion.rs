@@ -29,6 +29,10 @@ use crate::backup::{self, Contents, Directories, Scope};
 
 /// The file that a promotion or a replacement of a copy keeps locked.
 const CHANGE_LOCK_FILE_NAME: &str = "promotion.lock";
+/// How long a replacement waits until enough members run. One may be restarting just now.
+const MEMBERS_TIMEOUT: Nanos = Nanos::from_secs(60);
+/// Pause between two searches for members. A search ends at once if their names do not resolve.
+const PROBE_INTERVAL: Nanos = Nanos::from_millis(250);
 /// How long a running standby may take to end.
 const STOP_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// Time to wait after a standby has unlocked its directories. At that point the standby still has
@@ -137,7 +141,8 @@ pub(crate) fn prepare(
     }
     let checked = match promotion {
         Promotion::Off => Probe::run(config, |probe| {
-            check_replacement((probe, directory), &settings, old_members, stop)
+            let running = await_members(probe, &settings, old_members, (stop, &report))?;
+            check_same_log(probe, directory, (&settings.own, &running), stop)
         }),
         Promotion::Checked => check_old_cluster_is_lost(config, &settings, old_members, stop),
         Promotion::Forced => Ok(()),
@@ -246,47 +251,68 @@ fn check_old_cluster_is_lost(
     })
 }
 
-/// Checks that the old machine of the member is gone, that enough members run to consent, and that
-/// the copy in `directory` is one of their log.
-fn check_replacement(
-    (probe, directory): (&Probe<'_>, &Path),
+/// Checks that the old machine of the member is gone, and waits until enough members run to
+/// consent. Returns them.
+fn await_members(
+    probe: &Probe<'_>,
     settings: &Settings,
     mut machines: Vec<ClusterMember>,
-    stop: &AtomicBool,
-) -> io::Result<()> {
+    (stop, report): (&AtomicBool, &impl Fn(&str)),
+) -> io::Result<Vec<ClusterMember>> {
     let (own, count) = (&settings.own, settings.members.len());
     machines.retain(|it| it.id == own.id && it.consensus != own.consensus);
     machines.extend(settings.members.iter().filter(|it| it.id != own.id).cloned());
     let is_decided =
         |found: &[&ClusterMember]| is_set(stop) || found.iter().any(|it| it.id == own.id);
-    let running = probe.find_reachable(&machines, is_decided);
-    if let Some(old) = running.iter().find(|it| it.id == own.id) {
-        let old = name_of(old);
-        return refuse(format!(
-            "{old} still answers: check the member id, or stop that machine first"
-        ));
-    }
     let needed = (count / 2 + 1).min(count.saturating_sub(1));
-    if running.len() >= needed {
-        let files: Arc<dyn Files> = Arc::new(OsFiles);
-        let Some(copied) = cluster::identity::read(&files, directory)? else { return Ok(()) };
-        let cluster = probe.find_identity((own, &running), || is_set(stop));
-        return cluster.filter(|it| it.id != copied.id).map_or(Ok(()), |cluster| {
-            refuse(format!(
-                "cannot replace member {}: the cluster has {cluster}, but the copy in {} has \
-                 {copied}. The copy is unchanged. Use an empty directory (docs/log-identity.md)",
-                own.id.0,
-                directory.display()
-            ))
-        });
+    let (deadline, mut reported) = (os::clock::now().mono + MEMBERS_TIMEOUT, String::new());
+    loop {
+        let running = probe.find_reachable(&machines, is_decided);
+        if let Some(old) = running.iter().find(|it| it.id == own.id) {
+            let old = name_of(old);
+            return refuse(format!(
+                "{old} still answers: check the member id, or stop that machine first"
+            ));
+        }
+        if running.len() >= needed {
+            return Ok(running.into_iter().cloned().collect());
+        }
+        let silent = machines.iter().filter(|it| it.id != own.id && !running.contains(it));
+        let obstacle = format!(
+            "replace member {}: {needed} members must consent, and there is no answer from {}. \
+             The copy is unchanged, and a standby keeps running",
+            own.id.0,
+            silent.map(name_of).collect::<Vec<_>>().join(", ")
+        );
+        if is_set(stop) || os::clock::now().mono >= deadline {
+            return refuse(format!("cannot {obstacle}"));
+        }
+        if obstacle != reported {
+            report(&format!("waiting to {obstacle}"));
+            reported = obstacle;
+        }
+        os::thread::sleep(PROBE_INTERVAL);
     }
-    let silent = machines.iter().filter(|it| it.id != own.id && !running.contains(it));
-    refuse(format!(
-        "cannot replace member {}: {needed} members must consent, and there is no answer from {}. \
-         The copy is unchanged, and a standby keeps running",
-        own.id.0,
-        silent.map(name_of).collect::<Vec<_>>().join(", ")
-    ))
+}
+
+/// Checks that the copy in `directory` is one of the log of the running members.
+fn check_same_log(
+    probe: &Probe<'_>,
+    directory: &Path,
+    (own, running): (&ClusterMember, &[ClusterMember]),
+    stop: &AtomicBool,
+) -> io::Result<()> {
+    let files: Arc<dyn Files> = Arc::new(OsFiles);
+    let Some(copied) = cluster::identity::read(&files, directory)? else { return Ok(()) };
+    let cluster = probe.find_identity((own, running), || is_set(stop));
+    cluster.filter(|it| it.id != copied.id).map_or(Ok(()), |cluster| {
+        refuse(format!(
+            "cannot replace member {}: the cluster has {cluster}, but the copy in {} has \
+             {copied}. The copy is unchanged. Use an empty directory (docs/log-identity.md)",
+            own.id.0,
+            directory.display()
+        ))
+    })
 }
 
 /// Asks a running standby to end, and waits until it has done so. Returns whether one was running.
