@@ -80,3 +80,17 @@ tests:
           - {labels: '{alertname="CoracleBackupOld", instance="refused"}', value: 1}
           - {labels: '{alertname="CoracleBackupOld", instance="never"}', value: 1}
           - {labels: '{alertname="CoracleBackupBehind", instance="slow"}', value: 1}
+  - name: an outbox that is half full raises one alert for all members, until it is emptied
+    interval: 1m
+    input_series:
+      - series: coracle_service_outbox_fill_percent{cluster_id="0", member_id="0", service_id="0"}
+        values: 1 49 50 0
+      - series: coracle_service_outbox_fill_percent{cluster_id="0", member_id="1", service_id="0"}
+        values: 1 49 50 0
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[4m])
+        eval_time: 3m
+        exp_samples:
+          - labels: >-
+              {alertname="CoracleOutboxFilling", alertstate="firing", cluster_id="0", service_id="0", severity="warning"}
+            value: 6 # the evaluations of one minute

@@ -124,6 +124,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Cluster {{ $labels.cluster_id }} refuses clients, because too many sessions are open"
+      - alert: CoracleOutboxFilling
+        expr: max by (cluster_id, service_id) (coracle_service_outbox_fill_percent) >= 50
+        labels: {severity: warning}
+        annotations:
+          summary: "A recipient of reports of cluster {{ $labels.cluster_id }} does not keep up"
       - alert: CoraclePacketLoss
         expr: rate(coracle_driver_sent_naks_total[5m]) > 10
         for: 10m

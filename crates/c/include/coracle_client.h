@@ -44,7 +44,9 @@ enum {
     /* The service answers no queries, or has refused this one. */
     CORACLE_QUERY_REFUSED = -11,
     /* It is safe to repeat the query. */
-    CORACLE_QUERY_TIMEOUT = -12
+    CORACLE_QUERY_TIMEOUT = -12,
+    /* The message was executed, but its answer is too long to be sent. */
+    CORACLE_ANSWER_TOO_LONG = -13
 };
 
 /* Values of coracle_received.kind, each with the fields that it sets. Skip unknown kinds. */
@@ -65,7 +67,9 @@ enum {
      * coracle_receive or coracle_close acknowledges it. */
     CORACLE_REPORT = 7,
     /* count, number: the service has discarded so many reports, the last one with this number. */
-    CORACLE_REPORTS_LOST = 8
+    CORACLE_REPORTS_LOST = 8,
+    /* number, count: this message was executed, but its answer of so many bytes is too long. */
+    CORACLE_TOO_LONG_ANSWER = 9
 };
 
 typedef struct coracle_connection coracle_connection;

@@ -13,6 +13,7 @@ const UNANSWERED: i32 = 5;
 const DROPPED: i32 = 6;
 const REPORT: i32 = 7;
 const REPORTS_LOST: i32 = 8;
+const TOO_LONG_ANSWER: i32 = 9;
 
 /// A [`Received`] for C. It has the fields of all variants, and `kind` identifies the variant.
 #[repr(C)]
@@ -74,6 +75,9 @@ impl From<Received> for CReceived {
             }
             Received::NewSession { session_id } => Self { kind: NEW_SESSION, session_id, ..empty },
             Received::Unanswered { number } => Self { kind: UNANSWERED, number, ..empty },
+            Received::AnswerTooLong { number, length, .. } => {
+                Self { kind: TOO_LONG_ANSWER, number, count: length as u64, ..empty }
+            }
             Received::Dropped { count } => Self { kind: DROPPED, count, ..empty },
             Received::Report { number, payload } => {
                 Self { kind: REPORT, number, ..Self::with_payload(payload) }

@@ -21,6 +21,7 @@ const FORGOTTEN: c_int = -9;
 const CLOSED: c_int = -10;
 const QUERY_REFUSED: c_int = -11;
 const QUERY_TIMEOUT: c_int = -12;
+const ANSWER_TOO_LONG: c_int = -13;
 
 thread_local! {
     static LAST_ERROR: RefCell<CString> = RefCell::default();
@@ -54,6 +55,7 @@ const fn code_of(error: &ConnectionError) -> c_int {
         ConnectionError::Rejected { .. } => REJECTED,
         ConnectionError::ServiceNotNumbered { .. } => SERVICE_NOT_NUMBERED,
         ConnectionError::MessageTooLong { .. } => MESSAGE_TOO_LONG,
+        ConnectionError::AnswerTooLong { .. } => ANSWER_TOO_LONG,
         ConnectionError::SendTimeout { .. } => SEND_TIMEOUT,
         ConnectionError::AnswerTimeout { .. } => ANSWER_TIMEOUT,
         ConnectionError::Forgotten => FORGOTTEN,

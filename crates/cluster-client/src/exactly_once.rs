@@ -11,7 +11,7 @@ use wire::numbered::{MARKED_HEADER_LENGTH, NOT_NUMBERED};
 use crate::client::ClusterClient;
 use crate::egress::EgressEvent;
 use crate::error::{OfferError, SessionError};
-use crate::numbered::{Answer, Earlier, Numbered, SubmitError, WindowFull};
+use crate::numbered::{Answer, Earlier, Numbered, SubmitError, TooLongAnswer, WindowFull};
 
 /// Time until messages that could not be sent, for example under back pressure, are offered again.
 const BACK_PRESSURE_INTERVAL: Nanos = Nanos::from_millis(1);
@@ -379,6 +379,11 @@ impl ExactlyOnce {
             Some(expected) => self.end(ExactlyOnceError::Forgotten { expected }),
             None => Ok(done),
         }
+    }
+
+    /// Call this after each poll: see [`Numbered::take_too_long_answer`].
+    pub fn take_too_long_answer(&mut self) -> Option<TooLongAnswer> {
+        self.numbered.take_too_long_answer()
     }
 
     /// Continues with another session, and sends all messages without answers again. This is

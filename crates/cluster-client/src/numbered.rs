@@ -12,13 +12,17 @@
 //! why. Opening an epoch takes one round trip, or two if the client's name was used before. No
 //! message is sent until then. The first version of the message format has no epochs.
 
-use std::collections::VecDeque;
+mod too_long;
+
+use std::collections::{BTreeMap, VecDeque};
 
 use wire::numbered::{
     AnswerHeader, AnswerStatus, EpochOpened, HEADER_LENGTH, MARKED_HEADER_LENGTH, Marked,
     OpenEpoch, RequestHeader,
 };
 use wire::time::Nanos;
+
+pub use too_long::TooLongAnswer;
 
 /// Gives each message of a client a number, and stores it until it is answered.
 #[derive(Debug)]
@@ -41,6 +45,8 @@ pub struct Numbered {
     /// The first number that will never be executed. Set once the service reports that another
     /// process has opened an epoch with the client's name.
     superseded_from: Option<i64>,
+    /// Length and limit of the answers that are too long, by the service's count of the message.
+    too_long: BTreeMap<i64, (usize, usize)>,
     /// Buffers of answered messages, reused for new messages.
     free_buffers: Vec<Vec<u8>>,
 }
@@ -102,7 +108,7 @@ pub enum Answer<'a> {
         payload: &'a [u8],
     },
     /// Nothing for the caller: for example, the answer was received before, or the service has
-    /// asked for messages to be sent again.
+    /// asked for messages to be sent again. But see [`Numbered::take_too_long_answer`].
     Nothing,
     /// A message to another client, or one without a valid header.
     Foreign,
@@ -146,6 +152,7 @@ impl Numbered {
             entries: VecDeque::with_capacity(window),
             sent_count: 0,
             superseded_from: None,
+            too_long: BTreeMap::new(),
             free_buffers: Vec::with_capacity(window),
         }
     }
@@ -439,6 +446,10 @@ impl Numbered {
             AnswerStatus::SUPERSEDED => {
                 let expected = self.submitted_number_of(header.number);
                 Answer::Forgotten { expected: *self.superseded_from.get_or_insert(expected) }
+            }
+            AnswerStatus::TOO_LONG => {
+                self.on_too_long(header.number, payload);
+                Answer::Nothing
             }
             AnswerStatus::Other(_) => Answer::Nothing,
         }

@@ -3,6 +3,7 @@
 mod broadcast;
 mod library_counter;
 mod recording;
+mod too_long;
 
 use client::Handle;
 use wire::cluster::{Role, TimeUnit};
@@ -240,7 +241,8 @@ impl<'a> Cluster<'a> {
     }
 
     /// Sends a message to a client. On followers this sends nothing, and succeeds if the session is
-    /// open.
+    /// open. If an answer of [`Deduplication`](crate::Deduplication) is too long, the client gets
+    /// an error in its place.
     ///
     /// The result differs between members, so the service's state must not depend on it.
     ///
@@ -259,7 +261,11 @@ impl<'a> Cluster<'a> {
         session: ClusterSessionId,
         parts: &[&[u8]],
     ) -> Result<(), SendError> {
-        self.egress.send(session, parts)
+        let result = self.egress.send(session, parts);
+        if let Err(SendError::TooLong { length, longest }) = result {
+            self.replace_long_answer(session, parts, (length, longest));
+        }
+        result
     }
 
     /// Claims space for a message to a client, so that the service can write the message straight

@@ -26,6 +26,7 @@ use crate::requests::Requests;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
 use crate::session::{Session, Sessions};
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};
+use crate::snapshot_pieces::Joiner;
 use crate::state_hash::next_hash_time;
 
 /// What to do after an event has been handled.
@@ -44,6 +45,8 @@ pub(crate) struct Host {
     pub(crate) requests: Requests,
     pub(crate) sessions: Sessions,
     pub(crate) gauges: Gauges,
+    /// Used while a snapshot is loaded.
+    pub(crate) pieces: Joiner,
     failure: Option<String>,
     /// Whether the service has started, and has neither failed nor terminated since.
     is_running: bool,
@@ -76,6 +79,7 @@ impl Host {
             requests: Requests::default(),
             sessions: Sessions::default(),
             gauges: Gauges::default(),
+            pieces: Joiner::default(),
             failure: None,
             is_running: false,
             aeron: None,

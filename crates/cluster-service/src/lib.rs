@@ -34,6 +34,7 @@ mod service_client;
 mod session;
 pub mod snapshot;
 mod snapshot_archive;
+mod snapshot_pieces;
 mod snapshot_records;
 mod snapshot_task;
 mod state_hash;

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use wire::numbered::reports::{Acknowledgement, DeliveryState, ReportHeader, ReportStatus};
 
 use self::queue::Queue;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, LibraryCounter};
 use crate::service::ClusterSessionId;
 use crate::state_hash::StateHasher;
 
@@ -70,6 +70,8 @@ pub struct Outbox {
     /// higher numbers, so that a client cannot confuse them with the reports of a removed recipient
     /// with the same id.
     last_removed_number: i64,
+    /// Whether the gauge has to be calculated again. This is not a part of the state.
+    is_fill_outdated: bool,
 }
 
 impl Outbox {
@@ -95,13 +97,17 @@ impl Outbox {
         if report.len() > longest {
             return Err(OutboxError::TooLong { length: report.len(), longest });
         }
+        self.show_fill(cluster, false);
         let queue = self.find_or_add(cluster, recipient)?;
         if queue.kept_bytes() + report.len() + queue::OVERHEAD_BYTES > kept_bytes {
             return Err(OutboxError::Full { recipient, limit: kept_bytes });
         }
+        let fill = queue.fill_percent(kept_bytes);
         queue.push(report);
         send_unsent_reports(cluster, recipient, queue, window_bytes);
-        Ok(queue.last())
+        let (number, has_changed) = (queue.last(), queue.fill_percent(kept_bytes) != fill);
+        self.show_fill(cluster, has_changed);
+        Ok(number)
     }
 
     /// Handles the message if it is a client's acknowledgement of reports, and returns whether it
@@ -125,8 +131,10 @@ impl Outbox {
         message: &[u8],
         is_allowed: impl FnOnce(&Cluster<'_>, i64) -> bool,
     ) -> bool {
+        self.show_fill(cluster, false);
         let Some(acknowledgement) = Acknowledgement::decode(message) else { return false };
-        let (recipient, window_bytes) = (acknowledgement.recipient, self.limits.window_bytes);
+        let OutboxLimits { kept_bytes, window_bytes, .. } = self.limits;
+        let recipient = acknowledgement.recipient;
         let queue = is_allowed(cluster, recipient).then(|| self.find_or_add(cluster, recipient));
         let Some(Ok(queue)) = queue else {
             send_refusal(cluster, session, recipient, DeliveryState::Refused);
@@ -144,12 +152,15 @@ impl Outbox {
                 return true;
             }
         }
+        let fill = queue.fill_percent(kept_bytes);
         queue.acknowledge(acknowledgement.processed);
         if queue.session.replace(session) != Some(session) || acknowledgement.wants_resend {
             queue.resend_after(acknowledgement.received);
             send_status(cluster, recipient, queue);
         }
         send_unsent_reports(cluster, recipient, queue, window_bytes);
+        let has_changed = queue.fill_percent(kept_bytes) != fill;
+        self.show_fill(cluster, has_changed);
         true
     }
 
@@ -159,6 +170,7 @@ impl Outbox {
         if let Some(queue) = self.queues.get_mut(&recipient) {
             queue.delete_up_to(queue.last());
             send_status(cluster, recipient, queue);
+            self.show_fill(cluster, true);
         }
     }
 
@@ -166,6 +178,7 @@ impl Outbox {
     pub fn remove(&mut self, recipient: i64) {
         if let Some(queue) = self.queues.remove(&recipient) {
             self.last_removed_number = self.last_removed_number.max(queue.last());
+            self.is_fill_outdated = true;
         }
     }
 
@@ -180,6 +193,15 @@ impl Outbox {
     pub fn state_hash(&self) -> u64 {
         let words = self.queues.iter().flat_map(|(&recipient, queue)| queue.to_words(recipient));
         StateHasher::new().word(self.last_removed_number).words(words).finish()
+    }
+
+    /// Sets the gauge to the fill of the fullest recipient. That takes a look at all recipients, so
+    /// it is done only after the fill of one has changed by a whole percent.
+    fn show_fill(&mut self, cluster: &mut Cluster<'_>, has_changed: bool) {
+        if std::mem::take(&mut self.is_fill_outdated) || has_changed {
+            let fills = self.queues.values().map(|it| it.fill_percent(self.limits.kept_bytes));
+            cluster.set_counter(LibraryCounter::OutboxFill, fills.max().unwrap_or(0));
+        }
     }
 
     fn find_or_add(

@@ -104,6 +104,9 @@ impl Replayer {
         if self.progress == LoadProgress::Sessions {
             return Err("the end marker of the snapshot is missing".to_string());
         }
+        if self.host.pieces.is_inside_message() {
+            return Err("the last message of the snapshot is incomplete".to_string());
+        }
         self.host.on_start();
         self.host.requests.set_longest_message(self.longest_message);
         self.host.event.member_id = 0;

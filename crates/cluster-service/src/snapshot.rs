@@ -48,8 +48,8 @@ impl<'a> SnapshotWriter<'a> {
         Self { pending, calls: SectionCalls::default() }
     }
 
-    /// Adds a message of at most [`SnapshotWriter::longest`] bytes. With a longer one the snapshot
-    /// may fail: the error log then names the length and the limit, and the service continues.
+    /// Adds a message of any length. One that is longer than [`SnapshotWriter::longest`] may be
+    /// recorded in pieces, and is copied once more when the snapshot is loaded.
     pub fn write(&mut self, message: &[u8]) {
         self.write_parts(&[message]);
     }
@@ -65,7 +65,7 @@ impl<'a> SnapshotWriter<'a> {
         pending.ends.push(pending.bytes.len());
     }
 
-    /// Maximum length of a message in bytes: the value of
+    /// Length in bytes up to which a message is recorded as it is: the value of
     /// [`Cluster::longest_message`](crate::Cluster::longest_message).
     #[must_use]
     pub fn longest(&self) -> usize {

@@ -18,6 +18,7 @@ use crate::host::Host;
 use crate::progress_limit::ProgressLimit;
 use crate::service::Step;
 use crate::snapshot::PendingSnapshot;
+use crate::snapshot_pieces::Splitter;
 use crate::snapshot_records::{self, LoadProgress};
 
 /// Maximum number of fragments read in one pass.
@@ -172,7 +173,7 @@ impl SnapshotLoad {
                     read_replay(subscription, &mut self.assembler, &mut self.progress, host)?;
                 if read_result.position.is_some_and(|position| position >= *end) {
                     archive.close();
-                    return self.finish();
+                    return self.finish(host);
                 }
                 done = read_result.fragments;
                 None
@@ -192,8 +193,11 @@ impl SnapshotLoad {
 
     /// Called when the whole recording was read. Fails if the container's part of the snapshot has
     /// no end marker. That marker sets the progress to `ServiceState`.
-    fn finish(&self) -> Result<Option<Work>, String> {
+    fn finish(&self, host: &Host) -> Result<Option<Work>, String> {
         match self.progress {
+            _ if host.pieces.is_inside_message() => {
+                Err("the last message is incomplete".to_string())
+            }
             LoadProgress::ServiceState => Ok(None),
             LoadProgress::Start | LoadProgress::Sessions => {
                 Err("the end marker is missing".to_string())
@@ -264,6 +268,7 @@ enum RecordingStep {
 struct Writing {
     publication: ExclusivePublication,
     pending: PendingSnapshot,
+    splitter: Splitter,
     /// Whether the service has begun to write its part. Before that, the container's own records
     /// are sent.
     has_begun: bool,
@@ -390,6 +395,7 @@ impl Writing {
         Box::new(Self {
             publication,
             pending,
+            splitter: Splitter::default(),
             has_begun: false,
             is_complete: false,
             empty_write_limit,
@@ -421,14 +427,15 @@ impl Writing {
             }
         }
         let (publication, mut failure, mut sent) = (&mut self.publication, None, 0);
-        self.pending.drain(|message| {
-            if sent > 0 && sent + message.len() > SEND_LIMIT {
+        let longest = publication.message_length_max();
+        let mut offer = |header: &[u8], bytes: &[u8]| {
+            if sent > 0 && sent + bytes.len() > SEND_LIMIT {
                 return false;
             }
-            match publication.offer(message) {
+            match publication.offer_vectored(&[header, bytes]) {
                 Ok(_) => {
                     done += 1;
-                    sent += message.len();
+                    sent += bytes.len();
                     true
                 }
                 Err(OfferError::AdminAction | OfferError::BackPressured) => false,
@@ -437,7 +444,8 @@ impl Writing {
                     false
                 }
             }
-        });
+        };
+        self.pending.drain(|message| self.splitter.send(message, longest, &mut offer));
         failure.map_or(Ok(done), Err)
     }
 }

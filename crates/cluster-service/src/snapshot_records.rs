@@ -69,7 +69,11 @@ pub(crate) fn read(
     message: &[u8],
 ) -> Result<LoadProgress, String> {
     if progress == LoadProgress::ServiceState {
-        host.on_snapshot(message);
+        if !host.pieces.takes(message) {
+            host.on_snapshot(message);
+        } else if let Some(whole) = host.pieces.add(message)? {
+            host.on_snapshot(&whole);
+        }
         let failure = host.take_failure();
         return failure
             .map_or(Ok(progress), |cause| Err(format!("rejected by the service: {cause}")));

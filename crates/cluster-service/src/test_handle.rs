@@ -23,6 +23,8 @@ pub(crate) struct Clients {
     pub(crate) open: Vec<ClusterSessionId>,
     /// Messages to these sessions fail with back pressure.
     pub(crate) slow: Vec<ClusterSessionId>,
+    /// Longer messages are refused.
+    pub(crate) longest: Option<usize>,
     pub(crate) sent: Vec<(ClusterSessionId, Vec<u8>)>,
 }
 
@@ -56,7 +58,11 @@ impl Egress for Clients {
         if self.slow.contains(&session) {
             return Err(SendError::BackPressured);
         }
-        self.sent.push((session, parts.concat()));
+        let message = parts.concat();
+        if let Some(longest) = self.longest.filter(|&longest| message.len() > longest) {
+            return Err(SendError::TooLong { length: message.len(), longest });
+        }
+        self.sent.push((session, message));
         Ok(())
     }
 

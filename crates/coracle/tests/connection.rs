@@ -3,10 +3,14 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use coracle::archive_client::Secret;
+use coracle::cluster_control::ClusterControl;
 use coracle::connection::{ConnectionStatus, DriverChoice, Received};
+use coracle::consensus::Toggle;
 use coracle::node::{EchoService, Members, Settings};
 use coracle::service::{
     Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, Outbox, SnapshotWriter,
@@ -18,14 +22,23 @@ const WAIT: Duration = Duration::from_secs(60);
 
 /// Answers each numbered message with the count of executed messages, followed by the message.
 /// Sends "news" after the answer to "subscribe". Closes the session instead of answering "close".
+/// Its answer to "long" has 50,000 bytes more.
 #[derive(Default)]
 struct Counter {
     executed: u64,
     deduplication: Deduplication,
+    /// How many bytes it has loaded from a snapshot.
+    loaded: Arc<AtomicUsize>,
 }
 
 impl ClusteredService for Counter {
-    fn on_snapshot(&mut self, _: &mut Cluster<'_>, _: &[u8]) {}
+    fn on_snapshot(&mut self, _: &mut Cluster<'_>, message: &[u8]) {
+        self.loaded.fetch_add(message.len(), Ordering::Relaxed);
+        match message.split_first().unwrap() {
+            (b'e', executed) => self.executed = count_in(executed),
+            (_, record) => self.deduplication.restore(record).unwrap(),
+        }
+    }
 
     fn on_session_message(
         &mut self,
@@ -37,7 +50,8 @@ impl ClusteredService for Counter {
         match self.deduplication.admit(message) {
             Admission::Execute { header, payload } => {
                 self.executed += 1;
-                let answer = [&self.executed.to_le_bytes(), payload].concat();
+                let filler = vec![7; if payload == b"long" { 50_000 } else { 0 }];
+                let answer = [&self.executed.to_le_bytes(), payload, &filler].concat();
                 let answer = self.deduplication.answer(header, &answer);
                 if payload == b"close" {
                     cluster.close_session(session);
@@ -53,8 +67,10 @@ impl ClusteredService for Counter {
         }
     }
 
-    fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
-        Step::Done
+    fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {
+        writer.record(b'e', &self.executed.to_le_bytes());
+        writer.section(b'd', |last| self.deduplication.records_after(last));
+        writer.step()
     }
 }
 
@@ -158,6 +174,27 @@ fn answers_and_other_messages_arrive_and_no_file_is_left() {
         (cluster.send(b"late"), fixture.embedded_drivers()),
         (Err(ConnectionError::Closed), 0)
     );
+}
+
+#[test]
+fn an_answer_that_is_too_long_is_an_error_for_its_caller_and_stops_no_snapshot() {
+    let fixture = Fixture::new(26_180);
+    let node = fixture.launch(Counter::default());
+    let cluster = connect(fixture.options().window(1)).unwrap();
+    let (length, max) = (50_012, 8_120);
+    let number = cluster.send(b"long").unwrap();
+    assert_eq!(cluster.receive(WAIT), Ok(Some(Received::AnswerTooLong { number, length, max })));
+    assert_eq!(cluster.request(b"short"), Ok(answer(2, b"short")));
+    assert_eq!(cluster.request(b"long"), Err(ConnectionError::AnswerTooLong { length, max }));
+
+    // No later message has acknowledged this answer, so it is in the snapshot.
+    let control = ClusterControl::open(node.directory(), 0).unwrap();
+    control.ask(Toggle::Shutdown, os::clock::now()).unwrap();
+    node.wait().unwrap();
+    let loaded = Arc::new(AtomicUsize::new(0));
+    let _node = fixture.launch(Counter { loaded: Arc::clone(&loaded), ..Counter::default() });
+    assert_eq!(cluster.request(b"after"), Ok(answer(4, b"after")));
+    assert!(loaded.load(Ordering::Relaxed) > length);
 }
 
 #[test]

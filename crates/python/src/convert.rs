@@ -52,6 +52,9 @@ pub(crate) fn to_object(py: Python<'_>, received: Received) -> PyResult<Bound<'_
         }
         Received::NewSession { session_id } => classes.call_method1("NewSession", (session_id,)),
         Received::Unanswered { number } => classes.call_method1("Unanswered", (number,)),
+        Received::AnswerTooLong { number, length, max } => {
+            classes.call_method1("TooLongAnswer", (number, length, max))
+        }
         Received::Dropped { count } => classes.call_method1("Dropped", (count,)),
         Received::Report { number, payload } => classes.call_method1("Report", (number, payload)),
         Received::ReportsLost { count, last } => classes.call_method1("ReportsLost", (count, last)),
@@ -69,6 +72,7 @@ pub(crate) fn to_exception(error: ConnectionError) -> PyErr {
         ConnectionError::Rejected { .. } => "Rejected",
         ConnectionError::ServiceNotNumbered { .. } => "ServiceNotNumbered",
         ConnectionError::MessageTooLong { .. } => "MessageTooLong",
+        ConnectionError::AnswerTooLong { .. } => "AnswerTooLong",
         ConnectionError::SendTimeout { .. } => "SendTimeout",
         ConnectionError::AnswerTimeout { .. } => "AnswerTimeout",
         ConnectionError::Forgotten => "Forgotten",

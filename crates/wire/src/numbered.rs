@@ -76,7 +76,7 @@ pub enum AnswerStatus {
     /// answers to messages that this service has not executed. Usually the service has forgotten
     /// the client to make room for others.
     Forgotten,
-    /// A status of a later version, or [`AnswerStatus::SUPERSEDED`].
+    /// A status of a later version, [`AnswerStatus::SUPERSEDED`] or [`AnswerStatus::TOO_LONG`].
     Other(i32),
 }
 
@@ -88,6 +88,10 @@ impl AnswerStatus {
     /// This is a constant and not a variant, so that programs that match all variants still
     /// compile.
     pub const SUPERSEDED: Self = Self::Other(3);
+
+    /// Executed, but the answer is too long to be sent. The payload has two words: the length of
+    /// the answer, and the longest one that the client can get. Only in headers with a mark.
+    pub const TOO_LONG: Self = Self::Other(4);
 }
 
 /// The header of a service's answer.

@@ -1,5 +1,5 @@
 //! The counters that this crate keeps for a service. Each is stored as a gauge, so that tools can
-//! read it. The gauge is created when the counter is first incremented.
+//! read it. The gauge is created when the counter first differs from 0.
 
 use super::{Cluster, GaugeId};
 
@@ -7,19 +7,33 @@ use super::{Cluster, GaugeId};
 pub(crate) enum LibraryCounter {
     DroppedBroadcasts,
     UnnumberedMessages,
+    TooLongAnswers,
+    OutboxFill,
 }
 
 impl Cluster<'_> {
     pub(crate) fn add_to_counter(&mut self, counter: LibraryCounter, occurrences: usize) {
-        if occurrences == 0 {
-            return;
+        if occurrences > 0 {
+            self.change_counter(counter, |value| value + occurrences as i64);
         }
+    }
+
+    pub(crate) fn set_counter(&mut self, counter: LibraryCounter, value: usize) {
+        self.change_counter(counter, |_| value as i64);
+    }
+
+    fn change_counter(&mut self, counter: LibraryCounter, change: impl FnOnce(i64) -> i64) {
         let (type_id, label) = match counter {
             LibraryCounter::DroppedBroadcasts => (942, "Service dropped broadcast count"),
             LibraryCounter::UnnumberedMessages => (943, "Service unnumbered message count"),
+            LibraryCounter::TooLongAnswers => (944, "Service too long answer count"),
+            LibraryCounter::OutboxFill => (945, "Service outbox fill in percent"),
         };
         let existing = self.gauges.gauges.iter().position(|gauge| gauge.type_id == type_id);
-        let GaugeId(index) = existing.map_or_else(|| self.add_gauge(type_id, label), GaugeId);
-        self.gauges.gauges[index].value += occurrences as i64;
+        let value = change(existing.map_or(0, |index| self.gauges.gauges[index].value));
+        if existing.is_some() || value != 0 {
+            let gauge = existing.map_or_else(|| self.add_gauge(type_id, label), GaugeId);
+            self.set_gauge(gauge, value);
+        }
     }
 }

@@ -52,6 +52,10 @@ impl Queue {
         self.bytes_of_oldest(self.len())
     }
 
+    pub(super) fn fill_percent(&self, limit: usize) -> usize {
+        self.kept_bytes().saturating_mul(100) / limit.max(1)
+    }
+
     pub(super) fn open_session(&self, cluster: &Cluster<'_>) -> Option<ClusterSessionId> {
         self.session.filter(|session| cluster.sessions().binary_search(session).is_ok())
     }

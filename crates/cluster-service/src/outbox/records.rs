@@ -43,6 +43,7 @@ impl Outbox {
     /// # Errors
     /// The record is corrupt or out of order; the state has not changed.
     pub fn restore(&mut self, record: &[u8]) -> Result<(), InvalidRecord> {
+        self.is_fill_outdated = true;
         self.restore_record(record).ok_or(InvalidRecord { part: "outbox", length: record.len() })
     }
 

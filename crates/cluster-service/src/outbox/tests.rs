@@ -205,3 +205,30 @@ fn truncated_and_misplaced_records_are_refused() {
     let error = restored.restore(&records[2]).unwrap_err();
     assert_eq!(error.to_string(), "invalid or misplaced outbox record of 17 bytes");
 }
+
+#[test]
+fn the_gauge_shows_the_fullest_recipient_also_after_a_restore() {
+    let limits = OutboxLimits { kept_bytes: 10_000, ..OutboxLimits::default() };
+    let (mut outbox, mut handle) = (Outbox::new(limits), TestHandle::with_sessions(&[1]));
+    let fill = |handle: &TestHandle| handle.gauges.iter().find(|it| it.0 == 945).map(|it| it.2);
+    outbox.send(&mut handle.cluster_at(0), 3, b"").unwrap();
+    assert_eq!(fill(&handle), None);
+    for recipient in [1, 1, 1, 2, 2] {
+        outbox.send(&mut handle.cluster_at(0), recipient, &[0; 904]).unwrap();
+    }
+    assert_eq!(fill(&handle), Some(30));
+
+    let (mut restored, mut other) = (Outbox::new(limits), TestHandle::with_sessions(&[1]));
+    outbox.records_after(&[]).for_each(|record| restored.restore(&record).unwrap());
+    assert!(!restored.on_message(&mut other.cluster_at(0), ClusterSessionId(1), b"any"));
+    assert_eq!(fill(&other), Some(30));
+
+    let done = Acknowledgement { recipient: 1, received: 2, processed: 2, wants_resend: false };
+    assert!(outbox.on_message(&mut handle.cluster_at(0), ClusterSessionId(1), &done.encode()));
+    assert_eq!(fill(&handle), Some(20));
+    outbox.discard(&mut handle.cluster_at(0), 2);
+    assert_eq!(fill(&handle), Some(10));
+    outbox.remove(1);
+    outbox.send(&mut handle.cluster_at(0), 2, b"").unwrap();
+    assert_eq!(fill(&handle), Some(0));
+}

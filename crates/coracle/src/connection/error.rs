@@ -47,6 +47,11 @@ pub enum ConnectionError {
     /// The message was not sent. Both lengths are in bytes.
     #[error("message of {length} bytes exceeds the limit of {max}")]
     MessageTooLong { length: usize, max: usize },
+    /// The service has executed the message. Both lengths are in bytes.
+    #[error(
+        "the message was executed, but its answer of {length} bytes exceeds the limit of {max}"
+    )]
+    AnswerTooLong { length: usize, max: usize },
     /// The message was not sent, so it is safe to send it again.
     #[error(
         "message not sent within {waited:?}: too many earlier messages lack answers, or too many \

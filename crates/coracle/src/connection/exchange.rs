@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use cluster_client::OfferError;
-use cluster_client::numbered::{Answer, Numbered};
+use cluster_client::numbered::{Answer, Numbered, TooLongAnswer};
 use cluster_client::reports::ReportReceiver;
 use runtime::{Nanos, Work};
 use wire::numbered::{AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, NOT_NUMBERED, OpenEpoch};
@@ -164,7 +164,15 @@ impl Exchange {
             Answer::Foreign if numbering.is_for_earlier_name(message) => {}
             Answer::Foreign => self.events.push(foreign()),
             Answer::Forgotten { .. } => numbering.continue_under_new_name(&mut self.events),
-            Answer::Nothing => {}
+            Answer::Nothing => {
+                if let Some(TooLongAnswer { number, length, max, .. }) =
+                    numbering.numbered.take_too_long_answer()
+                {
+                    let number = numbering.number_offset + number.cast_unsigned();
+                    let received = Received::AnswerTooLong { number, length, max };
+                    self.events.push(WorkerEvent::Received(received));
+                }
+            }
         }
         numbering.check_handshake(message)
     }

@@ -33,6 +33,9 @@ pub enum Received {
     /// The message with this number gets no answer, because the service has forgotten the client.
     /// It may or may not have been executed.
     Unanswered { number: u64 },
+    /// The message with this number was executed, but its answer has `length` bytes, and at most
+    /// `max` can be sent.
+    AnswerTooLong { number: u64, length: usize, max: usize },
     /// At this point in the sequence, `count` messages and events were dropped, because 16 MiB of
     /// earlier ones were still waiting for `receive`. Answers are never dropped.
     Dropped { count: u64 },
@@ -40,7 +43,7 @@ pub enum Received {
 
 impl Received {
     const fn is_result_of_send(&self) -> bool {
-        matches!(self, Self::Answer { .. } | Self::Unanswered { .. })
+        matches!(self, Self::Answer { .. } | Self::Unanswered { .. } | Self::AnswerTooLong { .. })
     }
 
     /// Results of `send` and reports are never dropped. Reports cannot fill the memory, because the

@@ -196,13 +196,19 @@ impl State {
     }
 
     fn on_received(&mut self, received: Received) {
-        if let Received::Answer { number, .. } | Received::Unanswered { number } = received {
+        if let Received::Answer { number, .. }
+        | Received::Unanswered { number }
+        | Received::AnswerTooLong { number, .. } = received
+        {
             self.finish_message();
             if let Some(id) = self.requests.remove(&number) {
                 // If the call was dropped, its answer is discarded.
                 let Some(call) = self.calls.get_mut(&id) else { return };
                 call.answer = Some(match received {
                     Received::Answer { payload, .. } => Ok(payload),
+                    Received::AnswerTooLong { length, max, .. } => {
+                        Err(ConnectionError::AnswerTooLong { length, max })
+                    }
                     _ => Err(ConnectionError::Forgotten),
                 });
                 self.wakers_to_call.extend(call.waker.take());

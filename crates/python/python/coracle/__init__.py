@@ -8,6 +8,7 @@ It follows the leader, replaces lost sessions, and has each message executed exa
 
 from ._errors import (
     AnswerTimeout,
+    AnswerTooLong,
     Closed,
     ConnectTimeout,
     Error,
@@ -30,12 +31,14 @@ from ._received import (
     Received,
     Report,
     ReportsLost,
+    TooLongAnswer,
     Unanswered,
 )
 
 __all__ = [
     "Answer",
     "AnswerTimeout",
+    "AnswerTooLong",
     "Closed",
     "ConnectTimeout",
     "Connection",
@@ -55,6 +58,7 @@ __all__ = [
     "ReportsLost",
     "SendTimeout",
     "ServiceNotNumbered",
+    "TooLongAnswer",
     "Unanswered",
     "connect",
 ]

@@ -25,6 +25,10 @@ class MessageTooLong(Error, ValueError):
     """The message was not sent."""
 
 
+class AnswerTooLong(Error):
+    """The message was executed, but its answer is too long to be sent."""
+
+
 class SendTimeout(Error, TimeoutError):
     """The message was not sent, so it is safe to send it again."""
 

@@ -42,6 +42,15 @@ class Unanswered:
 
 
 @dataclass(frozen=True)
+class TooLongAnswer:
+    """This message was executed, but its answer has `length` bytes, and `limit` can be sent."""
+
+    number: int
+    length: int
+    limit: int
+
+
+@dataclass(frozen=True)
 class Dropped:
     """So many messages and events were dropped, because 16 MiB of them waited for `receive`."""
 
@@ -64,4 +73,6 @@ class ReportsLost:
     last: int
 
 
-Received = Union[Answer, Message, NewLeader, NewSession, Unanswered, Dropped, Report, ReportsLost]
+Received = Union[
+    Answer, Message, NewLeader, NewSession, Unanswered, TooLongAnswer, Dropped, Report, ReportsLost
+]

@@ -151,6 +151,8 @@ pub(super) const SERVICE: &[Row<Type>] = &[
     (Type(218), "service_max_cycle_seconds", MAX_CYCLE),
     (Type(219), "service_slow_cycles_total", SLOW_CYCLES),
     (Type(236), "service_max_snapshot_seconds", MAX_SNAPSHOT),
+    (Type(944), "service_too_long_answers_total", "Errors sent in place of too long answers."),
+    (Type(945), "service_outbox_fill_percent", "Fill of the outbox for its fullest recipient."),
 ];
 
 pub(super) const BACKUP: &[Row<Type>] = &[
