@@ -58,6 +58,14 @@ final class ClusterPeer implements EgressListener {
         }
     }
 
+    private static AeronCluster.Context patientContext() {
+        try {
+            return new AeronCluster.Context().newLeaderTimeoutNs(30_000_000_000L);
+        } catch (final NoSuchMethodError olderRelease) {
+            return new AeronCluster.Context();
+        }
+    }
+
     private void run(final Peer peer) {
         final long count = peer.number("count");
         final long stretch = count / (peer.number("marks", 1) + 1);
@@ -65,11 +73,10 @@ final class ClusterPeer implements EgressListener {
         final ExpandableArrayBuffer buffer = new ExpandableArrayBuffer();
         try (MediaDriver driver = MediaDriver.launch(TransportPeer.driverContext(peer));
             Aeron aeron = TransportPeer.connect(peer);
-            AeronCluster cluster = AeronCluster.connect(new AeronCluster.Context()
+            AeronCluster cluster = AeronCluster.connect(patientContext()
                 .aeron(aeron)
                 .egressListener(this)
                 .messageTimeoutNs(20_000_000_000L)
-                .newLeaderTimeoutNs(30_000_000_000L)
                 .ingressChannel("aeron:udp")
                 .ingressEndpoints(peer.text("ingress"))
                 .egressChannel(peer.text("egress", "aeron:udp?endpoint=localhost:0")))) {

@@ -28,16 +28,20 @@ pub(crate) const TESTS: &[Test] = &[
 pub(crate) const NAMESPACE_TESTS: &[Test] = &[
     test("coracle_sends_multicast_to_aeron", &[(Multicast, CoracleWithAeron)], |context| {
         namespace::enter(context, || multicast(context, Coracle))
-    }),
+    })
+    .needs(namespace::is_possible),
     test("aeron_sends_multicast_to_coracle", &[(Multicast, AeronWithCoracle)], |context| {
         namespace::enter(context, || multicast(context, Aeron))
-    }),
+    })
+    .needs(namespace::is_possible),
     test("coracle_sends_to_host_names_of_aeron", &[(HostNames, CoracleWithAeron)], |context| {
         namespace::enter(context, || host_names(context, Coracle))
-    }),
+    })
+    .needs(namespace::is_possible),
     test("aeron_sends_to_host_names_of_coracle", &[(HostNames, AeronWithCoracle)], |context| {
         namespace::enter(context, || host_names(context, Aeron))
-    }),
+    })
+    .needs(namespace::is_possible),
 ];
 
 const COUNT: u64 = 100;

@@ -8,7 +8,8 @@ use coracle::archive_client::Recording;
 use crate::archive_session::{Node, Session};
 use crate::content::Content;
 use crate::coracle_side::STREAM;
-use crate::java::{Java, Peer};
+use crate::java::Java;
+use crate::peer::Peer;
 use crate::table::{AeronWithCoracle, CoracleWithAeron, Interface};
 use crate::transport::{Channel, check_errors};
 use crate::{Test, TestContext, test};
@@ -188,7 +189,7 @@ pub(crate) fn start_aeron_archive_with(
     Ok((peer, driver_directory))
 }
 
-fn aeron_client_on_coracle_archive(context: &TestContext) -> Result<String, String> {
+pub(crate) fn aeron_client_on_coracle_archive(context: &TestContext) -> Result<String, String> {
     let (driver_directory, archive) = (context.work.join("ours"), context.work.join("archive"));
     let control = Channel::udp().uri();
     let node = Node::start(&driver_directory, &archive, &control)?;

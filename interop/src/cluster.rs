@@ -5,10 +5,10 @@ use coracle::runtime::Nanos;
 use crate::cluster_session::Session;
 use crate::cluster_tools::aeron_tool;
 use crate::content::Content;
-use crate::java::Peer;
 use crate::members::{
     self, ALL_PARTS, CONTAINER, Member, NODE, Plan, Side, WITHOUT_CONTAINER, counter,
 };
+use crate::peer::Peer;
 use crate::table::{AeronWithCoracle, CoracleWithAeron, Interface};
 use crate::{Test, TestContext, echo, test};
 
@@ -16,12 +16,12 @@ pub(crate) const TESTS: &[Test] = &[
     test(
         "aeron_client_keeps_its_session_when_coracle_leader_is_killed",
         &[(Interface::ClusterClient, AeronWithCoracle)],
-        |context| aeron_client_on_coracle_cluster(context, (CONTENT, 10_000), 1),
+        |context| aeron_client_on_coracle_cluster(context, (CONTENT, 10_000), 1, Knows::Follower),
     ),
     test(
         "aeron_client_sends_100_000_messages_across_three_leader_kills",
         &[(Interface::ClusterClient, AeronWithCoracle)],
-        |context| aeron_client_on_coracle_cluster(context, (SHORT, 100_000), 3),
+        |context| aeron_client_on_coracle_cluster(context, (SHORT, 100_000), 3, Knows::Follower),
     ),
     test(
         "coracle_client_is_redirected_and_served_by_aeron_cluster",
@@ -50,6 +50,14 @@ pub(crate) const CONTENT: Content = Content { seed: 41, minimum: 0, maximum: 3_0
 /// Messages of one frame.
 const SHORT: Content = Content { seed: 42, minimum: 0, maximum: 500 };
 
+/// The endpoints with which a client starts.
+#[derive(Clone, Copy)]
+pub(crate) enum Knows {
+    /// Only that of a follower, which must redirect the client to the leader.
+    Follower,
+    AllMembers,
+}
+
 /// Starts Aeron's cluster client, which has its own driver and connects to `endpoints`. The client
 /// sends `count` messages. Meanwhile it prints `marks` lines that begin with MARK. At each of these
 /// lines the test kills the leader.
@@ -74,17 +82,20 @@ fn start_aeron_client(
 
 /// Aeron's client sends messages to a cluster of Coracle. Meanwhile the test kills the leader
 /// `kills` times, and restarts the killed member each time.
-fn aeron_client_on_coracle_cluster(
+pub(crate) fn aeron_client_on_coracle_cluster(
     context: &TestContext,
     (content, count): (Content, u64),
     kills: usize,
+    knows: Knows,
 ) -> Result<String, String> {
     let plan = Plan::new(&context.work, 3);
     let mut nodes = plan.start_all(context, &[Side::Coracle; 3])?;
     let leader = members::wait_for_leader(&nodes)?;
-    // The client knows only a follower, which must redirect it to the leader.
-    let follower_endpoint = plan.endpoints([(leader + 1) % plan.count()]);
-    let mut client = start_aeron_client(context, follower_endpoint, (content, count), kills)?;
+    let endpoints = match knows {
+        Knows::Follower => plan.endpoints([(leader + 1) % plan.count()]),
+        Knows::AllMembers => plan.endpoints(0..plan.count()),
+    };
+    let mut client = start_aeron_client(context, endpoints, (content, count), kills)?;
     let session = client.expect("SESSION")?;
     if !session.ends_with(&format!("leader {leader}")) {
         return Err(format!("member {leader} is the leader, but the client has session {session}"));

@@ -1,6 +1,6 @@
 //! Messages generated from a seed, so that the receiver can generate them too and check every byte.
-//! The first message is the shortest, the second the longest. `java/Content.java` generates the
-//! same messages for the Java programs of the tests.
+//! The first message is the shortest, the second the longest. `java/Content.java` and
+//! `python/peer.py` generate the same messages for the programs of Aeron's side.
 
 /// A sequence of messages.
 #[derive(Clone, Copy, Debug)]

@@ -10,8 +10,8 @@ use coracle::wire::counters::SystemCounter;
 
 use crate::TestContext;
 use crate::coracle_side::{self, Deadline};
-use crate::java::Peer;
 use crate::members::Side;
+use crate::peer::Peer;
 use crate::transport::{self, check_errors, system_counter};
 
 /// Options of a driver, by the property names that both sides know.

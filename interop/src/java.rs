@@ -1,22 +1,24 @@
 //! Runs Aeron: starts `java/Peer.java` with the Aeron jar, in one process for each role.
 
-use std::io::{BufRead, BufReader, Lines, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::Command;
 
 use coracle::os;
-use coracle::runtime::Nanos;
 
-/// The Aeron release that all tests use.
+use crate::peer::{Peer, output_of};
+
+/// The Aeron release that the tests use, unless they name another one.
 pub(crate) const VERSION: &str = "1.51.0";
 
-/// Options of `java` that let Aeron use private classes and methods of two packages. Aeron needs
-/// them.
-const OPENS: [&str; 4] = [
+/// Options of `java` that let Aeron use private classes and methods of three packages. Aeron needs
+/// them; the last one only in older releases.
+const OPENS: [&str; 6] = [
     "--add-opens",
     "java.base/jdk.internal.misc=ALL-UNNAMED",
     "--add-opens",
     "java.base/java.util.zip=ALL-UNNAMED",
+    "--add-opens",
+    "java.base/sun.nio.ch=ALL-UNNAMED",
 ];
 
 /// The reason why no test can run.
@@ -40,7 +42,7 @@ impl Java {
     /// # Errors
     /// A program or the jar is missing on this machine, or a class does not compile.
     pub(crate) fn prepare(work: &Path) -> Result<Self, Unready> {
-        let jar = find_jar().map_err(Unready::Lacking)?;
+        let jar = find_jar(VERSION).map_err(Unready::Lacking)?;
         let classes = work.join("classes");
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("java");
         compile(&sources, &classes, &jar).map_err(Unready::Broken)?;
@@ -54,6 +56,13 @@ impl Java {
     pub(crate) fn with_sources(&self, sources: &Path, classes: &Path) -> Result<Self, String> {
         compile(sources, classes, Path::new(&self.class_path))?;
         Ok(Self { class_path: format!("{}:{}", self.class_path, path_text(classes)) })
+    }
+
+    /// The same classes with another jar of Aeron. A role fails if it calls a method that this jar
+    /// lacks.
+    pub(crate) fn with_jar(&self, jar: &Path) -> Self {
+        let (_, classes) = self.class_path.split_once(':').unwrap_or_default();
+        Self { class_path: format!("{}:{classes}", path_text(jar)) }
     }
 
     /// The command `java` with the options that Aeron needs. The Java process ends when this
@@ -85,7 +94,7 @@ impl Java {
         arguments: &[&str],
     ) -> Result<String, String> {
         let own = ["-cp", &self.class_path, class];
-        run("java", &[OPENS.as_slice(), properties, &own, arguments].concat())
+        output_of("java", &[OPENS.as_slice(), properties, &own, arguments].concat())
     }
 
     /// Starts a process with a role of `java/Peer.java` and the options of this role.
@@ -93,125 +102,23 @@ impl Java {
     /// # Errors
     /// The process could not be started.
     pub(crate) fn start(&self, role: &str, options: &[(&str, String)]) -> Result<Peer, String> {
-        let mut child = self
-            .command()
-            .args(["Peer", role])
-            .args(options.iter().map(|(name, value)| format!("{name}={value}")))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::inherit())
-            .spawn()
-            .map_err(|error| format!("java: {error}"))?;
-        let output = child.stdout.take().ok_or("java has no output")?;
-        let input = child.stdin.take();
-        let lines = BufReader::new(output).lines();
-        Ok(Peer { role: role.to_string(), child, input, lines, printed: Vec::new() })
-    }
-}
-
-/// A process that runs a role of `java/Peer.java`. Dropping this kills the process.
-///
-/// The process also ends by itself after the number of seconds in its option `deadline`. So a test
-/// that waits for its output cannot hang.
-pub(crate) struct Peer {
-    role: String,
-    child: Child,
-    input: Option<ChildStdin>,
-    lines: Lines<BufReader<ChildStdout>>,
-    /// The lines that have been read from the process.
-    printed: Vec<String>,
-}
-
-impl Peer {
-    /// Waits for a line with this beginning, and returns the rest of it.
-    ///
-    /// # Errors
-    /// The role failed or ended without such a line. The error contains its output.
-    pub(crate) fn expect(&mut self, beginning: &str) -> Result<String, String> {
-        for line in self.lines.by_ref() {
-            let line = line.map_err(|error| error.to_string())?;
-            self.printed.push(line.clone());
-            if let Some(rest) = line.strip_prefix(beginning) {
-                return Ok(rest.trim().to_string());
-            }
-            if line.starts_with("FAIL") {
-                break;
-            }
-        }
-        let printed = self.printed.join("\n  ");
-        Err(format!(
-            "java {}: expected a line that begins with {beginning:?}:\n  {printed}",
-            self.role
-        ))
-    }
-
-    /// Writes a line to the standard input of the process.
-    ///
-    /// # Errors
-    /// The process has closed its input.
-    pub(crate) fn send_line(&mut self, line: &str) -> Result<(), String> {
-        let input = self.input.as_mut().ok_or("the standard input of this role is closed")?;
-        writeln!(input, "{line}").and_then(|()| input.flush()).map_err(|error| error.to_string())
-    }
-
-    /// The process id.
-    pub(crate) fn id(&self) -> u32 {
-        self.child.id()
-    }
-
-    /// Closes the standard input of the process, and waits until the role prints OK. Drivers,
-    /// archives and nodes run until their input is closed. Returns all lines that the process has
-    /// printed.
-    ///
-    /// # Errors
-    /// The role failed.
-    pub(crate) fn finish(mut self) -> Result<Vec<String>, String> {
-        self.finish_in_place()
-    }
-
-    /// Like [`Peer::finish`], for a process that cannot be moved out of its owner.
-    ///
-    /// # Errors
-    /// The role failed.
-    pub(crate) fn finish_in_place(&mut self) -> Result<Vec<String>, String> {
-        drop(self.input.take());
-        self.expect("OK")?;
-        self.child.wait().map_err(|error| error.to_string())?;
-        Ok(std::mem::take(&mut self.printed))
-    }
-}
-
-/// How long a publisher or subscriber may take to close its client before it is killed.
-const CLOSING: Nanos = Nanos::from_secs(2);
-
-impl Drop for Peer {
-    /// Gives clients time to close before they are killed. If a client is killed while it writes a
-    /// command to the driver's ring buffer, the driver cannot read the commands of the other
-    /// clients. The driver unblocks the ring buffer only after 10 s, when the requests of these
-    /// clients time out too.
-    fn drop(&mut self) {
-        if matches!(&*self.role, "publish" | "subscribe") {
-            let until = os::clock::now_mono() + CLOSING;
-            while matches!(self.child.try_wait(), Ok(None)) && os::clock::now_mono() < until {
-                os::thread::sleep(Nanos::from_millis(5));
-            }
-        }
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let mut command = self.command();
+        command.arg("Peer");
+        Peer::start(command, role, options)
     }
 }
 
 /// Finds the Aeron jar in the local Maven repository, into which `mvn` downloads it if it is
 /// missing. Fails if Java is not installed.
-fn find_jar() -> Result<PathBuf, String> {
-    run("java", &["-version"])?;
-    run("javac", &["-version"])?;
+pub(crate) fn find_jar(version: &str) -> Result<PathBuf, String> {
+    output_of("java", &["-version"])?;
+    output_of("javac", &["-version"])?;
     let home = std::env::var("HOME").map_err(|_| "HOME is not set".to_string())?;
     let jar = PathBuf::from(home)
-        .join(format!(".m2/repository/io/aeron/aeron-all/{VERSION}/aeron-all-{VERSION}.jar"));
+        .join(format!(".m2/repository/io/aeron/aeron-all/{version}/aeron-all-{version}.jar"));
     if !jar.exists() {
-        let artifact = format!("-Dartifact=io.aeron:aeron-all:{VERSION}");
-        run("mvn", &["-q", "dependency:get", &artifact])?;
+        let artifact = format!("-Dartifact=io.aeron:aeron-all:{version}");
+        output_of("mvn", &["-q", "dependency:get", &artifact])?;
     }
     Ok(jar)
 }
@@ -222,31 +129,11 @@ fn compile(sources: &Path, classes: &Path, jar: &Path) -> Result<(), String> {
     let listed = std::fs::read_dir(sources).map_err(|error| error.to_string())?;
     let mut arguments = vec!["-d".into(), path_text(classes), "-cp".into(), path_text(jar)];
     arguments.extend(listed.flatten().map(|entry| path_text(&entry.path())));
-    run("javac", &arguments.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
+    output_of("javac", &arguments.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
 }
 
 fn path_text(path: &Path) -> String {
     path.display().to_string()
-}
-
-/// Runs a program to its end; returns its standard output. Answers two questions with yes, because
-/// Aeron's tools ask before they delete files.
-fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
-    let failed = |error: std::io::Error| format!("{program}: {error}");
-    let mut command = Command::new(program);
-    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(failed)?;
-    if let Some(mut input) = child.stdin.take() {
-        // This fails if the program has ended without reading its input.
-        let _ = input.write_all(b"y\ny\n");
-    }
-    let output = child.wait_with_output().map_err(failed)?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    if output.status.success() {
-        return Ok(text);
-    }
-    let errors = String::from_utf8_lossy(&output.stderr);
-    Err(format!("{program} {}: {}\n{text}{errors}", arguments.join(" "), output.status))
 }
 
 #[cfg(test)]
@@ -255,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_source_that_does_not_compile_is_an_error() {
-        if run("javac", &["-version"]).is_err() {
+        if output_of("javac", &["-version"]).is_err() {
             return;
         }
         let work = std::env::temp_dir().join(format!("coracle-java-{}", std::process::id()));

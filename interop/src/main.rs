@@ -12,6 +12,7 @@ mod archive;
 mod archive_session;
 mod archive_tools;
 mod backups;
+mod c_programs;
 mod channel_parameters;
 mod cluster;
 mod cluster_options;
@@ -29,8 +30,10 @@ mod member;
 mod members;
 mod mixed_clusters;
 mod namespace;
+mod older_release;
 mod operations;
 mod pacing;
+mod peer;
 mod probes;
 mod recorded_streams;
 mod replication;
@@ -64,7 +67,21 @@ struct Test {
     /// Whether the test takes minutes. Such a test runs only with `--long`, or if an argument names
     /// it.
     is_long: bool,
+    /// Fails, with the cause, if this machine lacks something that the test needs besides Java.
+    requirement: fn() -> Result<(), String>,
     run: fn(&TestContext) -> Result<String, String>,
+}
+
+impl Test {
+    const fn needs(self, requirement: fn() -> Result<(), String>) -> Self {
+        Self { requirement, ..self }
+    }
+
+    /// Reports a test that cannot run, which then has neither passed nor failed.
+    fn can_run(&self) -> bool {
+        let result = (self.requirement)();
+        result.inspect_err(|cause| println!("test {} ... not run: {cause}", self.name)).is_ok()
+    }
 }
 
 /// Creates a test that also runs without `--long`.
@@ -73,7 +90,7 @@ const fn test(
     covers: &'static [Cell],
     run: fn(&TestContext) -> Result<String, String>,
 ) -> Test {
-    Test { name, covers, is_long: false, run }
+    Test { name, covers, is_long: false, requirement: || Ok(()), run }
 }
 
 /// Creates a test that takes minutes: see [`Test::is_long`].
@@ -82,7 +99,7 @@ const fn long(
     covers: &'static [Cell],
     run: fn(&TestContext) -> Result<String, String>,
 ) -> Test {
-    Test { name, covers, is_long: true, run }
+    Test { is_long: true, ..test(name, covers, run) }
 }
 
 /// All tests.
@@ -98,7 +115,7 @@ fn all() -> impl Iterator<Item = &'static Test> {
     let cluster = cluster.chain(backups::TESTS).chain(restores::TESTS).chain(probes::TESTS);
     let cluster = cluster.chain(cluster_options::TESTS).chain(java_examples::TESTS);
     let cluster = cluster.chain(snapshot_joins::TESTS);
-    transport.chain(archive).chain(cluster)
+    transport.chain(archive).chain(cluster).chain(older_release::TESTS).chain(c_programs::TESTS)
 }
 
 /// Command line arguments.
@@ -157,8 +174,7 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments, work: &Path) -> ExitCode {
-    let tests: Vec<&Test> = all().filter(|test| arguments.includes(test)).collect();
-    let tests = namespace::without_impossible(tests);
+    let mut tests: Vec<&Test> = all().filter(|test| arguments.includes(test)).collect();
     let java = match Java::prepare(work) {
         Ok(java) => java,
         Err(Unready::Lacking(cause)) => {
@@ -171,6 +187,7 @@ fn run(arguments: &Arguments, work: &Path) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    tests.retain(|test| test.can_run());
     let started = clock::now().mono;
     let mut passed = Vec::new();
     for test in &tests {

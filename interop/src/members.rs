@@ -12,7 +12,7 @@ use coracle::os;
 use coracle::wire::counters::state::ALLOCATED;
 
 use crate::coracle_side::Deadline;
-use crate::java::Peer;
+use crate::peer::Peer;
 use crate::transport::{coracle_program, port, ports};
 use crate::{TestContext, echo, member};
 

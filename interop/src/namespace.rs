@@ -8,10 +8,10 @@ use std::process::{Command, ExitCode};
 
 use coracle::os;
 
+use crate::TestContext;
 use crate::addresses::NAMESPACE_TESTS;
 use crate::driver_pair::text;
 use crate::java::Java;
-use crate::{Test, TestContext};
 
 /// The first argument of the process in the namespaces.
 pub(crate) const ARGUMENT: &str = "--in-namespace";
@@ -35,18 +35,10 @@ const INTERFACES: &str = "ip link set lo up \
     && ip address add 192.0.2.1/24 dev one && ip address add 2001:db8::1/64 dev one nodad \
     && ip link set one up && ip link set two up";
 
-/// Removes the tests that need namespaces if this machine cannot create them, and reports each.
-pub(crate) fn without_impossible(tests: Vec<&Test>) -> Vec<&Test> {
-    let needs_namespace = |test: &&Test| NAMESPACE_TESTS.iter().any(|it| it.name == test.name);
-    let is_possible = || unshare(INTERFACES).output().is_ok_and(|output| output.status.success());
-    if !tests.iter().any(needs_namespace) || is_possible() {
-        return tests;
-    }
-    let (impossible, others): (Vec<_>, _) = tests.into_iter().partition(needs_namespace);
-    for Test { name, .. } in impossible {
-        println!("test {name} ... not run: this machine cannot create a network namespace");
-    }
-    others
+/// The requirement of the tests that call [`enter`].
+pub(crate) fn is_possible() -> Result<(), String> {
+    let is_created = unshare(INTERFACES).output().is_ok_and(|output| output.status.success());
+    is_created.then_some(()).ok_or_else(|| "this machine cannot create a network namespace".into())
 }
 
 /// Starts the current test again in new namespaces, and returns its result. In that process, this

@@ -15,8 +15,8 @@ use crate::archive::{CONTENT, IPC, RECORDED_IPC, path_text, start_aeron_archive_
 use crate::archive_session::{Node, Session};
 use crate::content::Checker;
 use crate::coracle_side::{self, Deadline, Publisher, STREAM};
-use crate::java::Peer;
 use crate::members::Side::{self, Aeron, Coracle};
+use crate::peer::Peer;
 use crate::table::{AeronWithCoracle, CoracleWithAeron, Interface};
 use crate::transport::{Channel, port};
 use crate::{Test, TestContext, test};

@@ -14,8 +14,8 @@ use crate::archive::{
 };
 use crate::archive_session::{Node, Session};
 use crate::coracle_side::{Deadline, Publisher, STREAM};
-use crate::java::Peer;
 use crate::members::Side;
+use crate::peer::Peer;
 use crate::table::{AeronWithCoracle, CoracleWithAeron, Interface};
 use crate::transport::{Channel, port};
 use crate::{Test, TestContext, test};

@@ -75,6 +75,10 @@ pub(crate) enum Interface {
     Restores,
     /// Members that join from a snapshot of another member.
     SnapshotJoins,
+    /// Clients and the driver of an older release of Aeron.
+    OlderRelease,
+    /// Aeron's client and driver in C.
+    C,
 }
 
 /// Which side uses the other: calls it, reads its files or sends to it.
@@ -108,7 +112,7 @@ const fn row(
     Row { interface, name, coracle_with_aeron, aeron_with_coracle }
 }
 
-const ROWS: [Row; 34] = [
+const ROWS: [Row; 36] = [
     row(Interface::Ipc, "IPC", "Coracle client, Aeron driver", "Aeron client, Coracle driver"),
     row(
         Interface::Udp,
@@ -282,6 +286,18 @@ const ROWS: [Row; 34] = [
         "joining from a snapshot",
         "Coracle joins a leader of Aeron",
         "Aeron continues with the files of that member",
+    ),
+    row(
+        Interface::OlderRelease,
+        "Aeron 1.44.1",
+        "Coracle client, Aeron driver",
+        "Aeron clients of driver, archive and cluster",
+    ),
+    row(
+        Interface::C,
+        "Aeron in C",
+        "Coracle client and driver, C driver",
+        "C client, Coracle driver",
     ),
 ];
 

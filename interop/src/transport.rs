@@ -11,7 +11,7 @@ use coracle::wire::counters::SystemCounter;
 use crate::content::Content;
 use crate::coracle_side::{self, Publisher, STREAM, Verifier};
 use crate::driver_pair::DriverOptions;
-use crate::java::Peer;
+use crate::peer::Peer;
 use crate::table::{AeronWithCoracle, CoracleWithAeron, Interface};
 use crate::{Test, TestContext, test};
 
@@ -141,28 +141,36 @@ pub(crate) fn start_aeron_client_with(
     context: &TestContext,
     role: &str,
     directory: &Path,
-    (content, count): (Content, u64),
+    messages: (Content, u64),
     further_options: &[(&'static str, String)],
 ) -> Result<Peer, String> {
-    let mut options = vec![
-        ("dir", directory.display().to_string()),
-        ("stream", STREAM.0.to_string()),
-        ("seed", content.seed.to_string()),
-        ("min", content.minimum.to_string()),
-        ("max", content.maximum.to_string()),
-        ("count", count.to_string()),
-    ];
+    let mut options = client_options(directory, messages);
     options.extend_from_slice(further_options);
     let mut peer = context.java.start(role, &options)?;
     peer.expect("READY")?;
     Ok(peer)
 }
 
+/// The options that each publisher and subscriber of Aeron needs, besides its channel.
+pub(crate) fn client_options(
+    directory: &Path,
+    (content, count): (Content, u64),
+) -> Vec<(&'static str, String)> {
+    vec![
+        ("dir", directory.display().to_string()),
+        ("stream", STREAM.0.to_string()),
+        ("seed", content.seed.to_string()),
+        ("min", content.minimum.to_string()),
+        ("max", content.maximum.to_string()),
+        ("count", count.to_string()),
+    ]
+}
+
 /// Messages of one frame and of several, and whether an exclusive publication sends them.
 const KINDS: [(Content, bool); 4] =
     [(UNFRAGMENTED, false), (UNFRAGMENTED, true), (FRAGMENTED, false), (FRAGMENTED, true)];
 
-fn coracle_clients(context: &TestContext, channel: &Channel) -> Result<String, String> {
+pub(crate) fn coracle_clients(context: &TestContext, channel: &Channel) -> Result<String, String> {
     let (driver, directory) = start_aeron_driver(context)?;
     for (content, exclusive) in KINDS {
         let client = coracle_side::connect(&directory)?;
@@ -209,7 +217,7 @@ fn aeron_client_receives_from_coracle(context: &TestContext) -> Result<String, S
     Ok(format!("2 times {COUNT} messages"))
 }
 
-fn aeron_clients(context: &TestContext, channel: &Channel) -> Result<String, String> {
+pub(crate) fn aeron_clients(context: &TestContext, channel: &Channel) -> Result<String, String> {
     let driver = coracle_side::start_driver(&context.work.join("ours"), LOSS)?;
     for (content, exclusive) in [(UNFRAGMENTED, true), (FRAGMENTED, false)] {
         let messages = (content, COUNT, exclusive);
