@@ -108,7 +108,7 @@ impl Drop for Process {
 
 /// Runs a program to its end, and returns its standard output. If the program fails, the error
 /// contains all its output.
-fn output_of(command: &mut Command) -> Result<String, String> {
+pub(crate) fn output_of(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|error| format!("{}: {error}", program_of(command)))?;
     if !output.status.success() {
         let messages = [output.stdout, output.stderr].concat();

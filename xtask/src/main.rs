@@ -2,7 +2,7 @@
 //!
 //! `cargo xtask tidy` lists violations of STYLE.md and ARCHITECTURE.md.
 //! `cargo xtask check NAME` runs one of the long checks, which `cargo xtask check --help` lists.
-//! `cargo xtask dist` builds a static program, a Debian package and the packages of the crates.
+//! `cargo xtask dist` builds a static program, a Debian package, the library for C and the crates.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)] // A program for a terminal.
@@ -37,7 +37,7 @@ enum Task {
         #[command(subcommand)]
         check: check::Check,
     },
-    /// Build the program as a static binary, a Debian package and the .crate files, in target/dist.
+    /// Build the program as a static binary, its packages and the library for C, in target/dist.
     Dist {
         /// The maintainer that the package names: a name and a mail address.
         #[arg(long, default_value = "unknown")]

@@ -12,6 +12,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#define CORACLE_VERSION_MAJOR 0
+#define CORACLE_VERSION_MINOR 1
+#define CORACLE_VERSION_PATCH 0
+
 #ifdef __cplusplus
 extern "C" {
 #endif
