@@ -49,7 +49,11 @@ fn package_crates(root: &Path, output: &Path) -> Result<Vec<PathBuf>, String> {
 fn public_crates(root: &Path) -> std::io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(root.join("crates"))? {
-        let manifest = fs::read_to_string(entry?.path().join("Cargo.toml"))?;
+        let path = entry?.path();
+        if !path.is_dir() {
+            continue;
+        }
+        let manifest = fs::read_to_string(path.join("Cargo.toml"))?;
         if !manifest.lines().any(|line| line == "publish = false") {
             let name = manifest.lines().find_map(|line| line.strip_prefix("name = "));
             names.extend(name.map(|name| name.trim_matches('"').to_string()));

@@ -2,6 +2,7 @@
 
 mod documents;
 mod imports;
+mod licences;
 mod messages;
 mod sources;
 mod wording;
@@ -74,6 +75,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
     let mut problems: Vec<Problem> = files.iter().flat_map(sources::check).collect();
     problems.extend(imports::check(&files)?);
     problems.extend(documents::check(&files));
+    problems.extend(licences::check(&files));
     problems.extend(messages::check(&files));
     problems.extend(wording::check(&files));
     problems.sort();
@@ -81,8 +83,20 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
 }
 
 /// Endings of the names of the files that are checked.
-const ENDINGS: [&str; 10] =
-    [".rs", ".toml", ".md", ".java", ".txt", ".sh", ".svg", ".service", ".yaml", "Dockerfile"];
+const ENDINGS: [&str; 12] = [
+    "LICENSE-APACHE",
+    "LICENSE-MIT",
+    ".rs",
+    ".toml",
+    ".md",
+    ".java",
+    ".txt",
+    ".sh",
+    ".svg",
+    ".service",
+    ".yaml",
+    "Dockerfile",
+];
 
 /// Reads all text files in the directory `below`, a path relative to `root`, and in its
 /// subdirectories. Leaves out build output and directories whose names begin with a dot.
