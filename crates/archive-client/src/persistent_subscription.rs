@@ -22,7 +22,6 @@ use std::collections::VecDeque;
 
 use client::{Action, AddError, ClientError, Fragment, Handle, ImageAssembler};
 use runtime::{Nanos, Now};
-use wire::archive::response::ArchiveErrorCode;
 use wire::position::Position;
 use wire::uri::ChannelUri;
 
@@ -37,7 +36,7 @@ pub use error::PersistentSubscriptionError;
 use error::StepError;
 pub use parameters::{PersistentParameters, StartPosition};
 use parameters::{parse_replay_channel, replay_position};
-use replay::{Replay, ReplayStart};
+use replay::{Replay, ReplayStart, may_succeed_later};
 use stream::Stream;
 
 /// How long to wait after an error before the subscription begins again.
@@ -121,6 +120,8 @@ pub struct PersistentSubscription {
     next_position: StartPosition,
     /// How many replays the archive has refused since it last started one.
     refused_replays: u32,
+    /// See [`PersistentSubscription::waiting_for_extension`].
+    waits_for_extension: bool,
     /// The live stream is added once the replay is at most this many bytes behind the recording.
     join_window: i64,
     /// One assembler for both the replays and the live stream. They have the same frames, so a
@@ -215,12 +216,21 @@ impl PersistentSubscription {
             state: State::Connect { at: now.mono },
             next_position: parameters.start,
             refused_replays: 0,
+            waits_for_extension: false,
             join_window: 0,
             assembler: ImageAssembler::new(),
             events: VecDeque::new(),
             counters: Counters::new(handle, &streams),
             parameters,
         })
+    }
+
+    /// At the end of a stopped recording, waits until a publisher extends it, as Aeron does.
+    /// Without this, polls fail there with [`PersistentSubscriptionError::Stopped`].
+    #[must_use]
+    pub const fn waiting_for_extension(mut self) -> Self {
+        self.waits_for_extension = true;
+        self
     }
 
     /// One pass: reads at most `limit` fragments, and passes whole messages to the handler. Returns
@@ -358,6 +368,10 @@ impl PersistentSubscription {
         let id = self.parameters.recording_id;
         let recording = answer?.ok_or(PersistentSubscriptionError::RecordingUnknown(id))?;
         self.join_window = i64::from(recording.term_length) / 4;
+        let end = recording.stop_position.map(StartPosition::At);
+        if self.waits_for_extension && end == Some(self.next_position) {
+            return Ok((State::Connect { at: now.mono + RETRY_INTERVAL }, 1));
+        }
         let live_stream_id = self.parameters.live_stream_id;
         let Some(position) = replay_position(self.next_position, live_stream_id, &recording)?
         else {
@@ -576,16 +590,4 @@ impl PersistentSubscription {
         self.counters.live_joined.increment();
         self.report(PersistentSubscriptionEvent::LiveJoined(position));
     }
-}
-
-/// Whether the archive may accept the same replay later.
-///
-/// - `MaxReplays`: another replay may end.
-/// - `InvalidPosition`: when the live stream is lost, the subscription can be ahead of an active
-///   recording, which then still grows. Before the next attempt, [`replay_position`] refuses a
-///   position that the recording will never have.
-fn may_succeed_later(error: &RequestError) -> bool {
-    use ArchiveErrorCode::{InvalidPosition, MaxReplays};
-    matches!(error, RequestError::Refused { cause, .. }
-        if matches!(cause.code, InvalidPosition | MaxReplays))
 }

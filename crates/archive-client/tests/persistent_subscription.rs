@@ -11,7 +11,7 @@ mod common;
 
 use archive_client::{
     Config, NoCredentials, PersistentParameters, PersistentSubscription,
-    PersistentSubscriptionError, PersistentSubscriptionEvent, StartPosition,
+    PersistentSubscriptionError, PersistentSubscriptionEvent, SourceLocation, StartPosition,
 };
 use client::ExclusivePublication;
 use common::{Fixture, STREAM};
@@ -37,6 +37,7 @@ struct Reader {
     /// `None` after the end of the stream.
     publication: Option<ExclusivePublication>,
     published: u32,
+    recording_id: i64,
     subscription: PersistentSubscription,
     /// The numbers of the messages received so far.
     received: Vec<u32>,
@@ -73,6 +74,7 @@ impl Reader {
             steps: 0,
             publication: Some(publication),
             published: 200,
+            recording_id,
             subscription,
             received: Vec::new(),
             events: Vec::new(),
@@ -156,4 +158,27 @@ fn a_reader_that_starts_live_gets_no_earlier_messages_and_fails_at_the_end_of_th
     assert!(matches!(failure, Some(PersistentSubscriptionError::Stopped { .. })), "{failure:?}");
     reader.step();
     assert_eq!(reader.failure, failure);
+}
+
+#[test]
+fn a_reader_that_waits_for_an_extension_continues_with_the_next_publisher() {
+    let mut reader = Reader::new(4, StartPosition::RecordingStart, ANY_PORT);
+    reader.subscription = reader.subscription.waiting_for_extension();
+    reader.until("the live stream is joined", |it| it.subscription.is_live());
+    let (stop, id) = (reader.publication.take().unwrap().position(), reader.recording_id);
+    let end = reader.fixture.world.elapsed() + Nanos::from_secs(12);
+    reader.until("time passes", |it| it.failure.is_some() || it.fixture.world.elapsed() > end);
+    assert_eq!(reader.failure, None);
+
+    let fixture = &mut reader.fixture;
+    fixture.request(0, |it| it.stop_recording(PUBLISHED, STREAM)).unwrap();
+    let initial = fixture.request(0, |it| it.list_recording(id)).unwrap().unwrap().initial_term_id;
+    let (term, offset) = (stop.term_id(16, initial).0, stop.term_offset(64 << 10));
+    let start = format!("init-term-id={}|term-id={term}|term-offset={offset}", initial.0);
+    let location = SourceLocation::Local;
+    fixture.request(0, |it| it.extend_recording(id, PUBLISHED, STREAM, location, false)).unwrap();
+    reader.publication = Some(fixture.publication(0, &format!("{PUBLISHED}|{start}")));
+    let count = reader.published + 100;
+    reader.until("new messages arrive", |it| it.published > count && it.has_received_all());
+    assert_eq!(reader.received, (0..reader.published).collect::<Vec<_>>());
 }

@@ -11,11 +11,13 @@
 
 use client::Handle;
 use runtime::{Nanos, Now};
+use wire::archive::response::ArchiveErrorCode;
 use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
 use crate::answer::{ReplaySession, Request};
 use crate::archive_client::ArchiveClient;
+use crate::error::RequestError;
 use crate::parameters::ReplayParameters;
 use crate::persistent_subscription::error::StepError;
 use crate::persistent_subscription::stream::Stream;
@@ -114,4 +116,16 @@ impl ReplayRequest {
             Self::ForResponseChannel(replay) => Ok(replay.poll(archive)?),
         }
     }
+}
+
+/// Whether the archive may accept the same replay later.
+///
+/// - `MaxReplays`: another replay may end.
+/// - `InvalidPosition`: when the live stream is lost, the subscription can be ahead of an active
+///   recording, which then still grows. Before the next attempt, `replay_position` refuses a
+///   position that the recording will never have.
+pub(super) fn may_succeed_later(error: &RequestError) -> bool {
+    use ArchiveErrorCode::{InvalidPosition, MaxReplays};
+    matches!(error, RequestError::Refused { cause, .. }
+        if matches!(cause.code, InvalidPosition | MaxReplays))
 }
