@@ -69,15 +69,15 @@ fn sorted_entries(content: &[u8]) -> Vec<Entry<'_>> {
     // Opening the file has checked all entries, so there is no error to handle.
     let _ = read_entries(content, |_, entry| entries.push(*entry));
     entries.sort_by_key(|entry| {
-        // The entry of a term comes first, then those of its standby snapshots, then those of its
-        // snapshots. Of each snapshot, the entry of the module (service id -1) comes last.
+        // The entry of a term comes first, then its snapshots by position, those of standbys first.
+        // Of each snapshot, the entry of the module (service id -1) comes last.
         let (rank, position, service_id) = match entry.kind {
-            EntryKind::Term => (0, 0, 0),
+            EntryKind::Term => (0, i64::MIN, 0),
             EntryKind::Snapshot => (2, entry.log_position, entry.service_id),
             _ => (1, entry.log_position, entry.service_id),
         };
         let term = (entry.leadership_term_id, entry.term_base_log_position);
-        (term, rank, position, Reverse(service_id))
+        (term, position, rank, Reverse(service_id))
     });
     entries
 }
@@ -129,6 +129,24 @@ mod tests {
             timestamp: 9,
             service_id,
         }
+    }
+
+    #[test]
+    fn snapshots_of_a_term_are_sorted_by_position_whoever_took_them() {
+        let entry = |kind, log_position| Entry {
+            recording_id: 1,
+            leadership_term_id: 0,
+            term_base_log_position: 0,
+            log_position,
+            timestamp: 0,
+            service_id: -1,
+            kind,
+            is_valid: true,
+        };
+        let standby = EntryKind::StandbySnapshot { archive_endpoint: b"h:1" };
+        let sorted =
+            [entry(EntryKind::Term, 960), entry(EntryKind::Snapshot, 320), entry(standby, 640)];
+        assert_eq!(sorted_entries(&encode(&[sorted[2], sorted[1], sorted[0]]).unwrap()), sorted);
     }
 
     #[test]
