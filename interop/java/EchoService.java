@@ -10,6 +10,7 @@ import io.aeron.cluster.service.ClusteredService;
 import io.aeron.logbuffer.Header;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.concurrent.TimeUnit;
 import org.agrona.DirectBuffer;
 import org.agrona.ExpandableArrayBuffer;
 
@@ -31,10 +32,25 @@ final class EchoService implements ClusteredService {
     private Counter repeated;
     private long count;
     private long hash;
+    private final long pauseMillis;
+
+    /** The service pauses for this long at its start and at each event of an election. */
+    EchoService(final long pauseMillis) {
+        this.pauseMillis = pauseMillis;
+    }
+
+    private void pause() {
+        try {
+            Thread.sleep(pauseMillis);
+        } catch (final InterruptedException error) {
+            Thread.currentThread().interrupt();
+        }
+    }
 
     @Override
     public void onStart(final Cluster cluster, final Image snapshot) {
         this.cluster = cluster;
+        pause();
         if (snapshot != null) {
             load(snapshot);
         }
@@ -141,6 +157,13 @@ final class EchoService implements ClusteredService {
 
     @Override
     public void onRoleChange(final Cluster.Role newRole) {
+        pause();
+    }
+
+    @Override
+    public void onNewLeadershipTermEvent(final long termId, final long position, final long timestamp,
+        final long termBase, final int leader, final int logSession, final TimeUnit unit, final int version) {
+        pause();
     }
 
     @Override

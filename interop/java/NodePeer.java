@@ -157,6 +157,6 @@ final class NodePeer {
             .idleStrategySupplier(NodePeer::idle)
             .errorHandler(errors("container"))
             .terminationHook(() -> System.out.println("REMARK container: terminated"))
-            .clusteredService(new EchoService());
+            .clusteredService(new EchoService(peer.number("pause", 0)));
     }
 }

@@ -43,6 +43,11 @@ pub(crate) const TESTS: &[Test] = &[
         &[(Interface::Services, AeronWithCoracle)],
         aeron_service_restarts,
     ),
+    test(
+        "aeron_services_are_slow_at_each_step_of_coracle_elections",
+        &[(Interface::Services, AeronWithCoracle)],
+        slow_aeron_services,
+    ),
 ];
 
 /// Messages of up to three frames.
@@ -251,4 +256,33 @@ fn aeron_service_restarts(context: &TestContext) -> Result<String, String> {
     }
     shut_down(context, parts)?;
     Ok(format!("{} echoes with {STARTS} starts of the service", STARTS * ROUND_LENGTH))
+}
+
+/// Each member's service of Aeron pauses at its start, at each change of its role, and at each
+/// leadership term, also in a replay. The leader is killed twice, and returns behind the others.
+fn slow_aeron_services(context: &TestContext) -> Result<String, String> {
+    const KILLS: u64 = 2;
+    let plan = Plan::new(&context.work, 3).with("pause", "1200");
+    let start_node = |id| plan.start(context, Side::Coracle, id, WITHOUT_CONTAINER);
+    let start_service = |id| plan.start(context, Side::Aeron, id, CONTAINER);
+    let mut nodes = (0..3).map(start_node).collect::<Result<Vec<_>, _>>()?;
+    let mut services = (0..3).map(start_service).collect::<Result<Vec<_>, _>>()?;
+    let send_round = |nodes: &[Member], round: u64| {
+        let leader = members::wait_for_leader(nodes)?;
+        let mut session = Session::open(&nodes[leader], plan.endpoints(0..3), CONTENT)?;
+        session.echo(ROUND_LENGTH, || Ok(()))?;
+        session.close();
+        members::wait_for_equal_states(nodes, round * ROUND_LENGTH).map(|_| leader)
+    };
+    let mut leader = send_round(&nodes, 1)?;
+    for kill in 1..=KILLS {
+        nodes.remove(leader).kill()?;
+        services.remove(leader).kill()?;
+        send_round(&nodes, 2 * kill)?;
+        nodes.insert(leader, start_node(leader)?);
+        services.insert(leader, start_service(leader)?);
+        leader = send_round(&nodes, 2 * kill + 1)?;
+    }
+    services.into_iter().chain(nodes).try_for_each(Member::kill)?;
+    Ok(format!("{} echoes across {KILLS} kills", (2 * KILLS + 1) * ROUND_LENGTH))
 }
