@@ -42,6 +42,12 @@ impl Secret {
         Self { file: None, bytes: bytes.into() }
     }
 
+    /// The file from which the secret is read.
+    #[must_use]
+    pub fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
+    }
+
     /// Reads the secret from its file, without the line end that may follow it. Does nothing if no
     /// file is named, or if the secret is already known.
     ///

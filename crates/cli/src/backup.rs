@@ -168,6 +168,7 @@ fn run_agent(
         node::backup::launch_with(config, backup, report, &ports, now)?
     };
     output::report(format_args!("{started}"));
+    os::systemd::notify("READY=1");
     match os::thread::run(Box::new(agent), strategy, &*ports.network, &stop) {
         // Acquire: pairs with the store of the signal handler.
         Halt::Terminated if arguments.once && stop.load(Ordering::Acquire) => {

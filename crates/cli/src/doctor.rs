@@ -77,6 +77,7 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
         let mut observer = Observer::at_path(&config.cluster.member.directory, None);
         let is_running = observer.status(os::clock::now()).driver.is_running;
         checks.push(("configuration", Verdict::Ok("all options are valid".to_string())));
+        checks.extend(coracle::exposed_secret(&config).map(|it| ("secret", Verdict::Warning(it))));
         checks.push(("names", network::check_names(&config)));
         checks.push(("ports", network::check_ports(&config, is_running)));
         checks.extend(path_mtu::check(&config).into_iter().map(|verdict| ("path MTU", verdict)));

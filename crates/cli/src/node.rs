@@ -125,6 +125,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return properties::list(&NodeConfiguration::options());
     }
     let mut configuration = configure(arguments)?;
+    coracle::monitor::console::set_format(configuration.event_format());
     let names = configuration.keys().service_names();
     let services = names.iter().map(|name| service(name)).collect::<Result<Vec<_>, _>>()?;
     arguments.properties.report(&configuration.text(), configuration.given())?;
@@ -162,7 +163,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         ));
     }
     // Blocks until the node ends by itself, or a termination signal sets `stop`.
-    node.wait_unless(&stop)?;
+    node.wait_unless(&stop).map_err(|error| output::printable(&error.to_string()))?;
     output::report(format_args!("{title} closed"));
     Ok(())
 }

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::io::{self, Write as _};
 
+use coracle::monitor::console;
 pub(crate) use coracle::runtime::event_log::printable;
 use serde_json::Value;
 
@@ -131,12 +132,12 @@ impl<'a> Report<'a> {
 /// Writes a status line to standard output. If the line cannot be written, it is dropped, because a
 /// running node or driver must not end for that reason.
 pub(crate) fn report(text: fmt::Arguments<'_>) {
-    let _ = writeln!(io::stdout(), "{text}");
+    let _ = writeln!(io::stdout(), "{}", console::line("info", &text.to_string()));
 }
 
 /// Writes a line to standard error. If the line cannot be written, it is dropped.
 pub(crate) fn report_error(text: fmt::Arguments<'_>) {
-    let _ = writeln!(io::stderr(), "coracle: {text}");
+    let _ = writeln!(io::stderr(), "{}", console::line("warning", &format!("coracle: {text}")));
 }
 
 #[cfg(test)]

@@ -62,7 +62,7 @@ impl Host {
     /// Waits until a process has printed the address of its monitor, and returns `HOST:PORT`.
     fn monitor_address(&self, name: &str) -> String {
         let output = wait_for("http://", || self.output_of(name));
-        output.split_once("http://").unwrap().1.lines().next().unwrap().to_string()
+        output.split_once("http://").unwrap().1.split(['\n', '"']).next().unwrap().to_string()
     }
 
     fn run(&self, arguments: &str) -> Output {

@@ -124,7 +124,7 @@ impl Connecting {
         let receiver = cnc.receiver().map_err(|error| self.incompatible(&error))?;
         let client_id = ClientId(cnc.next_correlation_id());
         let (sender, inbox) = channel();
-        let handle = Handle::new(cnc, client_id, sender);
+        let handle = Handle::new(cnc, client_id, self.ports.seed, sender);
         let conductor =
             Conductor::new(self.config.clone(), &self.ports, handle, receiver, inbox, now);
         Ok(Client::new(conductor))

@@ -152,6 +152,13 @@ pub enum AddError {
 }
 
 impl AddError {
+    /// Whether the driver asks for the same request again soon, for example because it is still
+    /// closing an endpoint.
+    #[must_use]
+    pub const fn is_temporary(&self) -> bool {
+        matches!(self, Self::Refused { code: ErrorCode::RESOURCE_TEMPORARILY_UNAVAILABLE, .. })
+    }
+
     /// Whether the driver has no storage space for the log of a stream, or for a counter. The same
     /// request may succeed later.
     #[must_use]

@@ -6,6 +6,7 @@ use wire::control::CorrelationId;
 use wire::counters::CounterId;
 use wire::position::{Position, SessionId, StreamId, TermId};
 
+use crate::elastic::{batch_extent, message_extent, parts_extent};
 use crate::error::OfferError;
 use crate::handle::ChannelStatus;
 use crate::pending::Pending;
@@ -35,7 +36,7 @@ impl ExclusivePublication {
     /// See [`OfferError`].
     #[inline(always)]
     pub fn offer(&mut self, message: &[u8]) -> Result<Position, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) = self.setup.begin_offer(|log| message_extent(log, message.len()))?;
         let appended = self.appender.append_one(limit, message, |_, _| 0);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -53,7 +54,7 @@ impl ExclusivePublication {
     /// skips the batch, and subscribers receive the later messages.
     #[inline]
     pub fn offer_batch<M: AsRef<[u8]>>(&mut self, messages: &[M]) -> Result<usize, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) = self.setup.begin_offer(|log| batch_extent(log, 0, messages))?;
         let appended = self.appender.append_batch(limit, messages, |_, _| 0);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -69,7 +70,7 @@ impl ExclusivePublication {
         prefix: &[u8; N],
         messages: &[M],
     ) -> Result<usize, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) = self.setup.begin_offer(|log| batch_extent(log, N, messages))?;
         let appended = self.appender.append_prefixed_batch(limit, prefix, messages, |_, _| 0);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -95,7 +96,7 @@ impl ExclusivePublication {
         parts: &[&[u8]],
         reserved: impl FnMut(i32, i32) -> i64,
     ) -> Result<Position, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) = self.setup.begin_offer(|log| parts_extent(log, parts))?;
         let appended = self.appender.append(limit, parts, reserved);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -108,7 +109,7 @@ impl ExclusivePublication {
     /// See [`OfferError`].
     #[inline]
     pub fn try_claim(&mut self, length: usize) -> Result<Claim<'_>, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) = self.setup.begin_offer(|log| message_extent(log, length))?;
         let setup = &self.setup;
         self.appender.claim(limit, length).map_err(|error| setup.offer_error(error))
     }
@@ -119,7 +120,7 @@ impl ExclusivePublication {
     /// # Errors
     /// See [`OfferError`].
     pub fn append_padding(&mut self, length: usize) -> Result<Position, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) = self.setup.begin_offer(|log| message_extent(log, length))?;
         let appended = self.appender.append_padding(limit, length);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -145,7 +146,8 @@ impl ExclusivePublication {
         space_length: usize,
         extend: impl FnOnce(&mut [u8]) -> usize,
     ) -> Result<Position, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) =
+            self.setup.begin_offer(|_| block.len().saturating_add(space_length))?;
         let appended = self.appender.append_extended_block(limit, block, space_length, extend);
         appended.map_err(|error| match error {
             BlockError::Append(error) => self.setup.offer_error(error),

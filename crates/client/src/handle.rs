@@ -13,6 +13,7 @@ use wire::position::{Position, SessionId, StreamId};
 
 use crate::cnc::Cnc;
 use crate::counter::Counter;
+use crate::elastic::channel_for_driver;
 use crate::error::{AddError, ClientError};
 use crate::exclusive_publication::ExclusivePublication;
 use crate::pending::{Pending, Reply};
@@ -32,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) cnc: Cnc,
     pub(crate) client_id: ClientId,
     pub(crate) is_closed: AtomicBool,
+    seed: u64,
     inbox: Sender<Request>,
 }
 
@@ -164,9 +166,9 @@ impl ExpectedAnswer {
 }
 
 impl Handle {
-    pub(crate) fn new(cnc: Cnc, client_id: ClientId, inbox: Sender<Request>) -> Self {
+    pub(crate) fn new(cnc: Cnc, client_id: ClientId, seed: u64, inbox: Sender<Request>) -> Self {
         let is_closed = AtomicBool::new(false);
-        Self { shared: Arc::new(Shared { cnc, client_id, is_closed, inbox }) }
+        Self { shared: Arc::new(Shared { cnc, client_id, is_closed, seed, inbox }) }
     }
 
     pub(crate) fn shared(&self) -> &Shared {
@@ -193,6 +195,14 @@ impl Handle {
         CorrelationId(self.shared.cnc.next_correlation_id())
     }
 
+    /// Returns a random id, which clients of other drivers are unlikely to choose too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn random_id(&self) -> i64 {
+        let seed = self.shared.seed.wrapping_add_signed(self.next_correlation_id().0);
+        runtime::random::Rng::new(seed, "client random ids").next_i64()
+    }
+
     /// All counters of the driver and of its clients.
     #[must_use]
     pub fn counters(&self) -> &CountersReader {
@@ -202,8 +212,9 @@ impl Handle {
     /// Adds a publication that several threads may share. If the driver already has one for the
     /// same channel and stream, both share one log.
     pub fn add_publication(&self, channel: &str, stream_id: StreamId) -> Pending<Publication> {
-        let request = DriverRequest::AddPublication { stream_id, channel };
-        self.send_request(request, check_channel(channel), |reply| ExpectedAnswer::Publication {
+        let sent = channel_for_driver(channel, self.client_id());
+        let request = DriverRequest::AddPublication { stream_id, channel: &sent };
+        self.send_request(request, check_channel(&sent), |reply| ExpectedAnswer::Publication {
             channel: channel.to_string(),
             stream_id,
             reply,
@@ -216,8 +227,9 @@ impl Handle {
         channel: &str,
         stream_id: StreamId,
     ) -> Pending<ExclusivePublication> {
-        let request = DriverRequest::AddExclusivePublication { stream_id, channel };
-        self.send_request(request, check_channel(channel), |reply| {
+        let sent = channel_for_driver(channel, self.client_id());
+        let request = DriverRequest::AddExclusivePublication { stream_id, channel: &sent };
+        self.send_request(request, check_channel(&sent), |reply| {
             ExpectedAnswer::ExclusivePublication { channel: channel.to_string(), stream_id, reply }
         })
     }

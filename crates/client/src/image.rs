@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use memory::counters::Counter;
+use memory::counters::{Counter, CounterReader};
 use memory::log::LogBuffer;
+use memory::log::elastic::Sleep;
 use memory::log::read::{Progress, ReadAction};
 use runtime::point::{Point, should_inject};
 use wire::control::CorrelationId;
@@ -115,6 +116,25 @@ impl Image {
         let position = Position(setup.position.get().max(0));
         let (copy, is_overtaken) = (Vec::new(), false);
         Self { setup, position, join_position: position, copy, is_overtaken }
+    }
+
+    /// The counter that changes when data arrives for a sleeping image. Only elastic images from
+    /// the network have one: the bell of a local publication wakes the driver's sender.
+    pub(crate) fn bell(&self) -> Option<CounterReader> {
+        let elastic = self.setup.log.elastic().filter(|_| self.may_sleep())?;
+        self.setup.handle.shared().cnc.counter_reader(elastic.bell())
+    }
+
+    /// Asks the driver to ring the [bell](Image::bell) for the next data. `None` if the image has
+    /// to be polled further.
+    pub(crate) fn fall_asleep(&self) -> Option<Sleep> {
+        let elastic = self.setup.log.elastic().filter(|_| self.may_sleep())?;
+        elastic.fall_asleep().filter(|_| !self.setup.log.watch(self.position).has_frame())
+    }
+
+    fn may_sleep(&self) -> bool {
+        let is_tethered = self.setup.read_mode == ReadMode::InPlace;
+        is_tethered && self.setup.log.description().kind == LogKind::IMAGE
     }
 
     /// Passes at most `limit` fragments to the handler. Returns how many. A poll may end at the end

@@ -13,12 +13,14 @@
 #![forbid(unsafe_code)]
 
 mod assembler;
+mod awake;
 mod client;
 mod cnc;
 mod conductor;
 mod config;
 mod connect;
 mod counter;
+mod elastic;
 mod error;
 mod events;
 mod exclusive_publication;

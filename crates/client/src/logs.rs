@@ -10,9 +10,11 @@ use std::sync::Arc;
 
 use memory::log::LogBuffer;
 use runtime::background::{Background, Job};
+use runtime::elastic::ElasticPages;
 use runtime::files::{Files, Mapping};
 use runtime::{Nanos, Now};
 
+use crate::cnc::Cnc;
 use crate::error::AddError;
 
 /// Mapped logs by path.
@@ -54,6 +56,20 @@ impl Logs {
         let entry = Entry { mapping, log: Arc::clone(&log), unused_since: None };
         self.entries.insert(path.to_string(), entry);
         Ok(log)
+    }
+
+    /// The pages of an open log; `None` unless it is elastic.
+    pub(crate) fn elastic_pages(
+        &self,
+        path: &str,
+        cnc: &Cnc,
+    ) -> Result<Option<Box<ElasticPages>>, AddError> {
+        let Some(Entry { mapping, log, .. }) = self.entries.get(path) else { return Ok(None) };
+        let Some(state) = log.elastic() else { return Ok(None) };
+        let id = state.bell();
+        let bell = cnc.counter_reader(id).ok_or(AddError::Counter { id })?;
+        let (files, file) = (Arc::clone(&self.files), (path.into(), mapping.clone()));
+        Ok(Some(Box::new(ElasticPages::new((state, log.term_length()), bell, files, file))))
     }
 
     /// Whether the file of a log exists. Also true if the file system returns an error, because the

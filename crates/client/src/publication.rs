@@ -5,11 +5,13 @@ use std::sync::Arc;
 use memory::counters::CounterReader;
 use memory::log::LogBuffer;
 use memory::log::append::{AppendError, Claim};
+use runtime::elastic::ElasticPages;
 use runtime::point::{Point, should_inject};
 use wire::control::CorrelationId;
 use wire::counters::CounterId;
 use wire::position::{Position, SessionId, StreamId};
 
+use crate::elastic::{Room, batch_extent, message_extent, parts_extent};
 use crate::error::OfferError;
 use crate::handle::{ChannelStatus, Handle, Resource};
 use crate::pending::Pending;
@@ -30,6 +32,7 @@ pub(crate) struct PublicationSetup {
     pub(crate) log: Arc<LogBuffer>,
     /// The publisher limit, which the driver updates.
     pub(crate) limit: CounterReader,
+    pub(crate) elastic: Option<Box<ElasticPages>>,
     pub(crate) channel: String,
     pub(crate) stream_id: StreamId,
     pub(crate) session_id: SessionId,
@@ -55,6 +58,18 @@ impl PublicationSetup {
             return Err(OfferError::AdminAction);
         }
         Ok(Position(self.limit.get()))
+    }
+
+    /// Like [`PublicationSetup::limit_if_open`]. In an elastic log, also reserves the pages for an
+    /// append that adds at most `extent` bytes.
+    #[inline(always)]
+    pub(crate) fn begin_offer(
+        &self,
+        extent: impl FnOnce(&LogBuffer) -> usize,
+    ) -> Result<(Position, Option<Room<'_>>), OfferError> {
+        let limit = self.limit_if_open()?;
+        let Some(pages) = &self.elastic else { return Ok((limit, None)) };
+        Ok((limit, Some(Room::reserve(pages, &self.log, limit, extent(&self.log))?)))
     }
 
     /// Converts an error of the log into one for the caller.
@@ -244,7 +259,7 @@ impl Publication {
     /// See [`OfferError`].
     #[inline]
     pub fn offer(&self, message: &[u8]) -> Result<Position, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) = self.setup.begin_offer(|log| message_extent(log, message.len()))?;
         let appended = self.setup.log.append_one(limit, message, |_, _| 0);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -282,7 +297,7 @@ impl Publication {
     /// May panic if `as_ref` returns slices of different lengths for the same message.
     #[inline]
     pub fn offer_batch<M: AsRef<[u8]>>(&self, messages: &[M]) -> Result<usize, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) = self.setup.begin_offer(|log| batch_extent(log, 0, messages))?;
         let appended = self.setup.log.append_batch(limit, messages, |_, _| 0);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -308,7 +323,7 @@ impl Publication {
         parts: &[&[u8]],
         reserved: impl FnMut(i32, i32) -> i64,
     ) -> Result<Position, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) = self.setup.begin_offer(|log| parts_extent(log, parts))?;
         let appended = self.setup.log.append(limit, parts, reserved);
         appended.map_err(|error| self.setup.offer_error(error))
     }
@@ -322,7 +337,7 @@ impl Publication {
     /// See [`OfferError`].
     #[inline]
     pub fn try_claim(&self, length: usize) -> Result<Claim<'_>, OfferError> {
-        let limit = self.setup.limit_if_open()?;
+        let (limit, _room) = self.setup.begin_offer(|log| message_extent(log, length))?;
         let claim = self.setup.log.claim(limit, length);
         claim.map_err(|error| self.setup.offer_error(error))
     }

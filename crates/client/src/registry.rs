@@ -278,9 +278,9 @@ impl Registry {
             let limit_id = ready.publisher_limit_id;
             let cnc = &self.handle.shared().cnc;
             let limit = cnc.counter_reader(limit_id).ok_or(AddError::Counter { id: limit_id })?;
-            Ok((log, limit))
+            Ok((log, limit, self.logs.elastic_pages(ready.log_file, cnc)?))
         });
-        let (log, limit) = match log_and_limit {
+        let (log, limit, elastic) = match log_and_limit {
             Ok(opened) => opened,
             Err(error) => {
                 self.removals.push((id, Resource::Publication));
@@ -297,6 +297,7 @@ impl Registry {
         Ok(PublicationSetup {
             log,
             limit,
+            elastic,
             channel,
             stream_id: ready.stream_id,
             session_id: ready.session_id,
@@ -506,7 +507,7 @@ mod tests {
         let _driver = FakeDriver::launch(&host.ports, &directory, host.now);
         let mapping = host.ports.files.map(&directory.join(wire::cnc::FILE_NAME)).unwrap();
         let Ok(CncState::Ready(cnc)) = Cnc::open(mapping) else { panic!("cnc.dat is not ready") };
-        let handle = Handle::new(*cnc, ClientId(1), mpsc::channel().0);
+        let handle = Handle::new(*cnc, ClientId(1), 0, mpsc::channel().0);
         let logs = Logs::new(host.ports.files.clone(), host.ports.background(), Nanos(0));
         let mut registry = Registry::new(handle, logs, Nanos::from_secs(1));
         let (id, static_id) = (CorrelationId(5), CorrelationId(6));

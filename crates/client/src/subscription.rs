@@ -9,11 +9,15 @@ use wire::counters::{CounterId, CounterTypeId, LocalAddressKey, channel_status};
 use wire::position::{SessionId, StreamId};
 use wire::uri::ChannelUri;
 
+use crate::awake::Awake;
 use crate::fragment::{Action, Fragment};
 use crate::handle::{ChannelStatus, Handle, Resource};
 use crate::image::{Block, Image};
 use crate::pending::Pending;
 use crate::state::{ChangeFlag, ClosedFlag};
+
+/// A subscription with at most this many images polls even the silent ones.
+const ALL_POLLED_MAX: usize = 8;
 
 /// Receives a stream from all its publishers. Only one thread at a time can use a subscription.
 ///
@@ -27,6 +31,11 @@ pub struct Subscription {
     /// Index of the image that the next poll begins with. It changes with each poll, so that a busy
     /// image does not block the others.
     next: usize,
+    awake: Option<Box<Awake>>,
+    /// Whether the images or their order may have changed since `awake` was set.
+    is_awake_stale: bool,
+    /// Whether an `Available` event may be due.
+    has_unannounced: bool,
 }
 
 struct ImageEntry {
@@ -58,7 +67,15 @@ pub enum ImageEvent<'a> {
 
 impl Subscription {
     pub(crate) const fn new(setup: SubscriptionSetup) -> Self {
-        Self { setup, images: Vec::new(), closed_images: Vec::new(), next: 0 }
+        Self {
+            setup,
+            images: Vec::new(),
+            closed_images: Vec::new(),
+            next: 0,
+            awake: None,
+            is_awake_stale: false,
+            has_unannounced: false,
+        }
     }
 
     /// Passes at most `limit` fragments in total to the handler, image by image. Returns how many.
@@ -81,8 +98,7 @@ impl Subscription {
     /// length.
     pub fn block_poll(&mut self, length_max: usize, mut on_block: impl FnMut(Block<'_>)) -> usize {
         self.update();
-        let images = self.images.iter_mut();
-        images.map(|entry| entry.image.block_poll(length_max, &mut on_block)).sum()
+        self.images_mut().map(|image| image.block_poll(length_max, &mut on_block)).sum()
     }
 
     /// Calls `poll` for one image after the other until `limit` fragments were read. The second
@@ -94,6 +110,14 @@ impl Subscription {
         mut poll: impl FnMut(&mut Image, usize) -> usize,
     ) -> usize {
         self.update();
+        if self.images.len() > ALL_POLLED_MAX {
+            if std::mem::take(&mut self.is_awake_stale) {
+                self.awake = Awake::new(self.images.iter().map(|it| &it.image), self.awake.take());
+            }
+            if let Some(awake) = &mut self.awake {
+                return awake.poll((&mut self.images, |entry| &mut entry.image), limit, poll);
+            }
+        }
         let first = if self.next < self.images.len() { self.next } else { 0 };
         self.next = first + 1;
         let mut done = 0;
@@ -117,6 +141,7 @@ impl Subscription {
 
     #[cold]
     fn update_images(&mut self) {
+        (self.is_awake_stale, self.has_unannounced) = (true, true);
         while let Ok(image) = self.setup.inbox.try_recv() {
             self.images.push(ImageEntry { image, is_announced: false });
         }
@@ -148,6 +173,10 @@ impl Subscription {
         for mut image in self.closed_images.drain(..) {
             on_event(ImageEvent::Unavailable(&mut image));
         }
+        if !std::mem::take(&mut self.has_unannounced) {
+            return count;
+        }
+        self.is_awake_stale = true;
         for entry in self.images.iter_mut().filter(|entry| !entry.is_announced) {
             entry.is_announced = true;
             count += 1;
@@ -163,6 +192,7 @@ impl Subscription {
 
     /// Like [`Subscription::images`], to poll the images one by one.
     pub fn images_mut(&mut self) -> impl ExactSizeIterator<Item = &mut Image> {
+        self.is_awake_stale = true;
         self.images.iter_mut().map(|entry| &mut entry.image)
     }
 
@@ -185,6 +215,7 @@ impl Subscription {
         self.update();
         let has_id = |entry: &ImageEntry| entry.image.correlation_id() == correlation_id;
         let index = self.images.iter().position(has_id)?;
+        self.is_awake_stale = true;
         Some(self.images.remove(index).image)
     }
 

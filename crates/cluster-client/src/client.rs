@@ -301,6 +301,13 @@ impl ClusterClient {
         self.open_session()?.log_identity
     }
 
+    /// The id of the session, if the leader has said that clients may name it to the service: see
+    /// [`Numbered::attach_to`](crate::numbered::Numbered::attach_to).
+    #[must_use]
+    pub fn attachable_session_id(&self) -> Option<i64> {
+        self.open_session().filter(|session| session.is_attachable).map(Session::id)
+    }
+
     /// The id of the session; `None` if none is open.
     #[must_use]
     pub fn session_id(&self) -> Option<i64> {

@@ -27,6 +27,8 @@ runtime::config! {
         /// is 10 s by default.
         keep_alive_interval: Nanos = Nanos::from_secs(1),
             "coracle.cluster.client.keep.alive.interval";
+        /// Whether the client greets the members, so that their answers pass NAT and firewalls.
+        greets: bool = true, "coracle.cluster.client.greet";
         /// Name of this client in tools, which show its first 100 ASCII characters.
         name: String = String::new(), "aeron.cluster.client.name";
     }

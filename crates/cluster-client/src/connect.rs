@@ -30,6 +30,7 @@ use crate::credentials::Credentials;
 use crate::egress::{Answer, decode_answer, poll_images};
 use crate::endpoints::parse_endpoints;
 use crate::error::SessionError;
+use crate::greeting::{response_channel, with_greeting};
 use crate::ingress::{Ingress, Route, describe_routes};
 use crate::session::{Session, SessionOpened};
 
@@ -111,6 +112,7 @@ pub(crate) struct Refusal {
 
 impl Connect {
     pub(crate) fn new(config: &Config, handle: &Handle, now: Now) -> Result<Self, SessionError> {
+        let config = &with_greeting(config, handle);
         let ingress = Ingress::new(config)?;
         let egress_channel = egress_channel(config)?;
         let routes = ingress.routes(handle, &config.ingress_endpoints)?;
@@ -219,7 +221,9 @@ impl Connect {
         let Some(route) = self.choose_route(now) else { return 0 };
         let Egress::Open(egress) = &self.egress else { return 0 };
         let Some(publication) = self.routes[route].connected_publication() else { return 0 };
-        let Some(response_channel) = egress.resolved_channel() else { return 0 };
+        let Some(response_channel) = egress.resolved_channel().map(response_channel) else {
+            return 0;
+        };
         let correlation_id = context.handle.next_correlation_id().0;
         let client_info = client_info(&context.config.name);
         let request = SessionConnectRequest {
@@ -290,6 +294,7 @@ impl Connect {
                 leader_heartbeat_timeout_ns,
                 longest_message,
                 log_identity,
+                is_attachable,
             } => {
                 let opened = SessionOpened {
                     session_id,
@@ -298,6 +303,7 @@ impl Connect {
                     leader_heartbeat_timeout: leader_heartbeat_timeout_ns.map(Nanos),
                     longest_message,
                     log_identity,
+                    is_attachable,
                     image,
                 };
                 return Ok((*self).open(opened, request.route, context.config, now));
@@ -382,7 +388,10 @@ impl Connect {
                  which members on other hosts cannot reach: set an address of this host in \
                  aeron.cluster.egress.channel"
             }
-            (Egress::Open(_), Some(_)) => "waiting for the answer to the request",
+            (Egress::Open(_), Some(_)) => {
+                "waiting for the answer to the request. Through NAT or a firewall, answers arrive \
+                 only if the client and the members have the driver of a recent Coracle"
+            }
         };
         let (waited, tried) = (now.mono - self.started, describe_routes(&self.routes));
         SessionError::ConnectTimeout { waited, step, tried }

@@ -6,6 +6,7 @@ use wire::cluster::identity::LogIdentity;
 use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::transfer::TransferNotice;
 use wire::message::Message as _;
+use wire::numbered::attachment::ATTACH_DETAIL;
 
 /// An event of a session, borrowed from the received message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +129,7 @@ pub(crate) enum Answer {
         /// The longest payload in bytes that the cluster accepts, if its leader reports it.
         longest_message: Option<usize>,
         log_identity: Option<LogIdentity>,
+        is_attachable: bool,
     },
     Redirect {
         leadership_term_id: i64,
@@ -160,6 +162,7 @@ pub(crate) fn decode_answer(message: &[u8], correlation_id: i64) -> Option<Answe
                     leader_heartbeat_timeout_ns: event.leader_heartbeat_timeout_ns,
                     longest_message: longest_message(&detail),
                     log_identity: LogIdentity::from_detail(&detail),
+                    is_attachable: detail.split(',').any(|part| part == ATTACH_DETAIL),
                 }),
                 EventCode::Redirect => Some(Answer::Redirect {
                     leadership_term_id: event.leadership_term_id,
@@ -302,6 +305,7 @@ mod tests {
             leader_heartbeat_timeout_ns: Some(7),
             longest_message,
             log_identity: None,
+            is_attachable: false,
         };
         assert_eq!(decode_answer(&event(EventCode::Ok, b""), 9), Some(opened(None)));
         let with_limit = event(EventCode::Ok, b"longest-message=8160");

@@ -273,6 +273,7 @@ impl ExactlyOnce {
         if session_and_term != self.last_session_and_term {
             self.last_session_and_term = session_and_term;
             self.numbered.on_new_leader();
+            self.numbered.attach_to(self.cluster.attachable_session_id());
             self.discard_too_long();
         }
         let cluster = &mut self.cluster;

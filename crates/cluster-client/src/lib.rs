@@ -27,6 +27,7 @@ mod egress;
 mod endpoints;
 mod error;
 mod exactly_once;
+mod greeting;
 mod ingress;
 mod ingress_claim;
 mod kept_session;

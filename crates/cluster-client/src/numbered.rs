@@ -12,6 +12,7 @@
 //! why. Opening an epoch takes one round trip, or two if the client's name was used before. No
 //! message is sent until then. The first version of the message format has no epochs.
 
+mod attachment;
 mod too_long;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -47,6 +48,10 @@ pub struct Numbered {
     superseded_from: Option<i64>,
     /// Length and limit of the answers that are too long, by the service's count of the message.
     too_long: BTreeMap<i64, (usize, usize)>,
+    /// See [`Numbered::attach_to`].
+    session_id: Option<i64>,
+    /// Whether the session was named to the current leader.
+    is_attached: bool,
     /// Buffers of answered messages, reused for new messages.
     free_buffers: Vec<Vec<u8>>,
 }
@@ -153,6 +158,8 @@ impl Numbered {
             sent_count: 0,
             superseded_from: None,
             too_long: BTreeMap::new(),
+            session_id: None,
+            is_attached: false,
             free_buffers: Vec::with_capacity(window),
         }
     }
@@ -266,13 +273,15 @@ impl Numbered {
     #[must_use]
     pub fn has_unsent(&self) -> bool {
         let has_unsent_request = matches!(self.stage, Stage::Opening { requested_at: None, .. });
-        has_unsent_request || self.sent_count < self.entries.len()
+        has_unsent_request
+            || self.due_attachment().is_some()
+            || self.sent_count < self.entries.len()
     }
 
     /// Called when the session was replaced or the leader has changed. [`Numbered::poll_send`] then
     /// sends all messages without answers again, in order.
     pub fn on_new_leader(&mut self) {
-        self.sent_count = 0;
+        (self.sent_count, self.is_attached) = (0, false);
         if let Stage::Opening { requested_at, .. } = &mut self.stage {
             *requested_at = None;
         }
@@ -283,6 +292,12 @@ impl Numbered {
     ///
     /// `send` returns false if it cannot send the message now, for example under back pressure.
     pub fn poll_send(&mut self, now: Nanos, mut send: impl FnMut(&[u8]) -> bool) -> usize {
+        if let Some(attachment) = self.due_attachment() {
+            self.is_attached = send(&attachment.encode());
+            if !self.is_attached {
+                return 0;
+            }
+        }
         let (epoch, number_offset) = match &mut self.stage {
             Stage::Opening { current, requested_at } => {
                 if requested_at.is_some_and(|requested_at| now - requested_at < self.resend_after) {

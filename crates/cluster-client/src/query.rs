@@ -20,6 +20,7 @@ use wire::uri::{ChannelUri, key};
 use crate::config::Config;
 use crate::credentials::Credentials;
 use crate::error::SessionError;
+use crate::greeting::{response_channel, with_greeting};
 use crate::ingress::Ingress;
 use crate::transport::Transport;
 use member::{ConnectContext, Member};
@@ -162,6 +163,7 @@ impl QueryClient {
         now: Now,
     ) -> Result<Self, SessionError> {
         let transport = transport.into();
+        let config = &with_greeting(config, transport.handle());
         let (handle, channel) = (transport.handle(), &config.ingress_channel);
         let invalid = |cause| SessionError::Channel { channel: channel.clone(), cause };
         let uri = ChannelUri::parse(channel).map_err(|error| invalid(error.to_string()))?;
@@ -260,7 +262,7 @@ impl QueryClient {
         }
         if let ResponseSubscription::Open { subscription, channel } = responses {
             if channel.is_none() {
-                *channel = subscription.resolved_channel();
+                *channel = subscription.resolved_channel().map(response_channel);
             }
             subscription.poll_image_events(|event| {
                 if let ImageEvent::Unavailable(image) = event {

@@ -67,6 +67,7 @@ pub(crate) struct SessionOpened {
     /// The longest payload in bytes that the cluster accepts, if the leader reported it.
     pub(crate) longest_message: Option<usize>,
     pub(crate) log_identity: Option<crate::LogIdentity>,
+    pub(crate) is_attachable: bool,
     /// The egress image on which the answer arrived: that of the leader.
     pub(crate) image: CorrelationId,
 }
@@ -95,6 +96,7 @@ pub(crate) struct Session {
     /// because it depends only on the length of the log's term buffers.
     longest_message: usize,
     pub(crate) log_identity: Option<crate::LogIdentity>,
+    pub(crate) is_attachable: bool,
     /// Id of the leader's last notice about a leadership transfer, until the client has
     /// acknowledged the notice.
     unsent_ack: Option<i64>,
@@ -174,6 +176,7 @@ impl Session {
                 .unwrap_or(heartbeat_timeout + heartbeat_timeout),
             longest_message: opened.longest_message.unwrap_or(usize::MAX),
             log_identity: opened.log_identity,
+            is_attachable: opened.is_attachable,
             unsent_ack: None,
             is_pause_requested: false,
             inquiry: opened.longest_message.map(|_| Box::new(Inquiry::new(config))),
@@ -301,7 +304,7 @@ impl Session {
         };
         match publication.offer(&encode_keep_alive(self.leadership_term_id, self.id)) {
             Ok(_) => {
-                self.next_keep_alive = now.mono + self.keep_alive_interval;
+                self.next_keep_alive = next_keep_alive(self.keep_alive_interval, now);
                 1
             }
             Err(error) => {
@@ -569,6 +572,12 @@ impl Session {
 fn session_header(id: i64, leadership_term_id: i64) -> Header {
     let header = SessionMessageHeader { leadership_term_id, cluster_session_id: id, timestamp: 0 };
     header.to_bytes()
+}
+
+/// Keep-alives are sent at multiples of a twentieth of their interval on the wall clock. Those of
+/// many idle clients then arrive in groups, each of which wakes the leader once.
+fn next_keep_alive(interval: Nanos, now: Now) -> Nanos {
+    now.mono + interval - Nanos(now.epoch.0.rem_euclid((interval.0 / 20).max(1)))
 }
 
 fn encode_keep_alive(leadership_term_id: i64, cluster_session_id: i64) -> [u8; 24] {

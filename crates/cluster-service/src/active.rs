@@ -168,7 +168,7 @@ impl Active {
             self.on_command(command);
             done += 1;
         }
-        let (opened, channel_error) = cycle.host.sessions.poll(now.mono);
+        let (opened, channel_error) = cycle.host.sessions.poll(cycle.handle, now.mono);
         done += opened;
         cycle.pending_errors.extend(channel_error);
         if self.snapshot.is_some() {

@@ -25,6 +25,7 @@
 //! So the code calls messages and clients with epochs "marked", and those of the first version
 //! "plain".
 
+mod forgetting;
 mod numbered_only;
 mod records;
 #[cfg(test)]
@@ -33,9 +34,12 @@ mod window;
 
 use std::collections::BTreeMap;
 
+use wire::numbered::attachment::Attachment;
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
+use self::forgetting::{OpenSessions, evict_if_full};
 use self::window::{EarlierEpoch, Shared, Window};
+use crate::cluster::Cluster;
 
 /// Limits of a [`Deduplication`]. They must be equal on all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +47,9 @@ pub struct DeduplicationLimits {
     /// How many messages a client may send before it acknowledges an answer. At most that many
     /// answers are stored for its current epoch, and as many for an earlier one.
     pub window: usize,
-    /// How many clients are remembered. The limit applies separately to clients with epochs and to
+    /// How many clients are remembered besides those with an open session.
+    ///
+    /// The limit applies separately to clients with epochs and to
     /// those of the first version. If there are more, the client that was silent for the longest
     /// time is forgotten. Its messages without an answer may or may not have been executed. When
     /// the client sends again, it is told that it was forgotten. A client of the first version is
@@ -129,13 +135,34 @@ impl Deduplication {
     }
 
     /// Decides what to do with a message that the log delivered.
+    ///
+    /// Prefer [`Deduplication::admit_in`] or [`Deduplication::admit_numbered`]. This method cannot
+    /// see which sessions are open. So it keeps up to 4096 clients that have ended without closing,
+    /// and after that many it may forget a silent client that is still connected.
     pub fn admit<'s, 'm>(&'s mut self, message: &'m [u8]) -> Admission<'s, 'm> {
+        self.admit_among(message, None)
+    }
+
+    /// Like [`Deduplication::admit`], but never forgets a client whose session is open.
+    pub fn admit_in<'s, 'm>(
+        &'s mut self,
+        cluster: &Cluster<'_>,
+        message: &'m [u8],
+    ) -> Admission<'s, 'm> {
+        self.admit_among(message, Some(cluster.sessions()))
+    }
+
+    fn admit_among<'s, 'm>(
+        &'s mut self,
+        message: &'m [u8],
+        sessions: OpenSessions<'_>,
+    ) -> Admission<'s, 'm> {
         self.forgotten = None;
         if let Some((request, payload)) = Marked::<RequestHeader>::decode(message) {
             return self.admit_marked(request, payload);
         }
         if let Some(request) = OpenEpoch::decode(message) {
-            let answer = self.open_epoch(request);
+            let answer = self.open_epoch(request, sessions);
             return Admission::Reply(self.shared.reply_with(&answer.encode()));
         }
         match RequestHeader::decode_unmarked(message) {
@@ -151,7 +178,8 @@ impl Deduplication {
     ) -> Admission<'s, 'm> {
         let RequestHeader { client, number, acknowledged } = header;
         if number == 1 && !self.plain.contains_key(&client) {
-            self.forgotten = evict_if_full(&mut self.plain, self.limits.clients, &mut self.shared);
+            self.forgotten =
+                evict_if_full(&mut self.plain, (self.limits.clients, None), &mut self.shared);
             self.shared.insert(&mut self.plain, client, Window::default());
         }
         let next = self.plain.get(&client).map_or(1, |window| window.next);
@@ -177,6 +205,11 @@ impl Deduplication {
         let Marked { epoch, header } = request;
         let (client, mut number) = (header.client, 1);
         let mut status = AnswerStatus::Forgotten;
+        if epoch == i64::MAX {
+            Attachment::from_request(&request, payload)
+                .into_iter()
+                .for_each(|it| self.on_attachment(it));
+        }
         if let Some(window) = self.marked.get_mut(&client) {
             if window.epoch == epoch && header.acknowledged < window.next {
                 self.is_executing_marked = true;
@@ -207,7 +240,7 @@ impl Deduplication {
     }
 
     /// Opens the next epoch of a client, if the request contains the client's current epoch.
-    fn open_epoch(&mut self, request: OpenEpoch) -> EpochOpened {
+    fn open_epoch(&mut self, request: OpenEpoch, sessions: OpenSessions<'_>) -> EpochOpened {
         let OpenEpoch { client, current } = request;
         let epoch = self.marked.get(&client).map_or(0, |window| window.epoch);
         let refusal = EpochOpened { client, current, epoch, first: 0, earlier: 0, executed: 0 };
@@ -216,7 +249,8 @@ impl Deduplication {
         }
         let previous = self.shared.remove(&mut self.marked, client);
         if previous.is_none() {
-            self.forgotten = evict_if_full(&mut self.marked, self.limits.clients, &mut self.shared);
+            self.forgotten =
+                evict_if_full(&mut self.marked, (self.limits.clients, sessions), &mut self.shared);
         }
         // Numbers continue from the previous epoch, so that the service executes each number of a
         // client once.
@@ -259,8 +293,10 @@ impl Deduplication {
         window.answer(client, payload, shared)
     }
 
-    /// The client that the last call of [`Deduplication::admit`] forgot because there was no room
-    /// for another client. The next message of the forgotten client may have the number 1 again. If
+    /// The client that the last call of [`Deduplication::admit`] forgot, because it has left or
+    /// there was no room for another client.
+    ///
+    /// The next message of the forgotten client may have the number 1 again. If
     /// the service stores state for each client, it can remove the state of the forgotten client.
     #[must_use]
     pub const fn forgotten(&self) -> Option<i64> {
@@ -292,20 +328,4 @@ impl Deduplication {
     pub fn is_known(&self, client: i64) -> bool {
         self.plain.contains_key(&client) || self.marked.contains_key(&client)
     }
-}
-
-/// Forgets the client that was silent for the longest time, if there is no room for another one.
-/// Returns the forgotten client.
-fn evict_if_full(
-    clients: &mut BTreeMap<i64, Window>,
-    limit: usize,
-    shared: &mut Shared,
-) -> Option<i64> {
-    if clients.len() < limit {
-        return None;
-    }
-    let least_recent = clients.iter().min_by_key(|(_, window)| window.last_admission);
-    let client = least_recent.map(|(&client, _)| client)?;
-    shared.remove(clients, client);
-    Some(client)
 }

@@ -8,11 +8,12 @@ use client::{
     Action, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
 };
 use runtime::{Nanos, Now, Work};
+use wire::cluster::ingress::SESSION_HEADER_LENGTH;
 use wire::cluster::query::{
-    AnswerStatus, PAYLOAD_LENGTH_MAX, ServiceAnswer, ServiceQuery, TERM_LENGTH, answer_stream,
-    encode_into, query_stream,
+    AnswerStatus, ServiceAnswer, ServiceQuery, answer_stream, encode_into, query_stream,
 };
 use wire::message::Message as _;
+use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::position::{Position, StreamId};
 
 use crate::config::Config;
@@ -25,6 +26,9 @@ const FRAGMENT_LIMIT: usize = 64;
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Maximum length in bytes of the reason for a refusal; the rest is cut off.
 const REASON_LENGTH_MAX: usize = 1_024;
+
+/// An answer to a query may be as long as one to a numbered message, which has these headers.
+const ANSWER_HEADER_LENGTH: usize = SESSION_HEADER_LENGTH + MARKED_HEADER_LENGTH;
 
 /// The two streams for queries. The stream for answers is created when the module has its first
 /// query for this service.
@@ -84,9 +88,10 @@ impl QueryLink {
         self.queries.poll(now, errors, || handle.add_subscription("aeron:ipc", self.query_stream));
         let Stream::Open(queries) = &mut self.queries else { return };
         queries.update();
-        if queries.image_count() > 0 {
+        if let Some(term_length) = queries.images().last().map(client::Image::term_length) {
             self.answers.poll(now, errors, || {
-                let channel = format!("aeron:ipc?alias=answers|term-length={TERM_LENGTH}");
+                let channel =
+                    format!("aeron:ipc?alias=answers|term-length={term_length}|elastic=true");
                 handle.add_exclusive_publication(&channel, self.answer_stream)
             });
         }
@@ -115,6 +120,7 @@ impl QueryLink {
         if !flush(answers, unsent) || host.has_failed() {
             return Work::NONE;
         }
+        let length_max = answers.message_length_max() - ANSWER_HEADER_LENGTH;
         Work::done(queries.controlled_poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment_controlled(fragment, |message| {
                 let Ok(request) = ServiceQuery::decode(message.payload()) else {
@@ -125,7 +131,7 @@ impl QueryLink {
                     return Action::Abort;
                 }
                 let ServiceQuery { session_id, query_id, .. } = request;
-                let status = execute(host, &request, answer, errors);
+                let status = execute(host, &request, (answer, length_max), errors);
                 let (log_position, payload) = (host.event.position.0, &answer[..]);
                 let message = ServiceAnswer { session_id, query_id, log_position, status, payload };
                 encode_into(&message, unsent);
@@ -139,16 +145,16 @@ impl QueryLink {
 fn execute(
     host: &Host,
     request: &ServiceQuery<'_>,
-    answer: &mut Vec<u8>,
+    (answer, max): (&mut Vec<u8>, usize),
     errors: &mut Vec<String>,
 ) -> AnswerStatus {
     let (message, principal) = (request.payload, request.encoded_principal);
     let query = Query { message, principal, position: host.event.position, time: host.event.time };
     answer.clear();
     let (status, reason) = match host.query(&query, answer) {
-        Ok(Ok(())) if answer.len() <= PAYLOAD_LENGTH_MAX => return AnswerStatus::Answered,
+        Ok(Ok(())) if answer.len() <= max => return AnswerStatus::Answered,
         Ok(Ok(())) => {
-            let (length, max) = (answer.len(), PAYLOAD_LENGTH_MAX);
+            let length = answer.len();
             (AnswerStatus::Refused, format!("answer of {length} bytes exceeds the limit of {max}"))
         }
         Ok(Err(error @ QueryError::Unsupported)) => (AnswerStatus::Unsupported, error.to_string()),

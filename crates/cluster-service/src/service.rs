@@ -77,7 +77,7 @@ pub trait ClusteredService: Send {
     );
 
     /// Answers a query: a read that does not go through the log (docs/queries.md). Append the
-    /// answer, at most 120 KiB, to `answer`.
+    /// answer to `answer`. It may be as long as the answer to a numbered message.
     ///
     /// Only the member that the client asked calls this method, between events of the log or steps
     /// of a snapshot. By then the service has executed everything that was committed when the query

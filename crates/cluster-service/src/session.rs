@@ -73,11 +73,11 @@ impl Session {
 
     /// Requests the publication. The consensus module uses the same channel and stream, so the
     /// driver returns the same log buffer to both.
-    fn connect(&mut self, handle: &Handle) {
+    fn request(&mut self, handle: &Handle, since: Option<Nanos>) {
         let channel = String::from_utf8_lossy(&self.response_channel);
         let stream_id = StreamId(self.response_stream_id);
         let publication = handle.add_publication(&channel, stream_id);
-        self.publication = PublicationState::Pending { publication, since: None };
+        self.publication = PublicationState::Pending { publication, since };
     }
 }
 
@@ -121,7 +121,7 @@ impl Sessions {
     /// Requests the publication to a client from the driver.
     pub(crate) fn connect(&mut self, id: ClusterSessionId, handle: &Handle) {
         if let Ok(at) = self.ids.binary_search(&id) {
-            self.sessions[at].connect(handle);
+            self.sessions[at].request(handle, None);
             self.is_waiting = true;
             self.has_pending = true;
         }
@@ -129,7 +129,7 @@ impl Sessions {
 
     /// Requests the publications to all clients from the driver.
     pub(crate) fn connect_all(&mut self, handle: &Handle) {
-        self.sessions.iter_mut().for_each(|session| session.connect(handle));
+        self.sessions.iter_mut().for_each(|session| session.request(handle, None));
         self.is_waiting = !self.sessions.is_empty();
         self.has_pending = true;
     }
@@ -170,7 +170,7 @@ impl Sessions {
     /// Checks which publications the driver has created or refused since the last call. Returns
     /// their number. If any was refused, also returns a text for the error log, which describes
     /// only the last refusal.
-    pub(crate) fn poll(&mut self, now: Nanos) -> (usize, Option<String>) {
+    pub(crate) fn poll(&mut self, handle: &Handle, now: Nanos) -> (usize, Option<String>) {
         let (mut done, mut refused) = (0, None);
         self.is_waiting = false;
         if !std::mem::take(&mut self.has_pending) {
@@ -188,6 +188,14 @@ impl Sessions {
                     continue;
                 }
                 Ok(Some(publication)) => session.publication = PublicationState::Open(publication),
+                // Aeron's driver is still closing an endpoint that the channel needs.
+                Err(error) if error.is_temporary() => {
+                    let since = *since.get_or_insert(now);
+                    session.request(handle, Some(since));
+                    self.has_pending = true;
+                    self.is_waiting |= now - since < CHANNEL_WAIT_MAX;
+                    continue;
+                }
                 Err(error) => {
                     session.publication = PublicationState::None;
                     refused = Some(format!("response channel of session {}: {error}", id.0));

@@ -167,6 +167,8 @@ impl Requester {
         let publication = match self.reply_publication.poll() {
             Ok(Some(publication)) if publication.is_connected() => publication,
             Ok(_) => return Progress::Waiting,
+            // The sender repeats its request.
+            Err(error) if error.is_temporary() => return Progress::Finished(None),
             Err(error) => {
                 return Progress::Finished(Some(format!("cannot reply to a backup: {error}")));
             }

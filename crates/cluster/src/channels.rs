@@ -228,6 +228,23 @@ pub fn with_term_length(channel: &str, term_length: i32) -> String {
     }
 }
 
+/// Makes a channel of clients elastic, or not, whatever a client has asked for. A response channel
+/// then also sends few setups, because a stranger may have named its address.
+pub(crate) fn with_elasticity(channel: &str, is_elastic: bool) -> String {
+    match ChannelUri::parse(channel) {
+        Ok(uri) if is_elastic || uri.has(key::ELASTIC) || uri.has(key::RESERVED_BY) => {
+            let uri = uri.without(key::ELASTIC).without(key::RESERVED_BY);
+            let uri = if is_elastic {
+                uri.with(key::ELASTIC, true).with(key::SETUP_BACKOFF, true)
+            } else {
+                uri
+            };
+            uri.to_string()
+        }
+        _ => channel.to_string(),
+    }
+}
+
 fn with_endpoint(channel: &ChannelUri, endpoint: &str) -> ChannelUri {
     let uri = channel.clone();
     if uri.has(key::ENDPOINT) || uri.is_ipc() { uri } else { uri.with(key::ENDPOINT, endpoint) }

@@ -114,6 +114,9 @@ runtime::config! {
         /// Minimum term length in bytes for response channels without a `term-length`. If the log's
         /// term length is longer, these channels use the log's term length.
         egress_term_length: i32 = 0, "coracle.cluster.egress.term.length";
+        /// Whether the streams of clients have memory only for the data in flight. The room in the
+        /// driver's directory then limits the sessions too: see docs/client-streams.md.
+        has_elastic_clients: bool = false, "coracle.cluster.elastic.clients";
         /// Whether the leader sends an additional `NewLeaderEvent` when it transfers leadership.
         /// The event makes Aeron's clients stop sending during the transfer: see docs/upgrade.md.
         diverts_clients: bool = false, "coracle.cluster.transfer.divert.clients";
@@ -163,6 +166,8 @@ runtime::config! {
     pub struct LimitsConfig {
         /// Maximum number of client sessions, open and pending.
         max_sessions: i32 = 10, "aeron.cluster.max.sessions";
+        /// Whether clients may tell the services which session they have, and when they leave.
+        allows_attachments: bool = true, "coracle.cluster.attach.clients";
         /// Maximum number of ingress fragments that one pass reads, for each subscription.
         ingress_fragment_limit: i32 = 512, "aeron.cluster.ingress.fragment.limit";
         /// Maximum number of log fragments that one pass reads.

@@ -19,7 +19,7 @@ const SEND_ATTEMPTS: usize = 3;
 /// The publication of a session.
 enum SessionPublication {
     /// The driver is creating the publication.
-    Requested(Pending<Publication>),
+    Requested(Pending<Publication>, Box<(String, StreamId)>),
     /// The publication exists, but the client is not connected yet.
     Created(Publication),
     /// The client has been connected. It may have disconnected since.
@@ -57,7 +57,8 @@ impl Egress {
     /// Performs [`ClientAction::Connect`]: requests the publication of a session.
     pub fn connect(&mut self, session: ClusterSessionId, channel: &str, stream_id: i32) {
         let pending = self.handle.add_publication(channel, StreamId(stream_id));
-        self.publications.insert(session, SessionPublication::Requested(pending));
+        let request = Box::new((channel.to_string(), StreamId(stream_id)));
+        self.publications.insert(session, SessionPublication::Requested(pending, request));
         self.has_connecting = true;
     }
 
@@ -72,10 +73,15 @@ impl Egress {
             return;
         }
         for (&session, state) in &mut self.publications {
-            if let SessionPublication::Requested(pending) = state {
+            if let SessionPublication::Requested(pending, request) = state {
                 match pending.poll() {
                     Ok(None) => {}
                     Ok(Some(publication)) => *state = SessionPublication::Created(publication),
+                    // Aeron's driver is still closing an endpoint that the channel needs. The
+                    // core's timeouts end these attempts.
+                    Err(error) if error.is_temporary() => {
+                        *pending = self.handle.add_publication(&request.0, request.1);
+                    }
                     Err(_) => {
                         *state = SessionPublication::Unreachable;
                         on_input(ClientInput::Unreachable(session));
@@ -90,7 +96,7 @@ impl Egress {
                 }
             }
             self.has_connecting |=
-                matches!(state, SessionPublication::Requested(_) | SessionPublication::Created(_));
+                matches!(state, SessionPublication::Requested(..) | SessionPublication::Created(_));
         }
     }
 
@@ -108,7 +114,7 @@ impl Egress {
             None | Some(SessionPublication::Unreachable) => return Ok(Outcome::Done),
             // Even a message that refuses the session waits until the client is connected. The core
             // disconnects the client after a timeout.
-            Some(SessionPublication::Requested(_) | SessionPublication::Created(_)) => {
+            Some(SessionPublication::Requested(..) | SessionPublication::Created(_)) => {
                 return Ok(Outcome::BackPressured);
             }
             Some(SessionPublication::Connected(publication)) => publication,

@@ -20,6 +20,7 @@ use wire::cluster::query::FromQueryClient;
 use wire::cluster::transfer::TransferAck;
 use wire::message::Message as _;
 use wire::position::{SessionId, StreamId};
+use wire::uri::key;
 
 use codec::{FromClient, IngressError};
 
@@ -110,6 +111,8 @@ impl Ingress {
     #[must_use]
     pub fn new(handle: &Handle, settings: &Settings, config: &ChannelsConfig) -> Self {
         let channel = channels::ingress_subscription(&settings.ingress, &settings.own);
+        let channel =
+            if config.has_elastic_clients { channel.with(key::ELASTIC, true) } else { channel };
         Self {
             handle: handle.clone(),
             stream_id: StreamId(config.ingress_stream_id),

@@ -40,6 +40,7 @@ mod queries;
 pub mod recording_log;
 mod replacement;
 pub mod retention;
+mod room;
 pub mod services;
 pub mod session_counters;
 mod slot_file;

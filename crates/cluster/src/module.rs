@@ -49,6 +49,7 @@ use crate::persist::Persister;
 use crate::queries::{Queries, QueryContext};
 use crate::replacement::ReplacementExchange;
 use crate::retention::Retention;
+use crate::room::Room;
 use crate::services::Services;
 use crate::session_counters::SessionCounters;
 use crate::statistics::Statistics;
@@ -89,6 +90,8 @@ pub(crate) struct Module {
     pub(crate) sessions: SessionCounters,
     pub(crate) ingress: Ingress,
     pub(crate) queries: Queries,
+    /// `None` unless the streams of clients are elastic.
+    pub(crate) room: Option<Room>,
     pub(crate) gauges: Gauges,
     pub(crate) statistics: Statistics,
     pub(crate) recovery: RecoveryCounter,

@@ -14,11 +14,14 @@ mod sessions;
 use client::{AddError, ExclusivePublication, Handle, OfferError, Pending};
 use consensus::{Consensus, ReadIndex};
 use runtime::{Nanos, Now, Work};
-use wire::cluster::query::{AnswerStatus, FromQueryClient, QueryRequest, ServiceAnswer};
+use wire::cluster::query::{
+    AnswerStatus, FromQueryClient, QueryRequest, ServiceAnswer, TERM_LENGTH,
+};
 
 use crate::authentication::Authenticator;
 use crate::config::{Config, Settings};
 use crate::peers::Peers;
+use crate::room::Room;
 use counters::QueryCounters;
 use services::QueryServices;
 use sessions::QuerySessions;
@@ -50,10 +53,16 @@ pub(crate) struct QueryContext<'a> {
 
 impl Queries {
     /// `run_id` must be random: see [`ReadIndex::new`].
-    pub(crate) fn new(handle: &Handle, settings: &Settings, config: &Config, run_id: i64) -> Self {
+    pub(crate) fn new(
+        handle: &Handle,
+        settings: &Settings,
+        config: &Config,
+        room: Option<Room>,
+        run_id: i64,
+    ) -> Self {
         Self {
             read_index: ReadIndex::new(run_id),
-            sessions: QuerySessions::new(handle, settings, &config.channels),
+            sessions: QuerySessions::new(handle, settings, &config.channels, room),
             services: QueryServices::new(handle, settings, &config.channels),
             counters: QueryCounters::new(handle, config.member.cluster_id),
             state_differs: false,
@@ -133,6 +142,11 @@ impl Queries {
         }
         work
     }
+}
+
+/// The term length of the streams of answers. It allows answers as long as those to messages.
+fn answer_term_length(settings: &Settings) -> i32 {
+    settings.consensus.log_term_length.max(settings.egress_term_length).max(TERM_LENGTH)
 }
 
 /// The answer of the module to a query that no service has seen.

@@ -98,7 +98,7 @@ fn describe(limit: &StorageLimit, free: u64, level: SpaceLevel) -> String {
 }
 
 /// Formats bytes in the largest unit that leaves two digits or more.
-fn format_bytes(bytes: u64) -> String {
+pub(crate) fn format_bytes(bytes: u64) -> String {
     // 0x2800 is 10 KiB, and 0xA0_0000 is 10 MiB.
     match bytes {
         0..0x2800 => format!("{bytes} bytes"),

@@ -72,6 +72,20 @@ impl Consensus {
         self.ctx.state.sessions.longest_message = Some(longest);
     }
 
+    /// Called before a request for a session. `lack_of_room` gets the number of sessions, and
+    /// returns why another one does not fit. `allows_attachments`: the services of all members know
+    /// the messages with which a client names its session.
+    #[doc(hidden)]
+    pub fn set_admission(
+        &mut self,
+        lack_of_room: impl FnOnce(usize) -> Option<String>,
+        allows_attachments: bool,
+    ) {
+        let sessions = &mut self.ctx.state.sessions;
+        sessions.lack_of_room = lack_of_room(sessions.count());
+        sessions.allows_attachments = allows_attachments;
+    }
+
     /// Refuses new sessions with this reason; `None` accepts them again. Open sessions stay open.
     pub fn refuse_sessions(&mut self, reason: Option<String>) {
         self.ctx.state.sessions.refusal = reason;

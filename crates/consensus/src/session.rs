@@ -1,11 +1,13 @@
 //! Client sessions: connect, authenticate, open, time out, close.
 
+mod from_log;
 mod leader_change;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use wire::numbered::attachment::ATTACH_DETAIL;
 use wire::position::Position;
 use wire::time::Nanos;
 
@@ -114,12 +116,21 @@ pub(crate) struct Sessions {
     pub(crate) log_identity: Option<crate::LogIdentity>,
     /// The reason for refusing new sessions, if they are refused.
     pub(crate) refusal: Option<String>,
+    /// Why there is no room for another session, although the limit may not be reached.
+    pub(crate) lack_of_room: Option<String>,
+    /// Whether the OK event tells clients that they may name their session to the services.
+    pub(crate) allows_attachments: bool,
     /// Maximum number of sessions.
     max: usize,
     /// How long a client may be silent, and how long it may take to accept its last event.
     timeout: Nanos,
     /// When the timeouts were last checked.
     checked_at: Nanos,
+    /// No session times out before this time. Together with the next field, it keeps a pass from
+    /// looking at each session.
+    next_expiry: Nanos,
+    /// False if no open or close event is to be appended.
+    may_have_waiting: bool,
     /// From this time on, a session whose client is missing yields its place to a new one.
     missing_deadline: Nanos,
     pub(crate) timed_out: u64,
@@ -142,9 +153,13 @@ impl Sessions {
             longest_message: None,
             log_identity: None,
             refusal: None,
+            lack_of_room: None,
+            allows_attachments: false,
             max,
             timeout,
             checked_at: Nanos(0),
+            next_expiry: Nanos(i64::MIN),
+            may_have_waiting: false,
             missing_deadline: Nanos::MAX,
             timed_out: 0,
             over_limit: 0,
@@ -239,11 +254,9 @@ impl Sessions {
             Some(alloc::format!("invalid client version {major}.{minor}.{patch}, cluster is 0.3.0"))
         } else if let Some(refusal) = &self.refusal {
             Some(refusal.clone())
-        } else if self.sessions.len() >= self.max && !self.close_missing(now) {
-            let property = "aeron.cluster.max.sessions";
-            let max = self.max;
+        } else if let Some(text) = self.limit_refusal().filter(|_| !self.close_missing(now)) {
             self.over_limit += 1;
-            Some(alloc::format!("concurrent session limit of {max} is reached, see {property}"))
+            Some(text)
         } else {
             None
         };
@@ -269,6 +282,18 @@ impl Sessions {
         let credentials = request.credentials.to_vec();
         self.push(id, ClientAction::Authenticate { credentials, is_challenge_response: false });
         Some(id)
+    }
+
+    fn limit_refusal(&self) -> Option<String> {
+        let (max, property) = (self.max, "aeron.cluster.max.sessions");
+        let text =
+            || alloc::format!("concurrent session limit of {max} is reached, see {property}");
+        (self.sessions.len() >= max).then(text).or_else(|| self.lack_of_room.clone())
+    }
+
+    /// Number of sessions, open and pending.
+    pub(crate) fn count(&self) -> usize {
+        self.sessions.len()
     }
 
     pub(crate) fn on_connected(&mut self, id: ClusterSessionId, now: Nanos) {
@@ -299,7 +324,7 @@ impl Sessions {
         match verdict {
             Verdict::Accepted { principal } if principal.len() <= PRINCIPAL_BYTES_MAX => {
                 session.principal = principal.to_vec();
-                session.stage = Stage::Authenticated;
+                (session.stage, self.may_have_waiting) = (Stage::Authenticated, true);
             }
             Verdict::Challenge { challenge } => {
                 session.stage = Stage::Challenged;
@@ -357,7 +382,7 @@ impl Sessions {
         if session.stage != Stage::Open {
             return false;
         }
-        session.stage = Stage::Closing(reason);
+        (session.stage, self.may_have_waiting) = (Stage::Closing(reason), true);
         true
     }
 
@@ -395,14 +420,22 @@ impl Sessions {
     /// As the leader: closes sessions that were silent for too long.
     pub(crate) fn expire(&mut self, now: Nanos) {
         self.checked_at = now;
+        if now < self.next_expiry {
+            debug_assert!(self.sessions.values().all(|it| it.last_activity + self.timeout > now));
+            return;
+        }
+        self.next_expiry = now + self.timeout;
         let mut expired = Vec::new();
         for (&id, session) in &mut self.sessions {
-            if session.last_activity + self.timeout > now {
+            let deadline = session.last_activity + self.timeout;
+            self.next_expiry = self.next_expiry.min(deadline);
+            if deadline > now {
                 continue;
             }
             match session.stage {
                 Stage::Open => {
                     session.stage = Stage::Closing(CloseReason::Timeout);
+                    self.may_have_waiting = true;
                     self.timed_out += 1;
                 }
                 Stage::Pending | Stage::Challenged | Stage::Authenticated => expired.push(id),
@@ -416,13 +449,21 @@ impl Sessions {
     }
 
     /// The first session whose open or close event is to be appended.
-    pub(crate) fn next_to_append(&self) -> Option<(ClusterSessionId, &Session)> {
+    pub(crate) fn next_to_append(&mut self) -> Option<(ClusterSessionId, &Session)> {
         let is_waiting =
             |session: &Session| matches!(session.stage, Stage::Authenticated | Stage::Closing(_));
-        self.sessions
-            .iter()
-            .find(|(_, session)| is_waiting(session))
-            .map(|(&id, session)| (id, session))
+        if !self.may_have_waiting {
+            debug_assert!(!self.sessions.values().any(is_waiting));
+            return None;
+        }
+        let found = self.sessions.iter().find(|(_, session)| is_waiting(session));
+        self.may_have_waiting = found.is_some();
+        found.map(|(&id, session)| (id, session))
+    }
+
+    /// Called when sessions were added or changed in a way that the next pass has to find out.
+    const fn look_at_all(&mut self) {
+        (self.next_expiry, self.may_have_waiting) = (Nanos(i64::MIN), true);
     }
 
     /// The leader appended the event for the session that [`Self::next_to_append`] returned.
@@ -446,7 +487,9 @@ impl Sessions {
                     .longest_message
                     .map(|bytes| alloc::format!("{MESSAGE_LIMIT_PREFIX}{bytes}"));
                 let log = self.log_identity.map(|identity| identity.to_detail());
-                let detail = limit.into_iter().chain(log).collect::<Vec<_>>().join(",");
+                let attach = self.allows_attachments.then(|| ATTACH_DETAIL.to_string());
+                let detail =
+                    limit.into_iter().chain(log).chain(attach).collect::<Vec<_>>().join(",");
                 self.push(id, info.event(correlation_id, EventCode::Ok, &detail));
             }
             Stage::Closing(reason) => {
@@ -470,6 +513,7 @@ impl Sessions {
     pub(crate) fn on_open_event(&mut self, id: ClusterSessionId, session: Session) {
         self.next_committed_id = self.next_committed_id.max(id.0.saturating_add(1));
         self.sessions.insert(id, session);
+        self.look_at_all();
     }
 
     /// Opens the session in `first_uncommitted` again, if its open event ends at `position`.
@@ -519,46 +563,6 @@ impl Sessions {
     pub(crate) fn restore_next_id(&mut self, next: i64) {
         self.next_committed_id = next;
         self.next_id = next;
-    }
-}
-
-impl Session {
-    /// A session as read from the log or from a snapshot.
-    pub(crate) fn from_log(
-        correlation_id: CorrelationId,
-        response_stream_id: i32,
-        response_channel: &str,
-        opened: Position,
-        now: Nanos,
-    ) -> Self {
-        Self {
-            correlation_id,
-            response_stream_id,
-            response_channel: response_channel.to_string(),
-            principal: Vec::new(),
-            opened,
-            stage: Stage::Open,
-            is_closed_by_service: false,
-            last_activity: now,
-            is_missing: false,
-            is_ok_sent: false,
-        }
-    }
-
-    pub(crate) fn with_principal(mut self, principal: &[u8]) -> Self {
-        self.principal = principal.to_vec();
-        self
-    }
-
-    /// Marks a session as read from a snapshot: its client has already got the OK event. `reason`
-    /// is set if the session was closing.
-    pub(crate) fn restored(mut self, reason: Option<CloseReason>) -> Self {
-        self.is_ok_sent = true;
-        if let Some(reason) = reason {
-            self.stage = Stage::Closing(reason);
-            self.is_closed_by_service = reason == CloseReason::ServiceAction;
-        }
-        self
     }
 }
 

@@ -10,6 +10,7 @@
 mod blocking;
 mod error;
 mod exchange;
+mod idling;
 mod inbox;
 mod mailbox;
 mod media_driver;

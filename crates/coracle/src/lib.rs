@@ -94,6 +94,8 @@ pub use directory_warning::directory_warning;
 pub use directory_warning::unused_options_warning;
 pub use driver_threads::{Driver, DriverStartError};
 pub use node_configuration::NodeConfiguration;
+#[doc(hidden)]
+pub use node_configuration::exposed_secret;
 pub use node_options::{NodeOptions, NodeOptionsError};
 pub use node_threads::{Node, NodeStartError, run_service, run_services};
 pub use own_name::own_name_warning;

@@ -11,6 +11,8 @@
 //! process that may read the files, and cannot delay messages.
 
 mod backup;
+#[doc(hidden)]
+pub mod console;
 mod counters;
 mod event_writer;
 mod events;

@@ -168,6 +168,7 @@ impl NodeConfiguration {
         let standby_of = self.standby_of().map(str::to_string);
         let Self { mut config, run, .. } = self;
         config.read_secrets(&os::read_only::read)?;
+        exposed_secret(&config).iter().for_each(|warning| standby::report(warning));
         let change = match standby_of {
             None => promotion::prepare(&config, run.promotion, stop, standby::report)?,
             Some(_) => None,
@@ -198,9 +199,29 @@ impl NodeConfiguration {
         format!("{kind} {} in {}", member.member_id, member.directory.display())
     }
 
-    pub(crate) const fn event_format(&self) -> EventFormat {
+    /// The format of the node's events.
+    #[must_use]
+    pub const fn event_format(&self) -> EventFormat {
         self.run.event_format
     }
+}
+
+/// A warning if every user of this host may read or change a secret file of the node.
+#[doc(hidden)]
+#[must_use]
+pub fn exposed_secret(config: &Config) -> Option<String> {
+    use std::os::unix::fs::PermissionsExt as _;
+    let files = [&config.archive.access.secret, &config.cluster_access.secret].map(|it| it.file());
+    files.into_iter().flatten().find_map(|path| {
+        let mode = std::fs::metadata(path).ok()?.permissions().mode() & 0o777;
+        let path = path.display();
+        let text = || {
+            format!(
+                "secret file {path} has mode {mode:o}, so every user has access: run chmod o= on it"
+            )
+        };
+        (mode & 0o006 != 0).then(text)
+    })
 }
 
 #[cfg(test)]

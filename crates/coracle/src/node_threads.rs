@@ -127,6 +127,7 @@ impl Node {
     ) -> Result<Self, NodeStartError> {
         config.read_secrets(&os::read_only::read)?;
         check_restore_is_complete(&*ports.files, &config.cluster.member.directory)?;
+        os::process::raise_open_file_limit();
         let (threads, idle) = (config.threads, config.idle);
         let directory = config.driver.directory.path.clone();
         let layout = ThreadLayout::new(&config.driver)?;
@@ -350,6 +351,7 @@ pub(crate) fn run_node<const COUNT: usize>(
         merged.options.services.get_or_insert_with(|| vec![String::new(); COUNT]);
     }
     let mut node = NodeConfiguration::from_merged(merged)?;
+    crate::monitor::console::set_format(node.event_format());
     let configuration = node.text();
     arguments.report(node.given(), &configuration);
     if arguments.is_print_only {

@@ -141,7 +141,7 @@ fn execute_again() -> io::Error {
 
 /// Writes a line to standard error. If the terminal was closed, the line is dropped.
 fn print_to_stderr(text: &str) {
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(io::stderr(), "{}", crate::monitor::console::line("warning", text));
 }
 
 #[cfg(test)]

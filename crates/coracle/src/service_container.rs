@@ -204,7 +204,9 @@ pub(crate) fn run_container(
     let idle = idle.unwrap_or(IdleStrategy::BACKOFF);
     let role = format!("service {} in {}", config.service_id, config.directory.display());
     program.log_run(&role, (EventFormat::Text, events.file.as_deref()), || {
-        Ok(ServiceContainer::launch_with(config, aeron, service(), idle)?.wait_unless(&stop)?)
+        let container = ServiceContainer::launch_with(config, aeron, service(), idle)?;
+        os::systemd::notify("READY=1");
+        Ok(container.wait_unless(&stop)?)
     })
 }
 

@@ -134,7 +134,8 @@ impl ServiceProgram {
                 write_event((format, file), "warning", "FAILED", &format!("{title}: {error}"))
             }
         }
-        result
+        // The error may contain the text of a client, and becomes the program's last line.
+        result.map_err(|error| printable(&error.to_string()).into())
     }
 }
 
@@ -143,11 +144,7 @@ fn write_event((format, file): (EventFormat, Option<&Path>), level: &str, name: 
     let time = utc(os::clock::now().epoch_millis());
     let line = match format {
         EventFormat::Text => format!("{time} program {name}: {}\n", printable(text)),
-        EventFormat::Json => {
-            let event =
-                serde_json::json!({"time": time, "level": level, "event": name, "message": text});
-            format!("{event}\n")
-        }
+        EventFormat::Json => crate::monitor::console::json_line(level, name, text) + "\n",
         EventFormat::None => return,
     };
     let _ = match file {

@@ -11,7 +11,7 @@ use coracle::archive_client::Secret;
 use coracle::cluster_control::ClusterControl;
 use coracle::connection::{ConnectionStatus, DriverChoice, Received};
 use coracle::consensus::Toggle;
-use coracle::node::{EchoService, Members, Settings};
+use coracle::node::{self, EchoService, Members, Settings};
 use coracle::service::{
     Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, Outbox, SnapshotWriter,
     Step,
@@ -47,7 +47,7 @@ impl ClusteredService for Counter {
         message: &[u8],
     ) {
         let session = session.unwrap();
-        match self.deduplication.admit(message) {
+        match self.deduplication.admit_in(cluster, message) {
             Admission::Execute { header, payload } => {
                 self.executed += 1;
                 let filler = vec![7; if payload == b"long" { 50_000 } else { 0 }];
@@ -116,12 +116,20 @@ impl Fixture {
     }
 
     fn launch_with_secret(&self, service: impl ClusteredService + 'static, secret: &str) -> Node {
+        self.launch_with(service, |config| config.cluster_access.secret = Secret::new(secret))
+    }
+
+    fn launch_with(
+        &self,
+        service: impl ClusteredService + 'static,
+        adjust: impl FnOnce(&mut node::Config),
+    ) -> Node {
         let members = Members::Hosts { hosts: vec!["127.0.0.1".into()], base_port: self.base_port };
         let mut settings = Settings::new(self.directory.join("node"), 0, members);
         settings.term_length = Some(64 << 10);
         settings.aeron_directory = Some(self.directory.join("aeron"));
         let mut config = settings.config().unwrap();
-        config.cluster_access.secret = Secret::new(secret);
+        adjust(&mut config);
         Node::launch(config, vec![Box::new(service)]).unwrap()
     }
 
@@ -198,11 +206,37 @@ fn an_answer_that_is_too_long_is_an_error_for_its_caller_and_stops_no_snapshot()
 }
 
 #[test]
+fn closed_connections_leave_nothing_in_a_snapshot() {
+    let fixture = Fixture::new(26_200);
+    let snapshot_length = |connections: u64| {
+        let node = fixture.launch(Counter::default());
+        for _ in 0..connections {
+            let cluster = connect(fixture.options()).unwrap();
+            cluster.request(b"hello").unwrap();
+            cluster.close().unwrap();
+        }
+        // This answer shows that the log has the farewells of the others.
+        let last = connect(fixture.options()).unwrap();
+        last.request(b"hello").unwrap();
+        let control = ClusterControl::open(node.directory(), 0).unwrap();
+        control.ask(Toggle::Shutdown, os::clock::now()).unwrap();
+        node.wait().unwrap();
+        let loaded = Arc::new(AtomicUsize::new(0));
+        let _node = fixture.launch(Counter { loaded: Arc::clone(&loaded), ..Counter::default() });
+        last.request(b"again").unwrap();
+        last.close().unwrap();
+        connect(fixture.options()).unwrap().close().unwrap();
+        loaded.load(Ordering::Relaxed)
+    };
+    assert_eq!(snapshot_length(0), snapshot_length(20));
+}
+
+#[test]
 fn dropped_connections_free_their_sessions_at_once() {
     let fixture = Fixture::new(26_020);
-    let _node = fixture.launch(Counter::default());
-    // The cluster admits 10 sessions at a time. A refused connect request would use up a session
-    // id, so consecutive ids show that none was refused.
+    let _node = fixture.launch_with(Counter::default(), |it| it.cluster.limits.max_sessions = 10);
+    // A refused connect request would use up a session id, so consecutive ids show that none was
+    // refused.
     let session_ids = (0..12).map(|_| match connect(fixture.options()).unwrap().status() {
         ConnectionStatus::Connected { session_id, .. } => session_id,
         other => panic!("{other}"),

@@ -33,6 +33,10 @@ impl ClusteredService for Register {
         if query.message() == b"refuse" {
             return Err(QueryError::Refused("not allowed".to_string()));
         }
+        if let Some(length) = query.message().strip_prefix(b"zeros ") {
+            answer.resize(str::from_utf8(length).unwrap().parse().unwrap(), 0);
+            return Ok(());
+        }
         answer.extend([&self.0, query.message()].concat());
         Ok(())
     }
@@ -64,6 +68,14 @@ struct Fixture {
 impl Fixture {
     /// Uses the first free ports from `start` on.
     fn new(start: u16, service: impl ClusteredService + 'static) -> Self {
+        Self::with_terms(start, Some(64 << 10), service)
+    }
+
+    fn with_terms(
+        start: u16,
+        term_length: Option<i32>,
+        service: impl ClusteredService + 'static,
+    ) -> Self {
         let is_free = |port| std::net::UdpSocket::bind(("127.0.0.1", port)).is_ok();
         let mut candidates = (start..32_000).step_by(10);
         let base_port = candidates.find(|base| (0..10).all(|next| is_free(base + next))).unwrap();
@@ -71,7 +83,7 @@ impl Fixture {
         let directory = std::env::temp_dir().join(name);
         let members = Members::Hosts { hosts: vec!["127.0.0.1".into()], base_port };
         let mut settings = Settings::new(&directory, 0, members);
-        settings.term_length = Some(64 << 10);
+        settings.term_length = term_length;
         let node = Some(Node::launch(settings.config().unwrap(), vec![Box::new(service)]).unwrap());
         // With a fixed port, the session and the queries have to share one endpoint.
         let options = ConnectOptions::new()
@@ -106,6 +118,17 @@ fn a_query_sees_the_last_answered_message_or_gets_the_reason_of_its_refusal() {
         cluster.query(&vec![0; 1 << 20]),
         Err(ConnectionError::MessageTooLong { .. })
     ));
+}
+
+#[test]
+fn an_answer_to_a_query_may_be_as_long_as_any_other() {
+    let fixture = Fixture::with_terms(29_800, None, Register::default());
+    let query = |length: usize| fixture.cluster.query(format!("zeros {length}").as_bytes());
+    let max = (2 << 20) - 72;
+    assert_eq!(query(max).map(|answer| answer.len()), Ok(max));
+    let reason = format!("answer of {} bytes exceeds the limit of {max}", max + 1);
+    assert_eq!(query(max + 1), Err(ConnectionError::QueryRefused { reason }));
+    assert_eq!(query(1), Ok(vec![0]));
 }
 
 #[test]

@@ -80,6 +80,7 @@ pub(crate) struct CommonParameters {
     pub(crate) entity_tag: Option<i64>,
     pub(crate) session: Option<SessionChoice>,
     pub(crate) sparse: Option<bool>,
+    pub(crate) is_elastic: bool,
     pub(crate) untethered: UntetheredParameters,
 }
 
@@ -98,6 +99,9 @@ pub(crate) struct PublicationParameters {
     /// Whether the publication carries responses (`control-mode=response`).
     pub(crate) is_response: bool,
     pub(crate) response_correlation_id: Option<i64>,
+    pub(crate) reserved_by: Option<i64>,
+    pub(crate) greet: Option<i64>,
+    pub(crate) has_setup_backoff: bool,
 }
 
 /// Parameters of subscriptions. The window is in bytes.
@@ -111,6 +115,7 @@ pub(crate) struct SubscriptionParameters {
     pub(crate) window: Option<i32>,
     pub(crate) congestion: Option<CongestionName>,
     pub(crate) nak_delay: Option<Nanos>,
+    pub(crate) greet: Option<i64>,
 }
 
 /// Parameters of UDP channels, not yet resolved.
@@ -121,6 +126,8 @@ pub(crate) struct UdpParameters {
     pub(crate) interface: Option<String>,
     pub(crate) control_mode: ControlMode,
     pub(crate) ttl: Option<u8>,
+    pub(crate) reply_to: Option<i64>,
+    pub(crate) type_of_service: Option<u8>,
     pub(crate) send_buffer_length: Option<usize>,
     pub(crate) receive_buffer_length: Option<usize>,
     /// Where the sender writes the time at which it sends a message.
@@ -233,6 +240,7 @@ impl<'a> Channel<'a> {
                 session_choice,
             )?,
             sparse: self.boolean("sparse"),
+            is_elastic: self.boolean(key::ELASTIC).unwrap_or(false),
             untethered: UntetheredParameters {
                 window_limit: self.value_or_generic_error(
                     "untethered-window-limit-timeout",
@@ -302,6 +310,11 @@ impl<'a> Channel<'a> {
             flow,
             is_response: self.is_response(),
             response_correlation_id: self.response_correlation_id()?,
+            reserved_by: self.number(key::RESERVED_BY)?,
+            greet: self.number(key::GREET)?,
+            has_setup_backoff: self
+                .boolean(key::SETUP_BACKOFF)
+                .unwrap_or_else(|| self.has(key::REPLY_TO)),
         })
     }
 
@@ -361,7 +374,12 @@ impl<'a> Channel<'a> {
                 .filter(|&window| window > 0),
             congestion: self.congestion()?,
             nak_delay: self.value_or_channel_error("nak-delay", DURATION, duration)?,
+            greet: self.number(key::GREET)?,
         })
+    }
+
+    fn number(&self, key: &str) -> Result<Option<i64>, Refusal> {
+        self.value_or_channel_error(key, "a 64-bit number", |text| text.parse().ok())
     }
 
     /// Congestion control. As in Aeron, it is only checked for network channels.
@@ -403,6 +421,12 @@ impl<'a> Channel<'a> {
             ttl: self.value_or_generic_error("ttl", "a number from 0 to 255", |text| {
                 text.parse().ok()
             })?,
+            reply_to: self.number(key::REPLY_TO)?,
+            type_of_service: self.value_or_channel_error(
+                key::SOCKET_TOS,
+                "a number from 0 to 255",
+                unsigned,
+            )?,
             send_buffer_length: self.socket_buffer_length("so-sndbuf")?,
             receive_buffer_length: self.socket_buffer_length("so-rcvbuf")?,
             send_time_stamp: self.time_stamp(key::CHANNEL_SEND_TIMESTAMP_OFFSET)?,

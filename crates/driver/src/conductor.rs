@@ -9,10 +9,13 @@ mod commands;
 pub(crate) mod counter_space;
 mod counters;
 mod destinations;
+mod elastic;
 mod entity_tags;
 mod event_log;
 mod events;
+mod greetings;
 mod host_names;
+mod image_plan;
 mod images;
 pub(crate) mod logs;
 mod make_image;
@@ -53,12 +56,15 @@ use crate::config::Config;
 use crate::messages::{ConductorEvent, EndpointId, ReceiverCommand, SenderCommand};
 use crate::ports::PortPool;
 use crate::queue::{Inbox, Outbox};
+use crate::relay::Relay;
 use crate::system::record_cycle_time;
 use clients::{ClientRecord, CounterLink};
 use commands::CurrentCommand;
+use elastic::ElasticLogs;
 use events::Reresolution;
 use host_names::HostNames;
-use images::{ImagePlan, ImageRecord};
+use image_plan::ImagePlan;
+use images::ImageRecord;
 use logs::Logs;
 use name_resolver::NameResolver;
 use name_wait::DeferredCommands;
@@ -95,6 +101,7 @@ pub(crate) struct ConductorContext {
     pub(crate) commands: RingConsumer,
     pub(crate) proxy: ClientProxy,
     pub(crate) logs: Logs,
+    pub(crate) relay: Arc<Relay>,
     pub(crate) to_sender: Outbox<SenderCommand>,
     pub(crate) to_receiver: Outbox<ReceiverCommand>,
     pub(crate) inbox: Inbox<ConductorEvent>,
@@ -115,6 +122,8 @@ pub(crate) struct Conductor {
     correlation_ids: RingProducer,
     proxy: ClientProxy,
     logs: Logs,
+    elastic: ElasticLogs,
+    relay: Arc<Relay>,
     to_sender: Outbox<SenderCommand>,
     to_receiver: Outbox<ReceiverCommand>,
     inbox: Inbox<ConductorEvent>,
@@ -199,6 +208,8 @@ impl Conductor {
             stall_tracker: StallTracker::new(config.agents.conductor_cycle_threshold),
             name_resolver: NameResolver::new(&config.resolver),
             host_names: HostNames::new(context.workers, config.name_resolver_threshold()),
+            elastic: ElasticLogs::new(context.files.memory_capacity(&config.directory.path)),
+            relay: context.relay,
             config,
             network: context.network,
             files: context.files,
@@ -280,7 +291,8 @@ impl Conductor {
         self.must_update_all.store(true, Ordering::Relaxed);
         self.end_cool_downs(now);
         self.check_images(now.mono);
-        self.check_space();
+        let usable = self.check_space();
+        self.check_elastic_logs(usable, now.mono);
         self.unblock_stuck_command(now);
         Ok(1)
     }
@@ -333,13 +345,13 @@ impl Conductor {
         }
     }
 
-    /// Checks whether space is scarce, and allows another attempt for logs without space.
-    fn check_space(&mut self) {
+    /// Checks whether space is scarce, and allows another attempt for logs without space. Returns
+    /// the number of free bytes.
+    fn check_space(&mut self) -> Option<u64> {
         self.space_retry_at = None;
-        // Called only for its side effect: it updates `is_space_scarce`.
-        let _usable = self.logs.measure_free_space();
         self.publications.values_mut().for_each(|record| record.space.retry());
         self.images.values_mut().for_each(|image| image.space.retry());
+        self.logs.measure_free_space()
     }
 }
 
@@ -378,7 +390,8 @@ impl Agent for Conductor {
         self.to_sender.flush();
         self.to_receiver.flush();
         let mut done = self.poll_timer(now)? + self.poll_background(now) + self.poll_lookups(now);
-        done += self.poll_inbox(now);
+        let (events, requests) = self.poll_inbox(now);
+        done += requests;
         for _ in 0..BATCH {
             match self.poll_commands(now) {
                 0 => break,
@@ -386,11 +399,11 @@ impl Agent for Conductor {
             }
         }
         self.pass_timer.on_requests(done, now);
-        done += self.poll_name_resolver(now.mono)?;
+        done += events - requests + self.poll_name_resolver(now.mono)?;
         if self.space_retry_at.is_some_and(|due| due <= now.mono) {
             self.check_space();
         }
-        done += self.update_streams();
+        done += self.update_streams() + self.trim_elastic_logs();
         self.logs.shortage.publish(&mut self.proxy, now.mono);
         // Commands that did not fit into the queue of sender or receiver need another pass soon.
         if self.to_sender.has_overflow() || self.to_receiver.has_overflow() {

@@ -6,6 +6,7 @@
 
 mod congestion_name;
 mod interceptors;
+mod port_range;
 mod resolver;
 mod strategy_name;
 mod termination;
@@ -25,6 +26,7 @@ pub use congestion_name::CongestionName;
 pub use interceptors::{
     FixedLoss, Interceptor, InterceptorConfig, InterceptorList, MultiGapLoss, RandomLoss,
 };
+pub use port_range::PortRange;
 pub use resolver::ResolverConfig;
 pub use strategy_name::StrategyName;
 pub use termination::Termination;
@@ -360,6 +362,8 @@ config! {
         receive_buffer_length: usize = 128 << 10, "aeron.socket.so_rcvbuf";
         /// Time to live of multicast datagrams; 0 for the system default.
         multicast_ttl: u8 = 0, "aeron.socket.multicast.ttl";
+        /// Type of service (IPv4) or traffic class (IPv6) of all datagrams; 0 for the default.
+        type_of_service: u8 = 0, "aeron.socket.tos";
         /// Ports for subscriptions whose endpoint has port 0.
         receiver_ports: PortRange = PortRange::ANY, "aeron.receiver.wildcard.port.range";
         /// Ports for publications whose control address has port 0.
@@ -488,40 +492,6 @@ config! {
         sender_idle: IdleStrategy = IdleStrategy::BACKOFF, "aeron.sender.idle.strategy";
         /// Idle strategy of the receiver's own thread.
         receiver_idle: IdleStrategy = IdleStrategy::WAIT, "aeron.receiver.idle.strategy";
-    }
-}
-
-/// An inclusive range of ports; two zeros leave the choice to the operating system.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PortRange {
-    /// First port.
-    pub low: u16,
-    /// Last port.
-    pub high: u16,
-}
-
-impl PortRange {
-    /// The operating system chooses the port.
-    pub const ANY: Self = Self { low: 0, high: 0 };
-
-    /// Whether the operating system chooses the port.
-    #[must_use]
-    pub const fn is_any(self) -> bool {
-        self.low == 0 && self.high == 0
-    }
-}
-
-impl Setting for PortRange {
-    fn parse(text: &str) -> Result<Self, String> {
-        let mut parts = text.split_ascii_whitespace().map(str::parse);
-        match (parts.next(), parts.next(), parts.next()) {
-            (Some(Ok(low)), Some(Ok(high)), None) if low <= high => Ok(Self { low, high }),
-            _ => Err("expected the first and the last port, as in 20000 20100".to_string()),
-        }
-    }
-
-    fn show(&self) -> String {
-        format!("{} {}", self.low, self.high)
     }
 }
 

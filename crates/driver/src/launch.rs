@@ -31,6 +31,7 @@ use crate::conductor::{Conductor, ConductorContext};
 use crate::config::{Config, ConfigError};
 use crate::queue::queue;
 use crate::receiver::Receiver;
+use crate::relay::Relay;
 use crate::sender::Sender;
 use crate::system::SystemCounters;
 
@@ -228,7 +229,9 @@ fn create_agents(
     let receiver_events = sender_events.another_outbox();
     let sender = Sender::new(&config, sender_inbox, sender_events, system.clone());
     let receiver_queues = (receiver_inbox, receiver_events);
-    let receiver = Receiver::new(&config, receiver_queues, loss_report, system.clone());
+    let relay = Arc::new(Relay::new(ports.rng("driver relay")));
+    let receiver =
+        Receiver::new(&config, receiver_queues, loss_report, Arc::clone(&relay), system.clone());
     let files = Arc::clone(&ports.files);
     let logs = Logs::new(Arc::clone(&files), ports.background(), &config.directory, system);
     let conductor = Conductor::new(ConductorContext {
@@ -238,6 +241,7 @@ fn create_agents(
         commands,
         proxy,
         logs,
+        relay,
         to_sender,
         to_receiver,
         inbox,

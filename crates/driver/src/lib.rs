@@ -21,6 +21,7 @@ mod ports;
 mod queue;
 mod receiver;
 mod refusal;
+mod relay;
 mod sender;
 mod shared;
 mod system;

@@ -27,6 +27,8 @@ pub(crate) enum SenderCommand {
     AddPublication(EndpointId, Box<SenderPublication>),
     /// Release this publication and confirm it with `PublicationReleased`.
     RemovePublication { endpoint: EndpointId, registration_id: i64 },
+    /// A publication of this endpoint has ended, which a quiet stream would notice late.
+    Wake(EndpointId),
     /// Send to this destination too.
     AddDestination(EndpointId, Destination),
     /// Stop sending to this destination.
@@ -68,6 +70,8 @@ pub(crate) enum ReceiverCommand {
     /// End the cool-down, in which the receiver ignores a session whose image has timed out. Data
     /// of this session may then elicit a setup again.
     EndCoolDown { endpoint: EndpointId, stream: StreamId, session: SessionId },
+    /// Greet this address with this number: see [`crate::relay`].
+    Greet { endpoint: EndpointId, number: i64, to: SocketAddr },
     /// Request a setup of this session from the configured control address.
     ElicitSetup { endpoint: EndpointId, stream: StreamId, session: SessionId },
     /// A host name has a new address.
@@ -131,6 +135,9 @@ pub(crate) enum ConductorEvent {
     /// Nothing has arrived from the address of this host name for a while. Resolve the name again,
     /// because the host may have a new address.
     Reresolve { endpoint: EndpointId, name: String },
+    /// The receiver of the elastic publication or image with this id has acknowledged more, so that
+    /// pages can be released.
+    Acknowledged(i64),
     /// A text for the error log.
     Error(String),
 }

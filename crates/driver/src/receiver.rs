@@ -15,6 +15,8 @@ pub(crate) mod loss;
 pub(crate) mod loss_generator;
 pub(crate) mod report;
 
+use std::sync::Arc;
+
 use memory::loss_report::LossReport;
 use runtime::duty_cycle::StallTracker;
 use runtime::{Agent, Halt, Nanos, Now, Work};
@@ -23,9 +25,13 @@ use wire::counters::SystemCounter;
 use crate::config::Config;
 use crate::messages::{ConductorEvent, EndpointId, ReceiverCommand};
 use crate::queue::{Inbox, Outbox};
+use crate::relay::{Parcels, Relay};
 use crate::system::{SystemCounters, record_cycle_time};
 use endpoint::ReceiveEndpoint;
 use loss_generator::LossGenerators;
+
+/// Maximum number of relayed datagrams in one system call.
+const RELAY_BATCH: usize = 64;
 
 /// The receiver agent. Created by [`launch()`](crate::launch()).
 pub(crate) struct Receiver {
@@ -35,6 +41,9 @@ pub(crate) struct Receiver {
     /// Artificial loss; `None` if it is not configured.
     loss: Option<LossGenerators>,
     report: LossReport,
+    relay: Arc<Relay>,
+    /// Empty between passes. It is a field only so that its memory is reused.
+    parcels: Parcels,
     system: SystemCounters,
     stall_tracker: StallTracker,
     /// Earliest time at which an endpoint has to act without new input, as last computed.
@@ -50,6 +59,7 @@ impl Receiver {
         config: &Config,
         (commands, events): (Inbox<ReceiverCommand>, Outbox<ConductorEvent>),
         report: LossReport,
+        relay: Arc<Relay>,
         system: SystemCounters,
     ) -> Self {
         Self {
@@ -58,6 +68,8 @@ impl Receiver {
             endpoints: Vec::new(),
             loss: LossGenerators::new(&config.interceptors),
             report,
+            relay,
+            parcels: Parcels::default(),
             system,
             stall_tracker: StallTracker::new(config.agents.receiver_cycle_threshold),
             deadline: Nanos(0),
@@ -84,6 +96,24 @@ impl Receiver {
             self.deadline = deadlines.fold(Nanos::MAX, Nanos::min);
             self.is_deadline_stale = false;
         }
+    }
+
+    /// Sends the datagrams that the sender agent has passed to the relay.
+    #[cold]
+    fn send_parcels(&mut self) {
+        let mut rest = &self.parcels.bytes[..];
+        let runs = self.parcels.list.chunk_by(|one, next| one.0 == next.0);
+        for run in runs.flat_map(|run| run.chunks(RELAY_BATCH)) {
+            let mut datagrams = [&[][..]; RELAY_BATCH];
+            for (datagram, (_, length)) in datagrams.iter_mut().zip(run) {
+                (*datagram, rest) = rest.split_at(*length);
+            }
+            // While the socket is closed, as during an election, the datagrams are lost.
+            let _is_sent =
+                self.endpoints.iter_mut().any(|it| it.relay(run[0].0, &datagrams[..run.len()]));
+        }
+        self.parcels.list.clear();
+        self.parcels.bytes.clear();
     }
 
     /// Changes an endpoint. Does nothing if the endpoint is closed already.
@@ -138,6 +168,9 @@ impl Receiver {
             Command::EndCoolDown { endpoint, stream, session } => {
                 self.with_endpoint(endpoint, |e| e.end_cool_down(stream.0, session.0));
             }
+            Command::Greet { endpoint, number, to } => {
+                self.with_endpoint(endpoint, |e| e.relaying.greeter.add(number, to, now));
+            }
             Command::ElicitSetup { endpoint, stream, session } => {
                 self.with_endpoint(endpoint, |e| e.elicit_setup(stream.0, session.0));
             }
@@ -168,9 +201,12 @@ impl Agent for Receiver {
         let (time, now) = (now, now.mono);
         self.events.flush();
         let mut done = self.poll_commands(time);
+        if self.relay.take_outgoing(&mut self.parcels) {
+            self.send_parcels();
+        }
         for endpoint in &mut self.endpoints {
             done += endpoint.poll(self.loss.as_mut(), &mut self.events, time);
-            done += endpoint.work(&mut self.report, time);
+            done += endpoint.work(&mut self.report, &mut self.events, time);
         }
         self.was_idle = done == 0;
         // Events that did not fit into the conductor's queue need another pass soon.

@@ -8,9 +8,11 @@ pub(crate) mod destinations;
 pub(crate) mod endpoint;
 pub(crate) mod flow;
 pub(crate) mod publication;
+mod quiet;
 mod refusals;
 pub(crate) mod retransmit;
 mod setups;
+mod sleepers;
 
 use runtime::duty_cycle::StallTracker;
 use runtime::point::{Point, should_inject};
@@ -23,6 +25,7 @@ use crate::queue::{Inbox, Outbox};
 use crate::receiver::loss_generator::LossGenerators;
 use crate::system::{SystemCounters, record_cycle_time};
 use endpoint::SendEndpoint;
+use sleepers::Sleepers;
 
 /// Maximum number of setups that one pass sends for publications without a receiver. Each takes a
 /// system call of up to 20 us. Thousands of them in one pass would delay data. They would also
@@ -33,7 +36,9 @@ const UNANSWERED_SETUPS_MAX: u32 = 16;
 pub(crate) struct Sender {
     commands: Inbox<SenderCommand>,
     events: Outbox<ConductorEvent>,
+    /// The endpoints that are awake.
     endpoints: Vec<SendEndpoint>,
+    sleepers: Sleepers,
     /// Index of the endpoint that sends first in the next pass.
     next_endpoint: usize,
     /// Artificial loss of datagrams from receivers; `None` if it is not configured.
@@ -70,6 +75,7 @@ impl Sender {
             commands,
             events,
             endpoints: Vec::new(),
+            sleepers: Sleepers::default(),
             next_endpoint: 0,
             loss: LossGenerators::new(&config.interceptors),
             system,
@@ -96,6 +102,7 @@ impl Sender {
     }
 
     fn endpoint(&mut self, id: EndpointId) -> Option<&mut SendEndpoint> {
+        self.sleepers.wake(id, &mut self.endpoints);
         // Most commands concern the newest endpoint.
         self.endpoints.iter_mut().rev().find(|endpoint| endpoint.id == id)
     }
@@ -104,6 +111,7 @@ impl Sender {
         match command {
             SenderCommand::AddEndpoint(endpoint) => self.endpoints.push(*endpoint),
             SenderCommand::RemoveEndpoint(id) => {
+                self.sleepers.wake(id, &mut self.endpoints);
                 self.endpoints.retain(|endpoint| endpoint.id != id);
                 self.next_endpoint = 0;
                 self.events.push(ConductorEvent::SendEndpointClosed(id));
@@ -120,6 +128,11 @@ impl Sender {
                         .retain(|publication| publication.registration_id() != registration_id);
                 }
                 self.events.push(ConductorEvent::PublicationReleased { registration_id });
+            }
+            SenderCommand::Wake(id) => {
+                let publications =
+                    self.endpoint(id).into_iter().flat_map(|it| &mut it.publications);
+                publications.for_each(|publication| publication.end_quiet(now));
             }
             SenderCommand::AddDestination(id, destination) => {
                 if let Some(endpoint) = self.endpoint(id) {
@@ -185,8 +198,24 @@ impl Sender {
             for endpoint in &mut self.endpoints {
                 endpoint.on_timer(checks_names, &mut self.events, now);
             }
+            self.sleepers.take_silent(&mut self.endpoints, now);
+            if self.next_endpoint >= self.endpoints.len() {
+                self.next_endpoint = 0;
+            }
             self.is_deadline_stale = true;
         }
+    }
+
+    /// Lets the sleeping endpoints whose turn has come read their sockets and send heartbeats.
+    #[cold]
+    fn serve_sleepers(&mut self, now: Now) {
+        let (loss, events) = (&mut self.loss, &mut self.events);
+        self.sleepers.take_turns(&mut self.endpoints, now.mono, |endpoint| {
+            endpoint.poll(loss.as_mut(), events, now.mono);
+            endpoint.send(&mut 1, now);
+            endpoint.on_timer(false, events, now.mono);
+        });
+        self.deadline = self.next_deadline();
     }
 
     /// Recomputes the deadline once it has passed, or in the first idle pass after a busy one. All
@@ -201,7 +230,7 @@ impl Sender {
 
     fn next_deadline(&self) -> Nanos {
         let endpoints = self.endpoints.iter().map(SendEndpoint::next_deadline);
-        let mut deadline = endpoints.fold(Nanos::MAX, Nanos::min);
+        let mut deadline = endpoints.fold(self.sleepers.next_deadline(), Nanos::min);
         let has_timers =
             self.timer_interval > Nanos(0) && self.endpoints.iter().any(SendEndpoint::has_timers);
         if has_timers {
@@ -228,7 +257,10 @@ impl Agent for Sender {
         );
         let (time, now) = (now, now.mono);
         self.events.flush();
-        let mut done = self.poll_commands(now);
+        let mut done = self.poll_commands(now) + self.sleepers.listen(&mut self.endpoints);
+        if self.sleepers.next_deadline() <= now {
+            self.serve_sleepers(time);
+        }
         // Simulation tests skip some sends here to inject a fault.
         let sent = if should_inject(Point::SendLeft) { 0 } else { self.send(time) };
         done += usize::from(sent > 0) + self.poll_endpoints(sent, now);

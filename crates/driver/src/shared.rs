@@ -18,6 +18,37 @@ pub(crate) fn valid_position(written: i64, ceiling: i64) -> i64 {
     written.clamp(0, ceiling.max(0)) & !(i64::from(FRAME_ALIGNMENT) - 1)
 }
 
+/// The pages of an elastic log are released in steps of this many bytes.
+pub(crate) fn release_step(term_length: i32) -> i64 {
+    i64::from(term_length / 8).min(64 << 10)
+}
+
+/// A stream may be quiet only if the timeout for its silent peer is at least this long.
+pub(crate) const QUIET_TIMEOUT_MIN: Nanos = Nanos::from_secs(5);
+
+/// The position below which the receiver of an elastic stream needs nothing any more.
+pub(crate) struct Acknowledged {
+    position: AtomicI64,
+    step: i64,
+}
+
+impl Acknowledged {
+    fn new(term_length: i32) -> Self {
+        Self { position: AtomicI64::new(0), step: release_step(term_length) }
+    }
+
+    pub(crate) fn get(&self) -> i64 {
+        self.position.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the position has reached another step. Has one caller for each stream.
+    pub(crate) fn raise(&self, position: i64) -> bool {
+        let before = self.position.load(Ordering::Relaxed);
+        self.position.store(position.max(before), Ordering::Release);
+        position / self.step > before / self.step
+    }
+}
+
 /// The ids and lengths of a stream, which never change. Converts between positions and terms.
 /// Lengths are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +92,8 @@ pub(crate) struct PublicationShared {
     pub(crate) log: LogBuffer,
     /// Written by the sender.
     pub(crate) sender_position: CounterReader,
+    /// Written by the sender, for an elastic log.
+    pub(crate) acknowledged: Acknowledged,
     /// Whether spies alone can make the publication connected (`ssc=`).
     pub(crate) spies_simulate_connection: bool,
     /// Written by the sender: whether any receiver is connected, that is, sends status messages.
@@ -99,6 +132,7 @@ impl PublicationShared {
             shape,
             log,
             sender_position,
+            acknowledged: Acknowledged::new(shape.term_length),
             spies_simulate_connection,
             has_receivers: AtomicBool::new(false),
             has_required_receivers: AtomicBool::new(false),
@@ -201,6 +235,8 @@ pub(crate) struct ImageShared {
     pub(crate) log: LogBuffer,
     /// Written by the receiver: no data is missing below this position.
     pub(crate) rebuild_position: CounterReader,
+    /// Written by the receiver, for an elastic log.
+    pub(crate) acknowledged: Acknowledged,
     /// Written by the receiver: the [`ImageState`], as its index in the enum.
     state: AtomicU8,
     /// Written by the receiver: when `state` was set, in nanoseconds.
@@ -227,6 +263,7 @@ impl ImageShared {
             shape,
             log,
             rebuild_position,
+            acknowledged: Acknowledged::new(shape.term_length),
             state: AtomicU8::new(0),
             state_since: AtomicI64::new(0),
             is_revoked: AtomicBool::new(false),

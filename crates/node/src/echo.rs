@@ -91,7 +91,7 @@ impl ClusteredService for EchoService {
         // A message without a mark may be a numbered message of the first version, or look like one
         // by chance: see `unmarked_answer`.
         let unmarked = if is_marked { None } else { RequestHeader::decode_unmarked(message) };
-        match deduplication.admit(message) {
+        match deduplication.admit_in(cluster, message) {
             Admission::Execute { header, payload } => {
                 self.count(cluster);
                 let _ = cluster.send(session, deduplication.answer(header, payload));

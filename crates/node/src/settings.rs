@@ -34,6 +34,10 @@ const LOG_TERM_LENGTH: i32 = 16 << 20;
 /// [`LOG_TERM_LENGTH`], because each client has a network stream of its own.
 const NETWORK_TERM_LENGTH: i32 = 4 << 20;
 
+/// The limit of sessions in the profile `safe`, if shared memory has room for that many. With their
+/// queries, they take most of the driver's counters.
+const SESSIONS_MAX: i32 = 2_000;
+
 /// Durability of a node, and how fast a new leader is elected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
@@ -288,6 +292,8 @@ impl Settings {
         storage.guards = true;
         config.cluster = cluster::config::Config::fast();
         config.cluster.member.guards = true;
+        config.cluster.channels.has_elastic_clients = true;
+        config.cluster.limits.max_sessions = SESSIONS_MAX;
     }
 
     fn set_terms(&self, config: &mut Config) -> Result<(), SettingsError> {

@@ -209,7 +209,7 @@ impl ClusteredService for OrderBookService {
         };
         let admission = match session {
             Some(_) => self.deduplication.admit_numbered(cluster, message),
-            None => self.deduplication.admit(message),
+            None => self.deduplication.admit_in(cluster, message),
         };
         match admission {
             Admission::Execute { header, payload } => {

@@ -168,16 +168,15 @@ impl Files for OsFiles {
     }
 
     fn usable_space(&self, path: &Path) -> io::Result<u64> {
-        let path = CString::new(path.as_os_str().as_bytes())?;
-        let mut statistics = MaybeUninit::<libc::statvfs>::zeroed();
-        // SAFETY: the path ends with a zero byte, and the other pointer is valid for a write.
-        check(unsafe { libc::statvfs(path.as_ptr(), statistics.as_mut_ptr()) })?;
-        // SAFETY: all fields are integers, so they are valid whether zeroed or written by the call.
-        let statistics = unsafe { statistics.assume_init() };
-        #[allow(clippy::useless_conversion)] // The fields are narrower on some systems.
-        let [all, available, length] =
-            [statistics.f_blocks.into(), statistics.f_bavail.into(), statistics.f_frsize.into()];
+        let [all, available, length] = block_counts(path)?;
         Ok(usable_space(all, available, length))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn memory_capacity(&self, path: &Path) -> Option<u64> {
+        let is_in_memory = file_system::type_at(path).ok()? == file_system::TMPFS;
+        let [all, _, length] = block_counts(path).ok().filter(|_| is_in_memory)?;
+        Some(usable_space(all, all, length))
     }
 
     #[cfg(target_os = "linux")]
@@ -226,6 +225,18 @@ fn repeat_removal(mut remove: impl FnMut() -> io::Result<()>) -> io::Result<()> 
         }
     }
     remove()
+}
+
+/// The numbers of all and of available blocks in the file system of `path`, and their length.
+fn block_counts(path: &Path) -> io::Result<[u64; 3]> {
+    let path = CString::new(path.as_os_str().as_bytes())?;
+    let mut statistics = MaybeUninit::<libc::statvfs>::zeroed();
+    // SAFETY: the path ends with a zero byte, and the other pointer is valid for a write.
+    check(unsafe { libc::statvfs(path.as_ptr(), statistics.as_mut_ptr()) })?;
+    // SAFETY: all fields are integers, so they are valid whether zeroed or written by the call.
+    let statistics = unsafe { statistics.assume_init() };
+    #[allow(clippy::useless_conversion)] // The fields are narrower on some systems.
+    Ok([statistics.f_blocks.into(), statistics.f_bavail.into(), statistics.f_frsize.into()])
 }
 
 /// Free space in bytes, from the numbers that `statvfs` returns. For a tmpfs without a limit, Linux

@@ -57,4 +57,45 @@ impl Backing for MappedFile {
         }
         self.0.flush_range(range.start, range.end - range.start)
     }
+
+    #[cfg(target_os = "linux")]
+    fn reserve(&self, range: Range<u64>) -> io::Result<()> {
+        let start = range.start - range.start % page_length();
+        // Where a store would end the process with SIGBUS, this fails with `EFAULT`.
+        self.advise(start..range.end, libc::MADV_POPULATE_WRITE).map_err(|error| {
+            // Linux before 5.14 does not know this advice.
+            let is_unknown = error.raw_os_error() == Some(libc::EINVAL);
+            if is_unknown { io::ErrorKind::Unsupported.into() } else { error }
+        })
+    }
+
+    #[cfg(target_os = "linux")]
+    fn release(&self, range: Range<u64>) -> io::Result<()> {
+        // The kernel would round the end up, and zero more than the range.
+        if !range.end.is_multiple_of(page_length()) {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        self.advise(range, libc::MADV_REMOVE)
+    }
+}
+
+#[cfg(target_os = "linux")]
+impl MappedFile {
+    fn advise(&self, range: Range<u64>, advice: libc::c_int) -> io::Result<()> {
+        let [start, end] = [range.start, range.end].map(|it| it.try_into().unwrap_or(usize::MAX));
+        if start > end || end > self.0.len() {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        let address = self.0.as_mut_ptr().wrapping_add(start);
+        // SAFETY: the range lies within the mapping. Its bytes are accessed only through the
+        // pointers of the region, so they may change at any time.
+        let result = unsafe { libc::madvise(address.cast(), end - start, advice) };
+        crate::check(result).map(drop)
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn page_length() -> u64 {
+    // SAFETY: the call accesses no memory of this process.
+    u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4_096)
 }

@@ -22,6 +22,19 @@ pub fn die_with_parent(parent: u32) -> io::Result<()> {
     check_parent_is_alive(parent)
 }
 
+/// Lets this process open as many files as the system allows it. Shells and systemd start programs
+/// with a limit of 1024, and a leader has a socket for each client. A failure changes nothing.
+#[doc(hidden)]
+pub fn raise_open_file_limit() {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: the pointer is valid for a write.
+    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } == 0 {
+        limit.rlim_cur = limit.rlim_cur.max(limit.rlim_max.min(1 << 16));
+        // SAFETY: the pointer is valid for a read.
+        unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) };
+    }
+}
+
 /// Checks only whether the parent is still alive. This system cannot watch the parent; Linux can.
 ///
 /// # Errors

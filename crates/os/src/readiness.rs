@@ -75,8 +75,8 @@ impl Readiness {
     /// Watches a socket until it is closed or unregistered.
     pub(crate) fn watch(self: &Arc<Self>, socket: RawFd) -> io::Result<Watch> {
         let slot = self.free_slots().pop().unwrap_or(SLOTS);
-        let watch =
-            Watch { readiness: Arc::clone(self), slot, last_used_call: u64::MAX, is_busy: false };
+        let (readiness, last_used_call) = (Arc::clone(self), u64::MAX);
+        let watch = Watch { readiness, slot, last_used_call, is_busy: false, is_dormant: false };
         add(&self.epoll, socket, slot.into())?;
         Ok(watch)
     }
@@ -186,6 +186,8 @@ pub(crate) struct Watch {
     last_used_call: u64,
     /// Whether the last read may have left datagrams in the socket.
     is_busy: bool,
+    /// Whether `epoll` does not watch the socket at present.
+    is_dormant: bool,
 }
 
 impl Watch {
@@ -195,7 +197,7 @@ impl Watch {
     pub(crate) fn should_read(&mut self) -> bool {
         let readiness = &*self.readiness;
         let Some(ready_at) = readiness.ready_at.get(self.slot as usize) else { return true };
-        if self.is_busy {
+        if self.is_busy || self.is_dormant {
             return true;
         }
         let calls = || readiness.epoll_calls.load(Ordering::Acquire);
@@ -219,6 +221,17 @@ impl Watch {
         // SAFETY: both descriptors are open, and the event is not read. For an unwatched socket the
         // call fails, which does no harm.
         unsafe { libc::epoll_ctl(epoll, libc::EPOLL_CTL_DEL, socket, ptr::null_mut()) };
+    }
+
+    /// Stops or resumes watching a socket that stays open. Each poll of a dormant socket reads it.
+    pub(crate) fn set_dormant(&mut self, socket: RawFd, is_dormant: bool) {
+        if is_dormant {
+            self.unregister(socket);
+            self.is_dormant = true;
+        } else if self.is_dormant {
+            self.is_dormant = add(&self.readiness.epoll, socket, self.slot.into()).is_err();
+            self.last_used_call = u64::MAX;
+        }
     }
 
     /// Called after a read. `has_more`: datagrams may be left in the socket.
@@ -281,6 +294,17 @@ mod tests {
         // The first poll may use an `epoll` result from before the datagram arrived. The second one
         // must not.
         assert!(watch.should_read() || watch.should_read());
+    }
+
+    #[test]
+    fn a_dormant_socket_is_no_news_until_it_is_watched_again() {
+        let readiness = Arc::new(Readiness::new().unwrap());
+        let (socket, mut watch) = watched(&readiness);
+        watch.set_dormant(socket.as_raw_fd(), true);
+        socket.send_to(&[1], socket.local_addr().unwrap()).unwrap();
+        assert!(!readiness.has_news() && watch.should_read());
+        watch.set_dormant(socket.as_raw_fd(), false);
+        assert!(readiness.has_news() && watch.should_read());
     }
 
     #[test]

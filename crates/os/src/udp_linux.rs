@@ -14,18 +14,20 @@
 //! `as _`. The kernel reads each length as a machine word. Where musl declares a shorter field, the
 //! zero padding after it fills the word.
 
+mod segmentation;
+
 use std::io;
 use std::mem;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::os::fd::AsRawFd as _;
 use std::ptr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use memory::aligned::AlignedBytes;
 use runtime::network::{BufferLengths, Datagram, Outgoing, Socket};
 use socket2::SockAddr;
 
+use self::segmentation::Segmentation;
 use crate::readiness::Watch;
 use crate::udp::{ScratchPools, SocketErrorKind, change_peer, classify_error, set_option};
 use crate::udp_control::{ControlMessage, TimestampControls};
@@ -48,35 +50,6 @@ const IOVECS_MAX: usize = 1_024;
 const SEGMENTS_MAX: usize = 64;
 /// Maximum length of a segmented message, in bytes. It is below the limits of IPv4 and IPv6.
 const MESSAGE_LENGTH_MAX: usize = 65_000;
-
-/// How long a socket sends single datagrams after the kernel refused a segmented message.
-const SEGMENTATION_PAUSE: Duration = Duration::from_secs(60);
-
-/// Whether a socket sends segmented messages.
-struct Segmentation {
-    /// Whether the kernel supports segmented messages and the caller of [`BatchSocket::new`]
-    /// requested them.
-    is_available: bool,
-    /// When the socket sends segmented messages again, after the kernel refused one.
-    paused_until: Option<Instant>,
-    /// How often the kernel refused a segmented message.
-    refused: u64,
-}
-
-impl Segmentation {
-    /// Whether to send segmented messages now. Reads the clock only during a pause.
-    fn is_on(&mut self) -> bool {
-        if self.paused_until.is_some_and(|end| end <= Instant::now()) {
-            self.paused_until = None;
-        }
-        self.is_available && self.paused_until.is_none()
-    }
-
-    fn on_refused(&mut self) {
-        self.refused += 1;
-        self.paused_until = Some(Instant::now() + SEGMENTATION_PAUSE);
-    }
-}
 
 /// A socket that receives and sends batches.
 pub(crate) struct BatchSocket {
@@ -280,6 +253,20 @@ impl Socket for BatchSocket {
 
     fn refused_datagrams(&self) -> u64 {
         self.refused_datagrams
+    }
+
+    fn set_type_of_service(&mut self, value: u8) -> io::Result<()> {
+        if self.info.local.is_ipv6() {
+            set_option(&self.socket, libc::IPPROTO_IPV6, libc::IPV6_TCLASS, value.into())
+        } else {
+            set_option(&self.socket, libc::IPPROTO_IP, libc::IP_TOS, value.into())
+        }
+    }
+
+    fn set_dormant(&mut self, is_dormant: bool) -> bool {
+        let socket = self.socket.as_raw_fd();
+        self.watch.iter_mut().for_each(|watch| watch.set_dormant(socket, is_dormant));
+        true
     }
 
     fn refused_segments(&self) -> u64 {
@@ -634,6 +621,13 @@ mod tests {
     }
 
     #[test]
+    fn the_type_of_service_reaches_the_kernel() {
+        let mut socket = batch_socket(bound_socket());
+        socket.set_type_of_service(0x28).unwrap();
+        assert_eq!(socket.socket.tos_v4().unwrap(), 0x28);
+    }
+
+    #[test]
     fn a_run_is_sent_as_one_segmented_message() {
         let mut sender = batch_socket(bound_socket());
         assert!(sender.segmentation.is_on(), "this kernel cannot segment");
@@ -663,7 +657,7 @@ mod tests {
             assert_eq!(sender.refused_segments(), 1);
         }
         set_option(&sender.socket, libc::SOL_SOCKET, libc::SO_NO_CHECK, 0).unwrap();
-        sender.segmentation.paused_until = Some(Instant::now());
+        sender.segmentation.paused_until = Some(std::time::Instant::now());
         send_run(&mut sender);
         assert!(sender.segmentation.is_on());
         assert_eq!(sender.refused_segments(), 1);

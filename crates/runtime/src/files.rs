@@ -138,6 +138,13 @@ pub trait Files: Send + Sync {
     /// Any I/O error.
     fn usable_space(&self, path: &Path) -> io::Result<u64>;
 
+    /// The size in bytes of the file system that holds `path`, if it keeps its files in memory and
+    /// its mappings support [`Backing::release`]; `u64::MAX` if there is no limit.
+    fn memory_capacity(&self, path: &Path) -> Option<u64> {
+        let _ = path;
+        None
+    }
+
     /// Whether the page cache uses large folios for the files in this directory. A large folio is a
     /// group of pages that are allocated as one. With large folios, one long write takes less CPU
     /// time than several short ones. Hosts that cannot tell return false.
@@ -435,6 +442,24 @@ pub trait Backing: Send + Sync {
     /// # Errors
     /// Any I/O error; see [`File::sync`].
     fn sync(&self, range: Range<usize>) -> io::Result<()>;
+
+    /// Allocates and maps the pages in `range` without changing their bytes.
+    ///
+    /// # Errors
+    /// There is no space, or `Unsupported`: [`Files::reserve_range`] may work then.
+    fn reserve(&self, range: Range<u64>) -> io::Result<()> {
+        let _ = range;
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Frees the pages in `range`. All mappings of the file then read zeros there.
+    ///
+    /// # Errors
+    /// The host cannot do that, or `range` does not consist of whole pages.
+    fn release(&self, range: Range<u64>) -> io::Result<()> {
+        let _ = range;
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 impl Mapping {
@@ -456,5 +481,21 @@ impl Mapping {
     /// Any I/O error; see [`File::sync`].
     pub fn sync(&self, range: Range<usize>) -> io::Result<()> {
         self.backing.sync(range)
+    }
+
+    /// See [`Backing::reserve`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn reserve(&self, range: Range<u64>) -> io::Result<()> {
+        self.backing.reserve(range)
+    }
+
+    /// See [`Backing::release`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn release(&self, range: Range<u64>) -> io::Result<()> {
+        self.backing.release(range)
     }
 }

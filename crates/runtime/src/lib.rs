@@ -14,6 +14,8 @@ pub mod background;
 pub mod config;
 pub mod directory_owner;
 pub mod duty_cycle;
+#[doc(hidden)]
+pub mod elastic;
 pub mod event_log;
 pub mod files;
 pub mod idle;

@@ -229,6 +229,22 @@ pub trait Socket: Send {
         0
     }
 
+    /// Sets the type of service (IPv4) or the traffic class (IPv6) of the datagrams that are sent.
+    ///
+    /// # Errors
+    /// The host refuses it, or the network has no such field ([`io::ErrorKind::Unsupported`]).
+    fn set_type_of_service(&mut self, value: u8) -> io::Result<()> {
+        let _ = value;
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Sets whether the socket is dormant: its datagrams then end no [`Network::wait`] and are no
+    /// news, so that they may stay unread for a while. Returns false if the socket cannot do that.
+    fn set_dormant(&mut self, is_dormant: bool) -> bool {
+        let _ = is_dormant;
+        false
+    }
+
     /// How often the host refused to send several datagrams as one message (UDP GSO). They were
     /// then sent one by one.
     fn refused_segments(&self) -> u64 {

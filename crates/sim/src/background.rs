@@ -19,6 +19,7 @@ use runtime::files::{File, Files, write_all_at};
 use runtime::random::Rng;
 
 use crate::current::{CurrentAgent, OwningAgent};
+use crate::inode::pages::reserve_if_elastic;
 use crate::job_delays::JobDelays;
 use crate::lock;
 use crate::network::NetworkCore;
@@ -275,11 +276,15 @@ impl JobContext {
                 }
                 Ok(Outcome::Opened(file))
             }
-            // `Release` only drops its mappings. The other jobs do nothing here: mapped files get
-            // all of their space when they are created, and cached pages need not be dropped.
-            Job::Touch { .. } | Job::Reserve { .. } | Job::Release(_) | Job::Uncache { .. } => {
-                Ok(Outcome::Done)
+            Job::Touch { mapping, offset, length } => {
+                let range = offset as u64..(offset + length) as u64;
+                reserve_if_elastic(&mapping, range).map(|()| Outcome::Done)
             }
+            Job::Reserve { mapping, range, .. } => {
+                reserve_if_elastic(&mapping, range).map(|()| Outcome::Done)
+            }
+            // `Release` only drops its mappings, and cached pages need not be dropped.
+            Job::Release(_) | Job::Uncache { .. } => Ok(Outcome::Done),
             Job::Remove(paths) => {
                 for path in paths {
                     match self.files.remove(&path) {

@@ -458,6 +458,10 @@ impl Files for SimFiles {
         Ok(self.store.faults_of(path).usable())
     }
 
+    fn memory_capacity(&self, path: &Path) -> Option<u64> {
+        path.starts_with(SHARED_MEMORY_DIRECTORY).then(|| self.store.memory.space())
+    }
+
     fn boot_id(&self) -> Option<u64> {
         Some(self.store.reboot_count.load(Ordering::Relaxed) + 1)
     }
@@ -536,6 +540,14 @@ struct SimBacking(Arc<Inode>);
 impl Backing for SimBacking {
     fn sync(&self, range: Range<usize>) -> io::Result<()> {
         self.0.sync_range(range)
+    }
+
+    fn reserve(&self, range: Range<u64>) -> io::Result<()> {
+        self.0.reserve_pages(range)
+    }
+
+    fn release(&self, range: Range<u64>) -> io::Result<()> {
+        self.0.release_pages(range)
     }
 }
 

@@ -38,6 +38,7 @@ pub struct DiskFaults {
     failed: AtomicU64,
     synced: AtomicU64,
     injected: AtomicU64,
+    unreserved_pages: AtomicU64,
     /// The largest length that was refused for exceeding [`LENGTH_MAX`]; 0 if none was.
     refused_length: AtomicU64,
     /// The modification time that files get now, in nanoseconds since 1970. The clocks of the host
@@ -67,6 +68,7 @@ impl Default for DiskFaults {
             failed: AtomicU64::new(0),
             synced: AtomicU64::new(0),
             injected: AtomicU64::new(0),
+            unreserved_pages: AtomicU64::new(0),
             refused_length: AtomicU64::new(0),
             time: AtomicI64::new(0),
         }
@@ -83,6 +85,21 @@ impl DiskFaults {
     /// Sets the size of the disk in bytes. Existing files are kept, even if they no longer fit.
     pub fn set_space(&self, length: u64) {
         self.space.store(length, Ordering::Relaxed);
+    }
+
+    pub(crate) fn space(&self) -> u64 {
+        self.space.load(Ordering::Relaxed)
+    }
+
+    /// How many pages of elastic logs were written without a reservation. On a full file system,
+    /// each would end a real process.
+    #[must_use]
+    pub fn unreserved_pages(&self) -> u64 {
+        self.unreserved_pages.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_unreserved_page(&self) {
+        self.unreserved_pages.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Bytes that all files take.

@@ -178,6 +178,14 @@ impl Socket for LossySocket {
         self.inner.refused_datagrams()
     }
 
+    fn set_type_of_service(&mut self, value: u8) -> io::Result<()> {
+        self.inner.set_type_of_service(value)
+    }
+
+    fn set_dormant(&mut self, is_dormant: bool) -> bool {
+        self.inner.set_dormant(is_dormant)
+    }
+
     fn refused_segments(&self) -> u64 {
         self.inner.refused_segments()
     }

@@ -1,5 +1,7 @@
 //! The content of one simulated file, and the part of it that survives a power cut.
 
+pub(crate) mod pages;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
@@ -56,6 +58,8 @@ pub(crate) struct Inode {
 
 struct State {
     content: Content,
+    /// The numbers of the reserved pages, from the first reservation on.
+    pages: Option<BTreeSet<u64>>,
     durable: Durable,
     journal_link: Option<JournalLink>,
     /// Time of the last write. Stores to a mapping do not change it.
@@ -75,7 +79,7 @@ impl Inode {
     pub(crate) fn new(faults: Arc<DiskFaults>) -> Self {
         let (content, durable) = (Content::Plain(Arc::default()), Durable::default());
         let modified = faults.time();
-        let state = State { content, durable, journal_link: None, modified };
+        let state = State { content, pages: None, durable, journal_link: None, modified };
         Self { faults, state: Mutex::new(state) }
     }
 
@@ -89,7 +93,16 @@ impl Inode {
         faults.allocate_unchecked(length);
         let content = Content::Plain(Arc::clone(bytes));
         let durable = Durable::all(length);
-        Self { faults, state: Mutex::new(State { content, durable, journal_link: None, modified }) }
+        Self {
+            faults,
+            state: Mutex::new(State {
+                content,
+                pages: None,
+                durable,
+                journal_link: None,
+                modified,
+            }),
+        }
     }
 
     /// From now on, adds all changes to a journal.
@@ -328,9 +341,10 @@ impl Inode {
                 copy_prefix(if rng.chance(0.5) { &new } else { old }, target);
             }
         }
-        self.faults.free(old_length);
+        self.faults.free(state.used());
         self.faults.allocate_unchecked(length);
         *state = State {
+            pages: None,
             content: Content::Plain(Arc::new(bytes)),
             durable: Durable::all(length),
             journal_link: None,
@@ -485,7 +499,7 @@ impl State {
 
 impl Drop for Inode {
     fn drop(&mut self) {
-        self.faults.free(self.length());
+        self.faults.free(lock(&self.state).used());
     }
 }
 

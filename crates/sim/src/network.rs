@@ -8,6 +8,9 @@
 //! If no socket is bound to the destination port, the host refuses the datagram. A sending socket
 //! that is connected to this destination is then notified, as with ICMP.
 
+mod host;
+mod nat;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::io;
@@ -25,6 +28,7 @@ use crate::current::OwningAgent;
 use crate::links::{Link, LinkFaults, NetworkTotals, SentDatagram, Verdict, corrupt, truncate};
 use crate::trace::Trace;
 use crate::world::{HostId, ProcessId};
+use host::{EPHEMERAL_PORTS, HostNetwork};
 
 /// Default length of socket buffers on Linux, in bytes.
 pub(crate) const DEFAULT_BUFFER_LENGTH: usize = 212_992;
@@ -33,20 +37,8 @@ const DATAGRAM_LENGTH_MAX: usize = 65_507;
 /// Bytes of a receive buffer that each datagram takes in addition to its payload. Linux also counts
 /// such an overhead.
 const DATAGRAM_OVERHEAD: usize = 256;
-/// Ports that sockets get if they are bound to port 0.
-const EPHEMERAL_PORTS: std::ops::RangeInclusive<u16> = 32_768..=60_999;
 
 type Filter = Box<dyn FnMut(&SentDatagram<'_>) -> Verdict + Send>;
-
-struct HostNetwork {
-    addresses: Vec<IpAddr>,
-    /// Sockets by port, in the order in which they were bound.
-    ports: FxHashMap<u16, Vec<usize>>,
-    next_ephemeral: u16,
-    /// False from a power cut until a process starts. A host without power drops datagrams
-    /// silently: their senders get no notice.
-    has_power: bool,
-}
 
 struct BoundSocket {
     /// The agent that reads the socket.
@@ -165,6 +157,7 @@ impl NetworkCore {
             ports: FxHashMap::default(),
             next_ephemeral: *EPHEMERAL_PORTS.start(),
             has_power: true,
+            nat: None,
         });
         for row in &mut self.links {
             row.push(Link::new(faults));
@@ -175,6 +168,10 @@ impl NetworkCore {
 
     pub(crate) fn set_power(&mut self, host: HostId, has_power: bool) {
         self.hosts[host.0].has_power = has_power;
+    }
+
+    pub(crate) fn hide_behind_nat(&mut self, host: HostId) {
+        self.hosts[host.0].nat.get_or_insert_default();
     }
 
     pub(crate) fn set_name(&mut self, name: &str, addresses: &[IpAddr]) {
@@ -516,11 +513,18 @@ impl NetworkCore {
         &mut self,
         from: HostId,
         to: HostId,
-        source: SocketAddr,
-        destination: SocketAddr,
+        mut source: SocketAddr,
+        mut destination: SocketAddr,
         bytes: &[u8],
     ) {
         self.totals.sent += 1;
+        if let Some(nat) = self.hosts[from.0].nat.as_mut().filter(|_| from != to) {
+            source = nat.outbound(source, destination);
+        }
+        if let Some(nat) = self.hosts[to.0].nat.as_ref().filter(|_| from != to) {
+            let Some(local) = nat.inbound(source, destination) else { return self.totals.cut += 1 };
+            destination = local;
+        }
         let verdict = self.filter.as_mut().map_or(Verdict::Pass, |filter| {
             filter(&SentDatagram { from, to, source, destination, bytes })
         });
@@ -543,28 +547,6 @@ impl NetworkCore {
             }
             self.sequence += 1;
             self.in_flight.push(Reverse((due, self.sequence, index)));
-        }
-    }
-}
-
-impl HostNetwork {
-    fn free_port(&mut self) -> Option<u16> {
-        EPHEMERAL_PORTS.into_iter().find_map(|_| {
-            let port = self.next_ephemeral;
-            self.next_ephemeral =
-                if port >= *EPHEMERAL_PORTS.end() { *EPHEMERAL_PORTS.start() } else { port + 1 };
-            self.ports.get(&port).is_none_or(Vec::is_empty).then_some(port)
-        })
-    }
-
-    /// The source address of a datagram to `destination`, if its socket is not bound to a unicast
-    /// address.
-    fn source_towards(&self, destination: IpAddr) -> IpAddr {
-        let own = self.addresses.iter().find(|own| own.is_ipv4() == destination.is_ipv4());
-        match (destination, own) {
-            (destination, Some(own)) if !destination.is_loopback() => *own,
-            (IpAddr::V4(_), _) => Ipv4Addr::LOCALHOST.into(),
-            (IpAddr::V6(_), _) => Ipv6Addr::LOCALHOST.into(),
         }
     }
 }

@@ -9,6 +9,11 @@ use crate::lock;
 use crate::world::{HostId, World};
 
 impl World {
+    /// Puts a host behind NAT for good: other hosts see other ports, and can only answer.
+    pub fn hide_behind_nat(&mut self, host: HostId) {
+        lock(&self.network).hide_behind_nat(host);
+    }
+
     /// Sets the faults of the link from one host to another. If `from` equals `to`, the faults
     /// apply to the host's loopback interface.
     pub fn set_link(&mut self, from: HostId, to: HostId, faults: LinkFaults) {

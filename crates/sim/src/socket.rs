@@ -165,6 +165,11 @@ impl Socket for SimSocket {
         Ok(())
     }
 
+    /// An unread datagram wakes its agent only once, so nothing has to change.
+    fn set_dormant(&mut self, _is_dormant: bool) -> bool {
+        true
+    }
+
     fn refused_datagrams(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }

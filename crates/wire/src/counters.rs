@@ -143,7 +143,10 @@ impl CounterTypeId {
     /// Whether the driver has lacked space in its directory in the last 2 s: 1 if it has refused a
     /// publication or image with terms of at most 16 MiB, 2 if an existing one could not get space
     /// for its next part, else 0. Only Coracle's driver has it, from its first shortage on.
-    pub const SPACE_SHORTAGE: Self = Self(990);
+    pub const SPACE_SHORTAGE: Self = Self(980);
+    /// How often a writer has woken the reader of a silent elastic log. Only Coracle's driver has
+    /// these counters: one for its sender, and one for subscribers.
+    pub const BELL: Self = Self(981);
     /// A redirected host name is one that the driver can resolve to either of two hosts. This
     /// counter selects the host: 0 or 1, or -1 for neither. Clients write it.
     pub const REDIRECTED_NAME: Self = Self(2001);

@@ -98,6 +98,9 @@ pub mod flags {
     /// Status message: the receiver leaves, because it has received the whole stream, the
     /// publication was revoked, or no subscriber is left.
     pub const END_OF_STREAM: u8 = 0x40;
+    /// Setup and status message: while the stream is idle, the other side may send only a frame
+    /// every 1.5 s. Only between Coracle's drivers, for clients that have asked for it.
+    pub const QUIET: u8 = 0x01;
     /// Round trip: requests a reply.
     pub const REPLY: u8 = 0x80;
     /// Error: the frame has a group tag.

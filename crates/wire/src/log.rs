@@ -98,6 +98,30 @@ pub const KIND_OFFSET: usize = 497;
 /// a multiple of 8, so the field cannot be accessed as an atomic.
 pub const UNTETHERED_LINGER_TIMEOUT_OFFSET: usize = 500;
 
+/// Offsets of the state of an elastic log. Only Coracle uses them; for Aeron these bytes are
+/// padding. Writers change the first cache line, and the driver the second one.
+#[doc(hidden)]
+pub mod elastic {
+    /// The position up to which writers have reserved pages, and a generation (`i64`).
+    pub const RESERVED_OFFSET: usize = 3840;
+    /// The length of the running appends, and whether a reader sleeps (`i64`).
+    pub const APPENDING_OFFSET: usize = 3848;
+    /// Whether a writer has found no free pages (`i32`).
+    pub const IS_STARVED_OFFSET: usize = 3856;
+    /// How often a writer has woken the readers (`i32`).
+    pub const WAKE_COUNT_OFFSET: usize = 3860;
+    /// Whether the log is elastic (`i32`, 0 or 1).
+    pub const IS_ELASTIC_OFFSET: usize = 3968;
+    /// The id of the counter that wakes a sleeping reader (`i32`).
+    pub const BELL_OFFSET: usize = 3972;
+    /// The position below which nobody needs the log (`i64`).
+    pub const RELEASED_OFFSET: usize = 3976;
+    /// The position up to which writers may reserve pages (`i64`).
+    pub const CEILING_OFFSET: usize = 3984;
+    /// The bytes that a writer with much data in flight leaves free in the file system (`i64`).
+    pub const KEEP_FREE_OFFSET: usize = 3992;
+}
+
 /// Smallest page size of a file, in bytes.
 pub const PAGE_SIZE_MIN: i32 = 4096;
 /// Largest page size of a file, in bytes.

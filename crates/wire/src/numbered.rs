@@ -31,6 +31,8 @@
 //! A service of the first version decodes `open` as a request and refuses it, without any effect.
 //! The client recognises the version of the service by the answer.
 
+#[doc(hidden)]
+pub mod attachment;
 pub mod reports;
 
 /// The answer to a message without a number, from a service that accepts only numbered ones. It is

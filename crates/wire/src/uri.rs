@@ -117,8 +117,21 @@ pub mod key {
     pub const CHANNEL_RECEIVE_TIMESTAMP_OFFSET: &str = "channel-rcv-ts-offset";
     /// Where the driver writes the time at which it sent a frame.
     pub const CHANNEL_SEND_TIMESTAMP_OFFSET: &str = "channel-snd-ts-offset";
+    /// Type of service (IPv4) or traffic class (IPv6) of the channel's datagrams.
+    pub const SOCKET_TOS: &str = "so-tos";
     /// Whether to use Aeron Transport Security, a commercial extension of Aeron.
     pub const ATS: &str = "ats";
+    /// Whether the log has memory only for the data in flight. Only Coracle's driver reads this key
+    /// and the next four: see docs/client-streams.md.
+    pub const ELASTIC: &str = "elastic";
+    /// The id of the client whose library reserves the pages of an elastic log.
+    pub const RESERVED_BY: &str = "reserved-by";
+    /// A random number. A subscription with it greets the endpoint of each publication with it.
+    pub const GREET: &str = "greet";
+    /// The number of a greeting, at whose source a publication can reach its receiver.
+    pub const REPLY_TO: &str = "reply-to";
+    /// Whether a publication sends its setups ever more rarely until a receiver answers.
+    pub const SETUP_BACKOFF: &str = "setup-backoff";
 }
 
 /// How a channel transports frames.

@@ -77,6 +77,7 @@ impl Files for DelayedFiles {
         fn is_noted_durable(directory: &Path) -> bool;
         fn note_durable(directory: &Path);
         fn usable_space(path: &Path) -> io::Result<u64>;
+        fn memory_capacity(path: &Path) -> Option<u64>;
         fn has_large_folios(directory: &Path) -> bool;
         fn io_time() -> Nanos;
         fn boot_id() -> Option<u64>;
@@ -108,5 +109,10 @@ impl Backing for Delayed<Mapping> {
     fn sync(&self, range: Range<usize>) -> io::Result<()> {
         self.delay.wait();
         self.inner.sync(range)
+    }
+
+    pass_on! {
+        fn reserve(range: Range<u64>) -> io::Result<()>;
+        fn release(range: Range<u64>) -> io::Result<()>;
     }
 }

@@ -68,7 +68,7 @@ impl ClusteredService for Ledger {
     ) {
         // A message without a session comes from a service.
         let Some(session) = session else { return };
-        let answer = match self.deduplication.admit(message) {
+        let answer = match self.deduplication.admit_in(cluster, message) {
             Admission::Execute { header, payload } => {
                 let request = str::from_utf8(payload).map_err(|_| "the request is not UTF-8");
                 let answer = match request.and_then(|request| self.execute(request)) {

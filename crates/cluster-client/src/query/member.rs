@@ -191,7 +191,9 @@ impl Member {
             (None, _) => "has not responded (Aeron and earlier versions of Coracle never do)",
             (Some(SessionStatus::Open), None) => "has accepted the client",
             (Some(SessionStatus::Open), Some(reason)) => reason,
-            (Some(SessionStatus::Full), _) => "too many clients, see aeron.cluster.max.sessions",
+            (Some(SessionStatus::Full), _) => {
+                "too many clients for its shared memory, or for aeron.cluster.max.sessions"
+            }
             (Some(_), _) => "refused the credentials",
         };
         format!("{}: {state}", self.route.describe())

@@ -9,7 +9,7 @@ impl Deduplication {
     /// Like [`Deduplication::admit`], for a service that accepts only numbered messages. Any other
     /// message gets an [`Admission::Reply`] with the text [`NOT_NUMBERED`], and increments the
     /// counter "Service unnumbered message count". The method changes the deduplication's state
-    /// exactly as `admit` does.
+    /// exactly as [`Deduplication::admit_in`] does.
     pub fn admit_numbered<'s, 'm>(
         &'s mut self,
         cluster: &mut Cluster<'_>,
@@ -23,7 +23,7 @@ impl Deduplication {
         let is_first_version =
             !self.is_marked_only && RequestHeader::decode_unmarked(message).is_some();
         if is_first_version || OpenEpoch::decode(message).is_some() {
-            return self.admit(message);
+            return self.admit_in(cluster, message);
         }
         cluster.add_to_counter(LibraryCounter::UnnumberedMessages, 1);
         Admission::Reply(NOT_NUMBERED)

@@ -8,11 +8,13 @@
 //! PLAIN_CLIENT  | client | next | admission |
 //! PLAIN_ANSWER  | client | answer ... |
 //! MARKED_CLIENT | client | next | admission | epoch | first | earlier: epoch | first | next |
+//! SESSION       | client | session |
 //! MARKED_ANSWER | client | answer ... |
 //! ```
 //! An epoch is the lifetime of one process of a client. The EPOCHS record comes first, and is
-//! left out if no epoch was opened. The record of each client is followed by the records of its
-//! answers: first those of the earlier epoch, then those of the current one.
+//! left out if no epoch was opened. The record of each client is followed by that of its session,
+//! if it has named one, and by the records of its answers: first those of the earlier epoch, then
+//! those of the current one.
 //!
 //! The first byte is the kind. All other fields except `answer` are little-endian words of 8 bytes.
 //! `first` is the number of the first message in the epoch, and `next` the number of the message
@@ -33,6 +35,7 @@ const PLAIN_ANSWER: u8 = 1;
 const EPOCHS: u8 = 2;
 const MARKED_CLIENT: u8 = 3;
 const MARKED_ANSWER: u8 = 4;
+const SESSION: u8 = 5;
 
 /// Identifies a record, and orders all records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +43,8 @@ enum RecordKey {
     Epochs,
     /// Client of the first version; number of the answer, or 0 for the record of the client itself.
     Plain(i64, i64),
-    /// Client with epochs; epoch and number of the answer, or zeros for the client itself.
+    /// Client with epochs; epoch and number of the answer, or zeros for the client itself, or
+    /// `(0, 1)` for its session.
     Marked(i64, (i64, i64)),
 }
 
@@ -55,6 +59,7 @@ impl RecordKey {
             PLAIN_CLIENT => Some(Self::Plain(client, 0)),
             PLAIN_ANSWER => Some(Self::Plain(client, AnswerHeader::decode(rest)?.0.number)),
             MARKED_CLIENT => Some(Self::Marked(client, (0, 0))),
+            SESSION => Some(Self::Marked(client, (0, 1))),
             MARKED_ANSWER => Some(Self::Marked(client, answer_key(rest)?)),
             _ => None,
         }
@@ -121,12 +126,15 @@ impl Deduplication {
         let marked = marked.flat_map(move |(&client, window)| {
             let client_record = (last < Some(RecordKey::Marked(client, (0, 0))))
                 .then(|| marked_record(client, window));
+            let session = window.session.filter(|_| last < Some(RecordKey::Marked(client, (0, 1))));
+            let session = session.map(|it| answer_record(SESSION, client, &it.to_le_bytes()));
             let earlier = window.earlier.iter().flat_map(|earlier| &earlier.answers);
             let answers = earlier.chain(&window.answers).filter(move |answer| {
                 answer_key(answer).is_some_and(|key| last < Some(RecordKey::Marked(client, key)))
             });
             client_record
                 .into_iter()
+                .chain(session)
                 .chain(answers.map(move |it| answer_record(MARKED_ANSWER, client, it)))
         });
         epochs.into_iter().chain(plain).chain(marked)
@@ -168,15 +176,16 @@ impl Deduplication {
                 if !was_opened {
                     return None;
                 }
-                let window = Window {
-                    epoch,
-                    first,
-                    next,
-                    last_admission,
-                    earlier,
-                    answers: VecDeque::new(),
-                };
+                let window =
+                    Window { epoch, first, next, last_admission, earlier, ..Window::default() };
                 return self.restore_window(client, window);
+            }
+            SESSION => {
+                let [client, session] = decode_words(rest)?;
+                return self
+                    .marked
+                    .contains_key(&client)
+                    .then(|| self.attach(client, Some(session)));
             }
             _ => {}
         }

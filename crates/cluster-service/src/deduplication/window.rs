@@ -25,6 +25,8 @@ pub(super) struct Window {
     /// before `next`.
     pub(super) answers: VecDeque<Vec<u8>>,
     pub(super) earlier: Option<EarlierEpoch>,
+    /// The session that the process of the current epoch has named last.
+    pub(super) session: Option<i64>,
 }
 
 /// The most recent epoch that has ended and in which a message was executed.
@@ -62,6 +64,7 @@ impl Default for Window {
             last_admission: 0,
             answers: VecDeque::new(),
             earlier: None,
+            session: None,
         }
     }
 }
@@ -149,6 +152,11 @@ impl Window {
         )
     }
 
+    fn session_hash(&self, client: i64) -> u64 {
+        self.session
+            .map_or(0, |session| hash_of([client, session].map(i64::to_le_bytes).as_flattened()))
+    }
+
     /// The hash of all fields and answers. For a client with the first version of the message
     /// format, it is the same as in releases of Coracle that had only this version.
     pub(super) fn full_hash(&self, client: i64) -> u64 {
@@ -159,6 +167,7 @@ impl Window {
             let words = [self.epoch, self.first, epoch, first, next].map(i64::to_le_bytes);
             hash = hash.wrapping_add(hash_of(words.as_flattened()));
         }
+        hash = hash.wrapping_add(self.session_hash(client));
         let earlier = self.earlier.iter().flat_map(|earlier| &earlier.answers);
         let answers = self.answers.iter().chain(earlier).map(|answer| hash_of(answer));
         answers.fold(hash, u64::wrapping_add)
@@ -193,6 +202,12 @@ impl Shared {
         self.subtract_hash(|| window.progress_hash(client));
         window.last_admission = self.admissions;
         self.add_hash(|| window.progress_hash(client));
+    }
+
+    pub(super) fn set_session(&mut self, client: i64, window: &mut Window, session: Option<i64>) {
+        self.subtract_hash(|| window.session_hash(client));
+        window.session = session;
+        self.add_hash(|| window.session_hash(client));
     }
 
     /// Adds the hash of an answer that was restored from a snapshot.

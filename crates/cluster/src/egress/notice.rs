@@ -20,7 +20,7 @@ impl Egress {
     ) -> Outcome {
         let publication = match self.publications.get(&session) {
             None | Some(SessionPublication::Unreachable) => return Outcome::Done,
-            Some(SessionPublication::Requested(_) | SessionPublication::Created(_)) => {
+            Some(SessionPublication::Requested(..) | SessionPublication::Created(_)) => {
                 return Outcome::BackPressured;
             }
             Some(SessionPublication::Connected(publication)) => publication,

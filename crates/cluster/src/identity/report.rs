@@ -1,7 +1,9 @@
 //! Converts between the claims of members and their form on the wire.
 
 use consensus::{IdentityState, Incarnation, LeadershipTermId, LogClaim, MemberId};
-use wire::cluster::identity::{IdentityReport, IdentityStage, KNOWS_SETTLED, KnownDirectory};
+use wire::cluster::identity::{
+    IdentityReport, IdentityStage, KNOWS_ATTACHMENTS, KNOWS_SETTLED, KnownDirectory,
+};
 
 /// A report with only the state.
 pub(crate) fn with_state(state: IdentityState) -> IdentityReport<'static> {
@@ -41,7 +43,7 @@ pub(crate) fn with_report<T>(
         leadership_term_id: claim.term.map_or(-1, |term| term.0),
         member_id: member.0,
         cluster_id,
-        flags: if claim.knows_settled { KNOWS_SETTLED } else { 0 },
+        flags: KNOWS_ATTACHMENTS | if claim.knows_settled { KNOWS_SETTLED } else { 0 },
         directories: directories.as_slice().into(),
         ..with_state(claim.state)
     })

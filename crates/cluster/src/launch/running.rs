@@ -17,6 +17,7 @@ use crate::members;
 use crate::module::{IdentityKeeper, Module, RecoveryCounter, SnapshotJoinState, State};
 use crate::queries::Queries;
 use crate::retention::Retention;
+use crate::room::Room;
 use crate::session_counters::SessionCounters;
 use crate::statistics::Statistics;
 
@@ -64,6 +65,8 @@ impl ConsensusModule {
         let (snapshot_options, cluster_id) = (&self.config.snapshots, settings.cluster_id);
         let retention =
             Retention::new(snapshot_options, cluster_id, archive_config.clone(), &handle);
+        let is_elastic = self.config.channels.has_elastic_clients;
+        let room = is_elastic.then(|| Room::new(&self.ports.files, &self.connections.0.directory));
         let module = Module {
             log: LogArchive::new(archive, &handle, &settings, &self.config, recording)
                 .with_archive_stream(archive_stream),
@@ -73,7 +76,8 @@ impl ConsensusModule {
             egress: Egress::new(handle.clone(), announcement),
             sessions: SessionCounters::new(handle.clone(), self.config.member.cluster_id),
             ingress: Ingress::new(&handle, &settings, &self.config.channels),
-            queries: Queries::new(&handle, &settings, &self.config, run_id),
+            queries: Queries::new(&handle, &settings, &self.config, room.clone(), run_id),
+            room,
             gauges,
             statistics: Statistics::new(&handle, self.config.member.cluster_id),
             recovery,

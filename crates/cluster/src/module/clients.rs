@@ -18,13 +18,15 @@ use crate::config::Settings;
 use crate::ingress::codec::FromClient;
 use crate::ingress::{IngressHandler, IngressOutcome};
 use crate::log_publisher::LogPublisher;
+use crate::peers::Peers;
 use crate::queries::Queries;
+use crate::room::Room;
 use crate::session_counters::Origin;
 
 /// Maximum length in bytes of a `SessionOpenEvent` without its response channel: the longest
-/// principal, and 128 bytes for the rest. The rest includes the parameter that
-/// [`channels::with_term_length`] may add to the channel.
-const SESSION_OPEN_LENGTH_MAX: usize = PRINCIPAL_BYTES_MAX + 128;
+/// principal, and 160 bytes for the rest. The rest includes the parameters that
+/// [`channels::with_term_length`] and [`channels::with_elasticity`] may add to the channel.
+const SESSION_OPEN_LENGTH_MAX: usize = PRINCIPAL_BYTES_MAX + 160;
 
 /// Handles the messages of clients during one pass (duty cycle) of the consensus module.
 pub(super) struct ClientMessageHandler<'a> {
@@ -35,6 +37,10 @@ pub(super) struct ClientMessageHandler<'a> {
     pub(super) settings: &'a Settings,
     /// Whether clients on this host may receive their responses by IPC.
     pub(super) is_ipc_allowed: bool,
+    /// `None` unless the streams of clients are elastic.
+    pub(super) room: Option<&'a Room>,
+    /// `None` if this member does not allow attachments.
+    pub(super) peers: Option<&'a Peers>,
     /// New sessions. The caller adds [`Origin::source`].
     pub(super) opened: Vec<(ClusterSessionId, Origin)>,
     /// Messages for the error log.
@@ -187,7 +193,10 @@ impl ClientMessageHandler<'_> {
                 let term_length_min = self.settings.egress_term_length;
                 let refined =
                     channels::with_term_length(&refined, term_length.max(term_length_min));
+                let refined = channels::with_elasticity(&refined, self.room.is_some());
                 core.set_longest_message(length_max);
+                let allows_attachments = self.peers.is_some_and(Peers::all_allow_attachments);
+                core.set_admission(|count| self.room?.refusal(count), allows_attachments);
                 // Compares the newest session before and after the request, to find out whether the
                 // core has created one. It creates none if it refuses or redirects the client.
                 let before = core.newest_session();

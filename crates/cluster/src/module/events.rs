@@ -191,6 +191,8 @@ impl Module {
             queries: &mut self.queries,
             settings: &self.settings,
             is_ipc_allowed: self.config.channels.ingress_ipc_allowed,
+            room: self.room.as_ref(),
+            peers: self.config.limits.allows_attachments.then_some(&self.peers),
             opened: Vec::new(),
             warnings: Vec::new(),
             failure: None,

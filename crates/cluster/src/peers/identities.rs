@@ -7,7 +7,7 @@ use consensus::{
     IdentityState, Introduction, LogClaim, MemberId, SourceIdentity, excluded_members,
 };
 use runtime::Nanos;
-use wire::cluster::identity::IdentityReport;
+use wire::cluster::identity::{IdentityReport, KNOWS_ATTACHMENTS};
 use wire::cluster::proof::Proof;
 use wire::message::Message as _;
 use wire::position::SessionId;
@@ -32,6 +32,8 @@ pub(crate) struct Identities {
     /// For each member, the last publication that was excluded. It stays if a second machine with
     /// the same member id replaces the entry in `peers`.
     excluded_sessions: BTreeMap<MemberId, SessionId>,
+    /// For each member, whether its last claim has shown a version that knows attachments.
+    knows_attachments: BTreeMap<MemberId, bool>,
     /// Members that were excluded after some of their messages had been accepted.
     pub(super) withdrawn: Vec<MemberId>,
     /// Texts for the error log.
@@ -92,6 +94,8 @@ impl Identities {
 
     pub(super) fn on_report(&mut self, session: SessionId, report: &IdentityReport<'_>) {
         report::read_claim(report, &mut self.scratch);
+        self.knows_attachments
+            .insert(MemberId(report.member_id), report.flags & KNOWS_ATTACHMENTS != 0);
         self.on_claim((MemberId(report.member_id), session), true);
     }
 
@@ -110,6 +114,8 @@ impl Identities {
             (self.scratch.state, self.scratch.term) = (IdentityState::None, None);
             self.scratch.set_directories(introduction.incarnation, &introduction.known);
         }
+        let flags = report.as_ref().map_or(0, |report| report.flags);
+        self.knows_attachments.insert(sender.0, flags & KNOWS_ATTACHMENTS != 0);
         self.on_claim(sender, report.is_some());
         // The core must forget a withdrawn member before it acts on the message of another one.
         !self.is_excluded(sender.0) && self.withdrawn.is_empty()
@@ -152,6 +158,12 @@ impl Identities {
 }
 
 impl Peers {
+    /// Whether each other member is known to have a version whose services handle the attachments
+    /// of clients. If only some did, their states would differ.
+    pub(crate) fn all_allow_attachments(&self) -> bool {
+        self.links.keys().all(|member| self.identities.knows_attachments.get(member) == Some(&true))
+    }
+
     /// Lets `update` set all fields of this member's claim.
     pub(crate) fn update_claim(&mut self, update: impl FnOnce(&mut LogClaim)) {
         let (identities, sender) = (&mut self.identities, self.proofs.sender());

@@ -10,12 +10,12 @@ use client::{ExclusivePublication, FragmentAssembler, Handle, ImageEvent, Subscr
 use consensus::{ModuleState, ReadIndex, ReadTicket};
 use runtime::{Nanos, Now, Work};
 use wire::cluster::query::{
-    AnswerStatus, PAYLOAD_LENGTH_MAX, QueryRequest, ServiceAnswer, ServiceQuery, TERM_LENGTH,
-    answer_stream, encode_into, query_stream,
+    AnswerStatus, PAYLOAD_LENGTH_MAX, QueryRequest, ServiceAnswer, ServiceQuery, answer_stream,
+    encode_into, query_stream,
 };
 use wire::message::Message as _;
 
-use super::{POLL_INTERVAL, Resource, failure_answer, offer};
+use super::{POLL_INTERVAL, Resource, answer_term_length, failure_answer, offer};
 use crate::config::{ChannelsConfig, Settings};
 
 /// Limits of the queue of one service: number of queries, and their bytes.
@@ -38,6 +38,8 @@ pub(super) struct QueryServices {
     handle: Handle,
     service_stream_id: i32,
     service_count: usize,
+    /// A container gives its stream of answers the term length of its stream of queries.
+    term_length: i32,
     /// By service id. A service has a queue from its first query on.
     queues: BTreeMap<i32, Queue>,
     answers: Option<Resource<Subscription>>,
@@ -72,6 +74,7 @@ impl QueryServices {
             handle: handle.clone(),
             service_stream_id: config.service_stream_id,
             service_count: settings.consensus.service_count,
+            term_length: answer_term_length(settings),
             queues: BTreeMap::new(),
             answers: None,
             assembler: FragmentAssembler::new(),
@@ -101,13 +104,13 @@ impl QueryServices {
         if payload.len() > PAYLOAD_LENGTH_MAX {
             return Err((AnswerStatus::Refused, "the query exceeds the limit of 120 KiB"));
         }
-        let Self { handle, service_stream_id, queues, answers, .. } = self;
+        let Self { handle, service_stream_id, term_length, queues, answers, .. } = self;
         answers.get_or_insert_with(|| {
             let stream_id = answer_stream(*service_stream_id);
             Resource::Requested(handle.add_subscription("aeron:ipc", stream_id))
         });
         let queue = queues.entry(service_id).or_insert_with(|| {
-            let channel = format!("aeron:ipc?alias=queries|term-length={TERM_LENGTH}");
+            let channel = format!("aeron:ipc?alias=queries|term-length={term_length}|elastic=true");
             let stream_id = query_stream(*service_stream_id, service_id);
             let pending = handle.add_exclusive_publication(&channel, stream_id);
             let (queries, bytes) = (VecDeque::new(), VecDeque::new());

@@ -1,7 +1,7 @@
 //! The clients that send queries to this member: their authentication, and the publications for
 //! their answers. A session ends when its publication is no longer connected.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use client::{ExclusivePublication, Handle};
 use consensus::{ClusterSessionId, Verdict};
@@ -13,10 +13,11 @@ use wire::cluster::query::{
 use wire::position::StreamId;
 use wire::uri::{ChannelUri, key};
 
-use super::{POLL_INTERVAL, Resource, offer};
+use super::{POLL_INTERVAL, Resource, answer_term_length, offer};
 use crate::authentication::Authenticator;
 use crate::channels;
 use crate::config::{ChannelsConfig, Settings};
+use crate::room::Room;
 
 /// Time limit for connecting to a client and authenticating it.
 const OPENING_TIMEOUT: Nanos = Nanos::from_secs(5);
@@ -30,6 +31,8 @@ const BACKLOG_BYTES_MAX: usize = 8 << 20;
 /// These ids are far above those of other clients. Negative ids cannot be used, because an
 /// authenticator treats them as ids of backups.
 const FIRST_AUTHENTICATOR_ID: i64 = 1 << 62;
+/// How often the open sessions are checked for clients that are gone.
+const CHECK_INTERVAL: Nanos = Nanos::from_millis(100);
 const CLIENT_REFUSED: &str = "refused a query client: its credentials were rejected";
 
 pub(super) struct QuerySessions {
@@ -38,10 +41,17 @@ pub(super) struct QuerySessions {
     egress_template: Option<ChannelUri>,
     is_ipc_allowed: bool,
     sessions_max: usize,
+    /// `None` unless the streams of clients are elastic.
+    room: Option<Room>,
+    term_length: i32,
     is_leading: bool,
     next_authenticator_id: i64,
     /// By the id that the client chose.
     sessions: BTreeMap<i64, Session>,
+    /// The sessions that the next pass visits: those that are not open, or have something to send.
+    busy: BTreeSet<i64>,
+    /// When a pass next visits all sessions.
+    next_check: Nanos,
     buffer: Vec<u8>,
 }
 
@@ -77,15 +87,24 @@ enum Phase {
 }
 
 impl QuerySessions {
-    pub(super) fn new(handle: &Handle, settings: &Settings, config: &ChannelsConfig) -> Self {
+    pub(super) fn new(
+        handle: &Handle,
+        settings: &Settings,
+        config: &ChannelsConfig,
+        room: Option<Room>,
+    ) -> Self {
         Self {
             handle: handle.clone(),
             egress_template: settings.egress.clone(),
             is_ipc_allowed: config.ingress_ipc_allowed,
             sessions_max: settings.consensus.sessions_max,
+            room,
+            term_length: answer_term_length(settings),
             is_leading: false,
             next_authenticator_id: FIRST_AUTHENTICATOR_ID,
             sessions: BTreeMap::new(),
+            busy: BTreeSet::new(),
+            next_check: Nanos(0),
             buffer: Vec::new(),
         }
     }
@@ -118,18 +137,21 @@ impl QuerySessions {
         if let Some(session) = self.sessions.get_mut(&request.session_id) {
             if let Phase::Open { is_event_due, .. } = &mut session.phase {
                 *is_event_due = true;
+                self.busy.insert(request.session_id);
             }
             return Ok(());
         }
-        if self.sessions.len() >= self.sessions_max + REFUSALS_MAX {
+        let is_counted = |it: &&Session| !matches!(it.phase, Phase::OverLimit | Phase::Refused);
+        let count = self.sessions.values().filter(is_counted).count();
+        if self.sessions.len() - count >= REFUSALS_MAX {
             return Ok(());
         }
         let channel = self.response_channel(request.response_channel);
         let channel = channel.ok_or("invalid response channel from a query client")?;
         let stream_id = StreamId(request.response_stream_id);
         let pending = self.handle.add_exclusive_publication(&channel, stream_id);
-        let is_counted = |it: &&Session| !matches!(it.phase, Phase::OverLimit | Phase::Refused);
-        let phase = if self.sessions.values().filter(is_counted).count() < self.sessions_max {
+        let has_room = self.room.as_ref().is_none_or(|room| room.refusal(count).is_none());
+        let phase = if count < self.sessions_max && has_room {
             Phase::New { credentials: request.encoded_credentials.to_vec() }
         } else {
             Phase::OverLimit
@@ -144,6 +166,7 @@ impl QuerySessions {
         };
         self.next_authenticator_id += 1;
         self.sessions.insert(request.session_id, session);
+        self.busy.insert(request.session_id);
         Ok(())
     }
 
@@ -152,7 +175,9 @@ impl QuerySessions {
             (str::from_utf8(requested).ok()?, self.egress_template.as_ref());
         let refined = channels::refine_response_channel(requested, template, self.is_ipc_allowed);
         let uri = ChannelUri::parse(&refined.ok()?).ok()?;
-        Some(uri.with(key::TERM_LENGTH, TERM_LENGTH).to_string())
+        let length = uri.term_length().ok()?.map_or(self.term_length, |it| it.max(TERM_LENGTH));
+        let channel = uri.with(key::TERM_LENGTH, length).to_string();
+        Some(channels::with_elasticity(&channel, self.room.is_some()))
     }
 
     pub(super) fn on_challenge_response(&mut self, response: &QueryChallengeResponse<'_>) {
@@ -175,7 +200,24 @@ impl QuerySessions {
         let response =
             QueryResponse { session_id, query_id, log_position, status, is_leader, payload };
         encode_into(&response, &mut self.buffer);
-        if session.send(&self.buffer) { status } else { AnswerStatus::Unavailable }
+        let mut status = status;
+        if let Resource::Created(publication) = &session.publication
+            && let Some(excess @ 1..) =
+                self.buffer.len().checked_sub(publication.message_length_max())
+        {
+            let (length, max) = (payload.len(), payload.len().saturating_sub(excess));
+            let reason = format!("answer of {length} bytes exceeds the limit of {max}");
+            status = AnswerStatus::Refused;
+            encode_into(
+                &QueryResponse { status, payload: reason.as_bytes(), ..response },
+                &mut self.buffer,
+            );
+        }
+        let is_sent = session.send(&self.buffer);
+        if !session.backlog.is_empty() {
+            self.busy.insert(session_id);
+        }
+        if is_sent { status } else { AnswerStatus::Unavailable }
     }
 
     /// Authenticates new clients, sends the backlogs, and removes sessions that have ended.
@@ -185,9 +227,10 @@ impl QuerySessions {
         now: Now,
         warnings: &mut Vec<String>,
     ) -> Work {
-        let Self { sessions, buffer, is_leading, .. } = self;
+        let Self { sessions, busy, next_check, buffer, is_leading, .. } = self;
         let mut work = Work::NONE;
-        sessions.retain(|&session_id, session| {
+        // Returns whether the session goes on.
+        let mut visit = |session_id, session: &mut Session| {
             let is_connected = match session.publication.poll() {
                 Ok(publication) => publication.is_some_and(|it| it.is_connected()),
                 Err(_) => {
@@ -211,6 +254,18 @@ impl QuerySessions {
             }
             let is_refused = matches!(session.phase, Phase::Refused) && session.backlog.is_empty();
             if is_open { is_connected } else { now.mono < session.deadline && !is_refused }
+        };
+        if now.mono >= *next_check {
+            *next_check = now.mono + CHECK_INTERVAL;
+            sessions.retain(|id, session| busy.contains(id) || visit(*id, session));
+        }
+        busy.retain(|id| {
+            let Some(session) = sessions.get_mut(id) else { return false };
+            if visit(*id, session) {
+                return !matches!(session.phase, Phase::Open { .. }) || !session.backlog.is_empty();
+            }
+            sessions.remove(id);
+            false
         });
         work
     }

@@ -15,6 +15,7 @@ impl Sessions {
     /// `position`, and disconnects all clients.
     pub(crate) fn roll_back(&mut self, position: Position, info: ClusterInfo<'_>, now: Nanos) {
         self.uncommitted_ids.clear();
+        self.look_at_all();
         // A session whose close event was not committed has not ended, so it is put back.
         for (at, id, session) in core::mem::take(&mut self.uncommitted_closed) {
             if at > position {
@@ -69,6 +70,7 @@ impl Sessions {
         // read its whole log, so these fragments can no longer follow.
         self.first_uncommitted = None;
         self.disconnect_leaving();
+        self.look_at_all();
         let ids: Vec<ClusterSessionId> = self.sessions.keys().copied().collect();
         for id in ids {
             let Some(session) = self.sessions.get_mut(&id) else { continue };
@@ -117,7 +119,7 @@ impl Sessions {
             |session: &&mut Session| session.is_missing && session.stage == Stage::Open;
         let session = self.sessions.values_mut().find(is_missing);
         let Some(session) = session.filter(|_| self.missing_deadline <= now) else { return false };
-        session.stage = Stage::Closing(CloseReason::Timeout);
+        (session.stage, self.may_have_waiting) = (Stage::Closing(CloseReason::Timeout), true);
         self.timed_out += 1;
         true
     }

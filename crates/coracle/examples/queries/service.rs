@@ -37,7 +37,7 @@ impl ClusteredService for Counter {
         message: &[u8],
     ) {
         let Some(session) = session else { return };
-        let answer = match self.deduplication.admit(message) {
+        let answer = match self.deduplication.admit_in(cluster, message) {
             Admission::Execute { header, payload } => {
                 self.value += u64::from(payload == INCREMENT);
                 self.deduplication.answer(header, &self.value.to_le_bytes())

@@ -39,6 +39,8 @@ struct Numbering {
     client: i64,
     window: usize,
     numbered: Numbered,
+    /// See [`Numbered::attach_to`].
+    session_id: Option<i64>,
     /// How many messages were submitted, under all names of this client.
     submitted: u64,
     /// How many of them were submitted under earlier names. `numbered` counts from 1 for each name.
@@ -65,6 +67,7 @@ impl Exchange {
             client,
             window,
             numbered: Numbered::new(client, window, RESEND_AFTER),
+            session_id: None,
             submitted: 0,
             number_offset: 0,
             handshake: Some(Handshake::default()),
@@ -83,14 +86,27 @@ impl Exchange {
     }
 
     /// Marks all unanswered messages to be sent again. Called for each new session and leadership
-    /// term.
-    pub(super) fn on_new_leader(&mut self) {
+    /// term, with the session that the client may name to the service.
+    pub(super) fn on_new_leader(&mut self, session_id: Option<i64>) {
         if let Some(report_receiver) = &mut self.report_receiver {
             report_receiver.on_new_leader();
         }
         if let Some(numbering) = &mut self.numbering {
+            numbering.session_id = session_id;
             numbering.numbered.on_new_leader();
+            numbering.numbered.attach_to(session_id);
         }
+    }
+
+    /// The last message of the connection: its name is random, so nobody will use it again.
+    pub(super) fn farewell(&self) -> Option<impl AsRef<[u8]> + use<>> {
+        self.numbering.as_ref()?.numbered.farewell()
+    }
+
+    /// Whether no message waits to be sent or answered.
+    pub(super) fn is_idle(&self) -> bool {
+        self.unsent.is_empty()
+            && self.numbering.as_ref().is_none_or(|it| it.numbered.waiting() == 0)
     }
 
     /// Offers the messages that are due, until `offer` refuses one.
@@ -230,6 +246,7 @@ impl Numbering {
         // A random name plus 1 is as unlikely to be in use as another random name.
         self.client = self.client.wrapping_add(1);
         self.numbered = Numbered::new(self.client, self.window, RESEND_AFTER);
+        self.numbered.attach_to(self.session_id);
     }
 
     /// Whether `message` is a late refusal of a message that was sent under the previous name.

@@ -16,9 +16,8 @@ use crate::directory::DriverDirectory;
 /// The directory of each embedded driver has this prefix, and then a random number.
 const DIRECTORY_PREFIX: &str = "coracle-embedded-";
 /// If `/dev/shm` has fewer free bytes than this, an embedded driver puts its files into the
-/// temporary directory. With the default length of term buffers, ingress and egress each take up to
-/// 48 MiB, and twice that for some seconds after an election.
-const SHARED_MEMORY_BYTES_MIN: u64 = 256 << 20;
+/// temporary directory. Its logs are elastic, so this is enough for several longest messages.
+const SHARED_MEMORY_BYTES_MIN: u64 = 48 << 20;
 /// A driver counts as dead if its heartbeat is older than this, as in Aeron.
 const HEARTBEAT_AGE_MAX_MS: i64 = 10_000;
 /// A directory that is older than this and has no `cnc.dat` counts as abandoned: no driver needs

@@ -22,8 +22,9 @@ impl ClusterConnection {
     /// If a member fails, the query goes to another member.
     ///
     /// # Errors
-    /// The service refused the query or does not support queries, the query exceeds 120 KiB, no
-    /// member answered in time, or the connection has ended. It is always safe to repeat a query.
+    /// The service refused the query or does not support queries, the query exceeds 120 KiB, its
+    /// answer is longer than other answers may be, no member answered in time, or the connection
+    /// has ended. It is always safe to repeat a query.
     pub fn query(&self, query: &[u8]) -> Result<Vec<u8>, ConnectionError> {
         let answer = block_on(pin!(self.query_async(query)), self.timeout);
         answer.unwrap_or_else(|| Err(self.mailbox.queries.timeout_error(self.timeout)))

@@ -16,11 +16,11 @@ use std::thread::{self, JoinHandle};
 
 use cluster_client::reports::ReportReceiver;
 use cluster_client::{ClusterClient, EgressEvent, FixedCredentials, SessionError};
-use runtime::idle::{Idle, IdleStrategy};
 use runtime::{Nanos, Now, Ports, Work};
 
 use super::blocking::to_nanos;
 use super::exchange::Exchange;
+use super::idling::Idling;
 use super::mailbox::{Mailbox, WorkerEvent};
 use super::media_driver::MediaDriver;
 use super::members::{LocalEndpoint, Member};
@@ -34,10 +34,6 @@ const FRAGMENT_LIMIT: usize = 256;
 /// Term buffer length in bytes. It is enough for the longest message that a cluster accepts by
 /// default.
 const INGRESS_TERM_LENGTH: i32 = 16 << 20;
-/// The idle strategy with an embedded driver. The thread may sleep for a long time, because
-/// datagrams and callers wake it.
-const EMBEDDED_IDLE: IdleStrategy =
-    IdleStrategy::Wait { yields: 50, span_max: Nanos::from_millis(10) };
 /// After the session is closed, an embedded driver sends what is left. It ends once it has had no
 /// work for `LINGER_IDLE`, and after `LINGER_MAX` at the latest.
 const LINGER_IDLE: Nanos = Nanos::from_millis(20);
@@ -195,19 +191,21 @@ impl Worker {
 
     /// Runs until the mailbox has ended, or the connection fails.
     fn run(mut self, mailbox: &Mailbox) -> Result<(), ConnectionError> {
-        let (mut embedded_idle, mut external_idle) =
-            (Idle::new(EMBEDDED_IDLE), Idle::new(IdleStrategy::WAIT));
+        let mut idling = Idling::new();
         let mut result = Ok(());
         while result.is_ok() && !mailbox.has_ended() {
             let now = os::clock::now();
             self.acknowledge_reports(mailbox);
             let work = self.do_work(now).map(|work| work.and(self.serve_queries(mailbox, now)));
+            let has_events = !self.exchange.events.is_empty();
             let taken = mailbox.synchronize(&mut self.exchange.events, &mut self.exchange.unsent);
+            let is_idle = self.leadership_term_id.is_some() && self.exchange.is_idle();
+            if has_events || taken > 0 || !is_idle || self.queries.is_busy() {
+                idling.on_busy(now.mono);
+            }
             result = work.map(|work| {
-                let is_embedded = self.driver.is_embedded();
-                let idle = if is_embedded { &mut embedded_idle } else { &mut external_idle };
-                let until_deadline = (work.next_deadline - now.mono).max(Nanos(0));
-                let action = idle.after(work.done + taken, until_deadline);
+                let work = work.and(Work::done(taken));
+                let action = idling.after(work, self.driver.is_embedded(), now.mono);
                 os::thread::perform(action, self.ports.network.as_ref());
             });
         }
@@ -292,7 +290,7 @@ impl Worker {
         let exchange = &mut self.exchange;
         if self.leadership_term_id != session.leadership_term_id() {
             self.leadership_term_id = session.leadership_term_id();
-            exchange.on_new_leader();
+            exchange.on_new_leader(session.attachable_session_id());
             exchange.events.extend(session.log_identity().map(WorkerEvent::LogIdentity));
             let status = ConnectionStatus::Connected { session_id, leader_member_id };
             exchange.events.push(WorkerEvent::Status(status));
@@ -323,10 +321,10 @@ impl Worker {
         // expires, because the attempt's error shows which members were reached.
         let attempt_timeout = to_nanos(*connect_timeout / 2).max(Nanos::from_secs(1));
         Ok(cluster_client::Config {
-            ingress_channel: format!("aeron:udp?term-length={ingress_term_length}"),
+            ingress_channel: format!("aeron:udp?term-length={ingress_term_length}|elastic=true"),
             ingress_endpoints: self.ingress_endpoints.clone(),
             egress_channel: format!(
-                "aeron:udp?endpoint={endpoint}{}",
+                "aeron:udp?endpoint={endpoint}|elastic=true{}",
                 egress_term_parameter.unwrap_or_default()
             ),
             message_timeout: attempt_timeout.min(defaults.message_timeout),
@@ -363,6 +361,12 @@ impl Worker {
             // If this acknowledgement is lost, the service sends its last reports again to the next
             // client that connects as the same recipient.
             let _ = session.offer(&message);
+        }
+        if let (Phase::Session(session), Some(message)) =
+            (&mut self.phase, self.exchange.farewell())
+        {
+            // If this is lost, the service forgets the client once others need its place.
+            let _ = session.offer(message.as_ref());
         }
         let had_session = self.has_session;
         self.close_session(Nanos::MAX);

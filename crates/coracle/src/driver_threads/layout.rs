@@ -48,7 +48,8 @@ impl ThreadLayout {
             ("receiver", &mut threads.receiver_cpu),
         ] {
             let Some(number) = cpu else { continue };
-            *number = host_cpu(*number, config.threads.cpus_are_indices).map_err(|cause| {
+            let is_index = config.threads.cpus_are_indices || config.threads.cpus_are_offsets;
+            *number = host_cpu(*number, is_index).map_err(|cause| {
                 let text = format!("aeron.{agent}.cpu.affinity={number}: {cause}");
                 io::Error::new(io::ErrorKind::InvalidInput, text)
             })?;

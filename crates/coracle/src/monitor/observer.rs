@@ -46,6 +46,19 @@ pub struct Observer {
     history: History,
 }
 
+/// Each client has counters of these types, and a [`Status`] needs none of them.
+const UNUSED_STREAM_TYPES: &[CounterTypeId] = &[
+    CounterTypeId::PUBLISHER_LIMIT,
+    CounterTypeId::PUBLISHER_POSITION,
+    CounterTypeId::SENDER_LIMIT,
+    CounterTypeId::SENDER_BPE,
+    CounterTypeId::SEND_CHANNEL_STATUS,
+    CounterTypeId::LOCAL_ADDRESS,
+    CounterTypeId::RECEIVER_HWM,
+    CounterTypeId::NAKS_RECEIVED,
+    CounterTypeId::NAKS_SENT,
+];
+
 /// A [`Status`], and the counters from which it was computed.
 #[derive(Default)]
 pub(super) struct Sample {
@@ -85,14 +98,18 @@ impl Observer {
     /// Reads the present state. If files cannot be read, the status is not healthy, and
     /// [`Status::problem`] has the reason.
     pub fn status(&mut self, now: Now) -> Status {
-        self.sample(now).status
+        self.sample_without(UNUSED_STREAM_TYPES, now).status
     }
 
     pub(super) fn sample(&mut self, now: Now) -> Sample {
+        self.sample_without(&[], now)
+    }
+
+    fn sample_without(&mut self, skipped: &[CounterTypeId], now: Now) -> Sample {
         // Why the place is not healthy. The first entry is reported.
         let mut problems = Vec::new();
         problems.extend(self.update_place().err().map(|error| error.to_string()));
-        let (driver, counters) = self.read_driver(now, &mut problems);
+        let (driver, counters) = self.read_driver(skipped, now, &mut problems);
         let archive = self.read_archive(&counters, now, &mut problems);
         let member = self.read_member(&counters, now, &mut problems);
         let backup = member.is_none().then(|| self.read_backup(&counters, now, &mut problems));
@@ -157,7 +174,12 @@ impl Observer {
         Ok(driver)
     }
 
-    fn read_driver(&mut self, now: Now, problems: &mut Vec<String>) -> (DriverStatus, Counters) {
+    fn read_driver(
+        &mut self,
+        skipped: &[CounterTypeId],
+        now: Now,
+        problems: &mut Vec<String>,
+    ) -> (DriverStatus, Counters) {
         let driver = self.open_driver();
         let directory = &self.place.aeron_directory;
         let stopped =
@@ -174,7 +196,10 @@ impl Observer {
                 format!("the driver has written no heartbeat for {} s", age / 1000)
             }
             Ok((driver, _)) => {
-                let counters = Counters(driver.counters().records().collect());
+                let all = driver.counters();
+                let is_wanted = |&id: &_| all.type_id(id).is_some_and(|it| !skipped.contains(&it));
+                let counters =
+                    Counters(all.ids().filter(is_wanted).filter_map(|id| all.record(id)).collect());
                 let value = |counter| counters.system(counter).unwrap_or(0);
                 let status = DriverStatus {
                     is_running: true,

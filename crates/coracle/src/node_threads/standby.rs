@@ -53,5 +53,5 @@ impl Node {
 
 /// Writes a line for the operator to standard error. If the write fails, the line is dropped.
 pub(crate) fn report(text: &str) {
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(io::stderr(), "{}", crate::monitor::console::line("info", text));
 }

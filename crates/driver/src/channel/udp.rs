@@ -116,7 +116,9 @@ impl UdpChannel {
             (Some(text), _) => text.clone(),
             (None, _) => SocketAddr::new(wildcard(self.is_v6()), 0).to_string(),
         };
-        Some(format!("UDP-{local}-{remote}"))
+        // Receivers behind different NATs may have the same address.
+        let greeting = parameters.reply_to.map(|number| format!("-{number}")).unwrap_or_default();
+        Some(format!("UDP-{local}-{remote}{greeting}"))
     }
 
     pub(crate) fn is_v6(&self) -> bool {

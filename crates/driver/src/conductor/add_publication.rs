@@ -2,21 +2,19 @@
 //! conductor checks the parameters, and a background job creates the log. Then the conductor
 //! completes the publication.
 
+mod parts;
+
 use memory::log::LogBuffer;
 use runtime::Now;
 use runtime::background::Outcome;
 use wire::control::{CorrelationId, Event, PublicationReady};
-use wire::counters::{
-    CounterId, CounterTypeId, PUBLISHER_POSITION_CONCURRENT, PUBLISHER_POSITION_EXCLUSIVE,
-    StreamKey,
-};
+use wire::counters::CounterId;
 use wire::log::{LogDescription, LogKind, LogSwitches, LogTimeouts, SocketLengths};
 use wire::position::{SessionId, StreamId, TermId};
 
 use super::commands::{Progress, WaitReason};
 use super::entity_tags::NO_TAG;
-use super::logs::{LogDirectory, LogFile};
-use super::proxy::CounterOwnership;
+use super::logs::{LogDirectory, LogFile, Storage};
 use super::publications::{Media, PublicationRecord, PublicationSettings};
 use super::responses::prototype_term_length;
 use super::space;
@@ -47,7 +45,7 @@ pub(crate) struct PublicationPlan {
     /// Term id and term offset where the stream starts.
     start: (TermId, i32),
     settings: PublicationSettings,
-    is_sparse: bool,
+    storage: Storage,
     /// `None` for IPC.
     pub(super) udp: Option<UdpChannel>,
     /// The endpoint of a network publication. The plan holds a reference to it, so that the
@@ -119,7 +117,7 @@ impl PublicationPlan {
                 rejoin: !config.subscriptions.tether,
                 // As in Aeron, only the logs of images have this flag.
                 reliable: false,
-                sparse: self.is_sparse,
+                sparse: self.storage != Storage::Whole,
                 signal_eos: parameters.signals_end,
                 spies_simulate_connection: settings.spies_simulate_connection,
                 tether: false,
@@ -193,7 +191,7 @@ impl Conductor {
             );
             if let Some(publication_id) = existing {
                 self.check_matches_existing(publication_id, &common, &parameters)?;
-                self.link_publication(&command, publication_id)?;
+                self.link_publication(&command, publication_id, &parameters)?;
                 return Ok(Progress::Done);
             }
         }
@@ -209,7 +207,7 @@ impl Conductor {
         let submitted = self.logs.create(
             &plan.path,
             plan.shape.term_length,
-            plan.is_sparse,
+            plan.storage,
             (plan.start_position(), space::RESERVED_AT_START),
         );
         let (ticket, warning) = match (submitted, plan.endpoint) {
@@ -293,10 +291,15 @@ impl Conductor {
         &mut self,
         command: &AddPublication<'_>,
         publication_id: i64,
+        parameters: &PublicationParameters,
     ) -> Result<(), Refusal> {
         self.register_client(command.client_id)?;
         if let Some(record) = self.publications.get_mut(&publication_id) {
             record.references += 1;
+            if parameters.reserved_by != Some(command.client_id) {
+                record.on_foreign_publisher(self.logs.is_space_scarce);
+                self.schedule.set_busy(publication_id);
+            }
         }
         let link = PublicationLink { client_id: command.client_id, publication: publication_id };
         self.publication_links.insert(command.correlation_id, link);
@@ -406,6 +409,12 @@ impl Conductor {
         let simulates_connection = parameters
             .spies_simulate_connection
             .unwrap_or(self.config.subscriptions.spies_simulate_connection);
+        // Only a single receiver shows which data is not needed any more.
+        let is_group = udp.as_ref().is_some_and(|udp| {
+            udp.endpoint.is_none() || udp.is_multicast() || udp.is_multi_destination()
+        });
+        let may_be_elastic = self.elastic.are_possible() && !is_group && !simulates_connection;
+        let storage = Storage::choose(is_sparse, common.is_elastic && may_be_elastic);
         Ok(PublicationPlan {
             path: std::path::PathBuf::new(),
             client_id: command.client_id,
@@ -429,7 +438,7 @@ impl Conductor {
                 spies_simulate_connection: simulates_connection,
                 parameters,
             },
-            is_sparse,
+            storage,
             udp,
             endpoint: None,
         })
@@ -473,8 +482,8 @@ impl Conductor {
             }
         };
         let mut counter_ids = Vec::new();
-        let parts = self.make_publication(&plan, &log, &mut counter_ids);
-        let (limit, position, media) = match parts {
+        let parts = self.make_publication(&plan, (&log, &file), &mut counter_ids, now);
+        let (counters, media, elastic) = match parts {
             Ok(parts) => parts,
             Err(refusal) => {
                 for id in counter_ids {
@@ -490,77 +499,29 @@ impl Conductor {
         // On a response publication, `response-correlation-id` names the image of the requests.
         let parameters = &plan.settings.parameters;
         let request_image = parameters.response_correlation_id.filter(|_| parameters.is_response);
-        let record = PublicationRecord::new(
+        let (is_foreign, greet) = (parameters.reserved_by != Some(client_id), parameters.greet);
+        let mut record = PublicationRecord::new(
             plan.shape,
             plan.settings,
             (log, file),
-            (limit, position),
-            media,
+            counters,
+            (media, elastic),
             (start, now.mono),
         );
+        if is_foreign {
+            record.on_foreign_publisher(self.logs.is_space_scarce);
+        }
         self.publication_index.insert(id, &record);
         self.schedule.set_busy(id);
         self.publications.insert(id, record);
         self.publication_links.insert(id, PublicationLink { client_id, publication: id });
         self.send_ready(id, id);
         self.link_ipc_response(id);
+        greet.into_iter().for_each(|number| self.greet(number, id..=id));
         self.join_subscribers(id, now);
         if let Some(image) = request_image {
             self.announce_response_session(image, Some(session));
         }
         Ok(())
-    }
-
-    /// Allocates the publisher's counters and creates the sender's part of a network publication.
-    /// Returns the publisher limit, the publisher position and the [`Media`], which contains the
-    /// sender's part. Adds the ids of all new counters to `counter_ids`; if this function fails,
-    /// the caller frees them.
-    fn make_publication(
-        &mut self,
-        plan: &PublicationPlan,
-        log: &LogBuffer,
-        counter_ids: &mut Vec<CounterId>,
-    ) -> Result<(memory::counters::Counter, memory::counters::Counter, Media), Refusal> {
-        self.register_client(plan.client_id)?;
-        let start = plan.start_position();
-        let key = StreamKey {
-            registration_id: plan.correlation_id,
-            session_id: plan.shape.session,
-            stream_id: plan.shape.stream,
-            channel: &plan.settings.channel,
-        };
-        let ownership = CounterOwnership {
-            registration_id: plan.correlation_id,
-            owner: plan.client_id,
-            reference: 0,
-        };
-        let name = if plan.settings.is_exclusive {
-            PUBLISHER_POSITION_EXCLUSIVE
-        } else {
-            PUBLISHER_POSITION_CONCURRENT
-        };
-        let position = self.proxy.allocate_stream(
-            CounterTypeId::PUBLISHER_POSITION,
-            name,
-            &key,
-            ownership,
-            start,
-        )?;
-        counter_ids.push(position.id());
-        let limit = self.proxy.allocate_stream(
-            CounterTypeId::PUBLISHER_LIMIT,
-            "pub-lmt",
-            &key,
-            ownership,
-            start,
-        )?;
-        counter_ids.push(limit.id());
-        let media = match (&plan.udp, plan.endpoint) {
-            (Some(udp), Some(endpoint)) => {
-                self.make_network_part(plan, (udp, endpoint), log, &key, counter_ids)?
-            }
-            _ => Media::Ipc,
-        };
-        Ok((limit, position, media))
     }
 }

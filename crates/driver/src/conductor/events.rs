@@ -21,14 +21,16 @@ pub(crate) struct Reresolution {
 }
 
 impl Conductor {
-    pub(super) fn poll_inbox(&mut self, now: Now) -> usize {
-        let mut count = 0;
+    /// Returns the number of events, and of those after which more requests are likely.
+    pub(super) fn poll_inbox(&mut self, now: Now) -> (usize, usize) {
+        let (mut count, mut requests) = (0, 0);
         while count < BATCH {
             let Some(event) = self.inbox.try_recv() else { break };
+            requests += usize::from(!matches!(event, ConductorEvent::Acknowledged(_)));
             self.on_event(event, now);
             count += 1;
         }
-        count
+        (count, requests)
     }
 
     fn on_event(&mut self, event: ConductorEvent, now: Now) {
@@ -69,6 +71,7 @@ impl Conductor {
                     self.await_address(endpoint, name);
                 }
             }
+            ConductorEvent::Acknowledged(id) => self.on_acknowledged(id, now.mono),
             ConductorEvent::Error(text) => self.proxy.error(&text),
         }
     }

@@ -11,7 +11,6 @@ mod rejoin;
 
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use memory::log::LogBuffer;
@@ -23,57 +22,19 @@ use wire::frame::{Setup, flags};
 use wire::position::{Position, SessionId, StreamId};
 
 use super::Conductor;
-use super::logs::{LogDirectory, LogFile};
+use super::elastic::ElasticLog;
+use super::image_plan::ImagePlan;
+use super::logs::{LogDirectory, LogFile, Storage};
 use super::space::{self, ReservedSpace};
 use super::subscribers::Subscribers;
 use super::untethered::UntetheredAction;
 use crate::messages::{EndpointId, ImageChange, ReceiverCommand};
-use crate::receiver::image;
 use crate::refusal::Refusal;
-use crate::shared::{ImageShared, ImageState, StreamShape};
+use crate::shared::{ImageShared, ImageState};
 
 /// An image drains for at least this number of status message timeouts. In this time it sends
 /// several status messages with the end-of-stream flag, because some of them may be lost.
 const DRAIN_STATUS_TIMEOUTS: i64 = 5;
-
-/// An image whose log is being created. `ConductorEvent::Setup` explains the first five fields.
-pub(crate) struct ImagePlan {
-    pub(super) endpoint: EndpointId,
-    pub(super) transport: i64,
-    pub(super) control: Option<SocketAddr>,
-    pub(super) source: SocketAddr,
-    pub(super) setup: Setup,
-    pub(super) correlation_id: i64,
-    path: PathBuf,
-    /// Number of bytes after the join position for which the new log gets disk space.
-    reserved: i64,
-}
-
-impl ImagePlan {
-    pub(super) fn shape(&self) -> StreamShape {
-        StreamShape {
-            session: self.setup.session_id,
-            stream: self.setup.stream_id,
-            initial_term_id: self.setup.initial_term_id,
-            term_length: self.setup.term_length,
-            mtu: self.setup.mtu,
-        }
-    }
-
-    pub(super) fn join_position(&self) -> i64 {
-        self.shape().position(self.setup.active_term_id, self.setup.term_offset)
-    }
-
-    fn space(&self, is_sparse: bool) -> ReservedSpace {
-        let reserved = (self.join_position(), self.reserved);
-        ReservedSpace::new(reserved, self.setup.term_length, is_sparse, image::WRITTEN_AHEAD_MAX)
-    }
-
-    /// Whether the sender declares group semantics.
-    pub(super) fn is_group(&self) -> bool {
-        self.setup.flags & flags::GROUP != 0
-    }
-}
 
 /// The phases that the conductor decides. `Active` includes the time in which the image drains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +53,7 @@ pub(crate) struct ImageRecord {
     pub(crate) requests_response: bool,
     pub(crate) file: LogFile,
     pub(crate) space: ReservedSpace,
+    pub(crate) elastic: Option<Box<ElasticLog>>,
     counters: Vec<CounterId>,
     /// Whether a subscription allows a new image of the same session after this one (`rejoin`).
     rejoins: bool,
@@ -137,6 +99,15 @@ impl ImageRecord {
         self.space.begin_reservation(rebuilt, is_space_scarce)
     }
 
+    /// Releases the pages of an elastic log that the receiver and all subscribers have passed.
+    pub(crate) fn release_pages(&mut self) {
+        let Some(elastic) = &mut self.elastic else { return };
+        let acknowledged = self.shared.acknowledged.get();
+        if let Some((slowest, _)) = self.subscribers.bounds(acknowledged) {
+            elastic.release(slowest, self.subscribers.has_had_untethered());
+        }
+    }
+
     /// An untethered subscriber at or below this position is too far behind: three quarters of the
     /// window or more behind the furthest subscriber.
     fn untethered_limit(&self) -> i64 {
@@ -168,7 +139,7 @@ impl Conductor {
         (source, control): (SocketAddr, Option<SocketAddr>),
         setup: Setup,
     ) {
-        let planned = self.check_setup(endpoint, &setup).and_then(|is_sparse| {
+        let planned = self.check_setup(endpoint, &setup).and_then(|storage| {
             let correlation_id = self.correlation_ids.next_correlation_id();
             let path = self.logs.path(LogDirectory::Images, correlation_id);
             // If space is scarce, the receiver drops data beyond the reserved part, and the sender
@@ -184,10 +155,11 @@ impl Conductor {
                 correlation_id,
                 path,
                 reserved,
+                storage,
             };
             let reserved_part = (plan.join_position(), reserved);
             let (ticket, warning) =
-                self.logs.create(&plan.path, setup.term_length, is_sparse, reserved_part)?;
+                self.logs.create(&plan.path, setup.term_length, storage, reserved_part)?;
             if let Some(warning) = warning {
                 self.proxy.error(&warning);
             }
@@ -207,9 +179,9 @@ impl Conductor {
         }
     }
 
-    /// Checks a setup. Returns whether the log is to be sparse. The error has no text, and is not
+    /// Checks a setup. Returns how the log is to be stored. The error has no text, and is not
     /// logged, if the subscription was removed meanwhile.
-    fn check_setup(&self, endpoint: EndpointId, setup: &Setup) -> Result<bool, Refusal> {
+    fn check_setup(&self, endpoint: EndpointId, setup: &Setup) -> Result<Storage, Refusal> {
         if setup.active_term_id.terms_since(setup.initial_term_id) < 0 {
             return Err(Refusal::generic(format!(
                 "setup frame of session {} has an active term id before its initial term id",
@@ -230,7 +202,10 @@ impl Conductor {
                 setup.session_id.0, setup.mtu
             )));
         }
-        Ok(subscription.is_sparse)
+        Ok(Storage::choose(
+            subscription.is_sparse,
+            subscription.is_elastic && self.elastic.are_possible(),
+        ))
     }
 
     /// Handles the outcome of a background job if an image waited for this job.
@@ -267,7 +242,7 @@ impl Conductor {
         } else {
             self.make_image(plan, &subscription_ids, &file, &mut counter_ids, now)
         };
-        let (mut image, shared) = match parts {
+        let (mut image, shared, elastic) = match parts {
             Ok(parts) => parts,
             Err(refusal) => {
                 for id in counter_ids {
@@ -300,9 +275,10 @@ impl Conductor {
         let rejoins = subscription_ids
             .iter()
             .any(|id| self.subscriptions.get(id).is_some_and(|record| record.rejoins));
-        let is_sparse = shared.log.description().switches.sparse;
+        self.schedule.images.extend(elastic.is_none().then_some(plan.correlation_id));
         let record = ImageRecord {
-            space: plan.space(is_sparse),
+            space: plan.space(),
+            elastic,
             shared,
             endpoint: plan.endpoint,
             subscribers,
@@ -493,8 +469,9 @@ impl Conductor {
         for counter in &image.counters {
             self.proxy.free(*counter);
         }
-        let ImageRecord { shared, file, endpoint, .. } = image;
-        drop(shared);
+        self.schedule.images.remove(&id);
+        let ImageRecord { shared, elastic, file, endpoint, .. } = image;
+        drop((shared, elastic));
         self.logs.remove(file);
         self.release_receive_endpoint(endpoint);
     }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use runtime::background::{Background, Job, Outcome, Ticket};
+use runtime::elastic::{SHARE, file_ranges};
 use runtime::files::{Files, Mapping};
 use wire::control::ErrorCode;
 use wire::counters::SystemCounter;
@@ -27,6 +28,27 @@ const ORDINARY_TERM_LENGTH_MAX: i32 = 16 << 20;
 pub(crate) enum LogDirectory {
     Publications,
     Images,
+}
+
+/// When a log gets its disk space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Storage {
+    /// When it is created.
+    Whole,
+    /// As the stream advances.
+    Sparse,
+    /// As the stream advances, and only until the data is consumed.
+    Elastic,
+}
+
+impl Storage {
+    pub(crate) const fn choose(is_sparse: bool, may_be_elastic: bool) -> Self {
+        match (is_sparse, may_be_elastic) {
+            (false, _) => Self::Whole,
+            (true, false) => Self::Sparse,
+            (true, true) => Self::Elastic,
+        }
+    }
 }
 
 /// A log file and its memory.
@@ -97,17 +119,21 @@ impl Logs {
         &mut self,
         path: &Path,
         term_length: i32,
-        is_sparse: bool,
+        storage: Storage,
         (start, reserved): (i64, i64),
     ) -> Result<(Ticket, Option<String>), Refusal> {
         let length = wire::log::file_length(term_length, self.config.file_page_size);
+        let is_elastic = storage == Storage::Elastic;
+        let needed = if is_elastic { length.min(SHARE.unsigned_abs()) } else { length };
         let warning =
-            self.check_space(length).inspect_err(|_| self.on_lack_of_space(term_length))?;
+            self.check_space(needed).inspect_err(|_| self.on_lack_of_space(term_length))?;
+        // Elastic logs are made for small file systems, where each of them would warn.
+        let (warning, reserved) = if is_elastic { (None, 0) } else { (warning, reserved) };
         let path = path.to_path_buf();
-        let job = if is_sparse {
+        let job = if storage != Storage::Whole {
             // The metadata follows the three terms.
             let metadata = 3 * u64::from(term_length.unsigned_abs())..length;
-            let [first, wrapped] = space::ranges(start, reserved, term_length);
+            let [first, wrapped] = file_ranges(start, reserved, term_length);
             Job::CreateSparse { path, length, reserve: vec![metadata, first, wrapped] }
         } else {
             Job::CreateMapped { path, length, allocate: true, touch: length }

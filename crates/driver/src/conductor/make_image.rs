@@ -5,11 +5,13 @@ use std::sync::Arc;
 use memory::counters::Counter;
 use runtime::{Nanos, Now};
 use wire::counters::{CounterId, CounterTypeId, StreamKey};
+use wire::frame::flags;
 use wire::log::{LogDescription, LogKind, LogSwitches, LogTimeouts};
 
 use super::Conductor;
-use super::images::ImagePlan;
-use super::logs::LogFile;
+use super::elastic::ElasticLog;
+use super::image_plan::ImagePlan;
+use super::logs::{LogFile, Storage};
 use super::proxy::CounterOwnership;
 use super::subscriptions::SubscriptionRecord;
 use crate::config::GroupChoice;
@@ -20,12 +22,14 @@ use crate::receiver::image::{ImageCounters, ImageSettings, ReceiverImage};
 use crate::receiver::loss::LossDetector;
 use crate::receiver::report::LossReporter;
 use crate::refusal::Refusal;
-use crate::shared::ImageShared;
+use crate::shared::{ImageShared, QUIET_TIMEOUT_MIN};
 
 /// Lower limit for the delay of the first NAK, if that delay comes from the driver's options.
 /// `nak-delay` in a channel may be shorter, even 0. The delay of repeated NAKs is a multiple of the
 /// first delay or of this limit, whichever is larger, so it is never 0.
 const NAK_DELAY_MIN: Nanos = Nanos(1000);
+
+type ImageParts = (ReceiverImage, Arc<ImageShared>, Option<Box<ElasticLog>>);
 
 impl Conductor {
     /// Creates the receiver's image, and the state that it shares with the conductor. The first
@@ -38,7 +42,7 @@ impl Conductor {
         file: &LogFile,
         counter_ids: &mut Vec<CounterId>,
         now: Now,
-    ) -> Result<(ReceiverImage, Arc<ImageShared>), Refusal> {
+    ) -> Result<ImageParts, Refusal> {
         let first_subscription = subscription_ids.first().copied().unwrap_or(-1);
         let subscription = self
             .subscriptions
@@ -62,6 +66,10 @@ impl Conductor {
         let description = self.describe_image(subscription, plan, window_max, is_reliable);
         let channel = subscription.channel.clone();
         let log = self.make_image_log(plan, file, &description)?;
+        let is_elastic = plan.storage == Storage::Elastic;
+        let elastic =
+            is_elastic.then(|| self.make_elastic((&log, file), plan.join_position(), now.mono));
+        let elastic = elastic.transpose()?;
         let is_cubic = matches!(congestion, Congestion::Cubic(_));
         let counters =
             self.image_counters(plan, first_subscription, &channel, is_cubic, counter_ids)?;
@@ -79,6 +87,8 @@ impl Conductor {
             group_tag,
             status_timeout: self.config.timeouts.status_message,
             liveness_timeout: self.config.timeouts.image_liveness,
+            may_be_quiet: plan.setup.flags & flags::QUIET != 0
+                && self.config.timeouts.image_liveness >= QUIET_TIMEOUT_MIN,
         };
         let connections = Connections::new(plan.transport, plan.source, plan.control, now.mono);
         let image = ReceiverImage::new(
@@ -97,7 +107,8 @@ impl Conductor {
             (plan.join_position(), now.mono),
             self.proxy.system.clone(),
         );
-        Ok((image, shared))
+        let pages = elastic.as_ref().map(|elastic| elastic.pages.clone());
+        Ok((image.with_pages(pages), shared, elastic))
     }
 
     fn feedback_delay(

@@ -11,6 +11,7 @@
 
 mod limits;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use memory::counters::Counter;
@@ -21,6 +22,7 @@ use wire::counters::{CounterId, SystemCounter};
 use wire::position::Position;
 
 use super::Conductor;
+use super::elastic::ElasticLog;
 use super::logs::LogFile;
 use super::space::{self, ReservedSpace};
 use super::subscribers::{Subscriber, Subscribers};
@@ -49,6 +51,10 @@ pub(crate) struct NetworkPart {
     pub(crate) sender_counters: Vec<CounterId>,
     /// Canonical form of the channel, by which spies find the publication.
     pub(crate) canonical: Option<String>,
+    /// The address of the channel's `endpoint`, unless that is a multicast group.
+    pub(crate) destination: Option<SocketAddr>,
+    /// Whether the sender may send only rare heartbeats.
+    pub(crate) may_be_quiet: bool,
 }
 
 /// How subscribers get the data of a publication.
@@ -85,6 +91,7 @@ pub(crate) struct PublicationRecord {
     pub(crate) media: Media,
     pub(crate) subscribers: Subscribers,
     pub(crate) space: ReservedSpace,
+    pub(crate) elastic: Option<Box<ElasticLog>>,
     /// Whether the publisher limit is lower than the window allows, because disk space is scarce.
     pub(crate) waits_for_space: bool,
     pub(crate) references: usize,
@@ -125,7 +132,7 @@ impl PublicationRecord {
         settings: PublicationSettings,
         (log, file): (LogBuffer, LogFile),
         (limit, position): (Counter, Counter),
-        media: Media,
+        (media, elastic): (Media, Option<Box<ElasticLog>>),
         (start, now): (i64, Nanos),
     ) -> Self {
         let is_sparse = log.description().switches.sparse;
@@ -141,6 +148,7 @@ impl PublicationRecord {
             media,
             subscribers: Subscribers::default(),
             space,
+            elastic,
             waits_for_space: false,
             references: 1,
             phase: Phase::Active,
@@ -373,6 +381,12 @@ impl Conductor {
         if !record.is_active() {
             return;
         }
+        let mut wake = None;
+        if let Some(network) = record.network().filter(|network| network.may_be_quiet)
+            && (revoke || record.references == 0)
+        {
+            wake = Some(SenderCommand::Wake(network.endpoint));
+        }
         if revoke {
             record.revoke(now.mono);
             self.proxy.system.increment(SystemCounter::PublicationsRevoked);
@@ -380,6 +394,7 @@ impl Conductor {
         } else if record.references == 0 {
             record.end();
         }
+        wake.into_iter().for_each(|command| self.to_sender.push(command));
     }
 
     /// Advances the life cycle of all publications in a timer pass.
@@ -504,8 +519,8 @@ impl Conductor {
                 self.proxy.free(*id);
             }
         }
-        let PublicationRecord { log, media, file, .. } = record;
-        drop((log, media));
+        let PublicationRecord { log, media, elastic, file, .. } = record;
+        drop((log, media, elastic));
         self.logs.remove(file);
         if let Some(endpoint) = endpoint {
             self.release_send_endpoint(endpoint);

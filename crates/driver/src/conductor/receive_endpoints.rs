@@ -275,7 +275,8 @@ impl Conductor {
             }
         }
         let transports = transport.into_iter().collect();
-        let endpoint = ReceiveEndpoint::new(settings, transports, self.proxy.system.clone())
+        let (relay, system) = (self.relay.clone(), self.proxy.system.clone());
+        let endpoint = ReceiveEndpoint::new(settings, transports, relay, system)
             .with_time_stamps(udp.parameters.receive_time_stamp, udp.parameters.media_time_stamp);
         self.to_receiver.push(ReceiverCommand::AddEndpoint(Box::new(endpoint)));
         Ok(id)
@@ -297,6 +298,7 @@ impl Conductor {
         }
         let options = self.data_socket_options(udp, local);
         let mut socket = self.bind(&options, now)?;
+        self.mark_datagrams(&mut *socket, udp);
         if udp.parameters.media_time_stamp.is_some()
             && let Err(error) = socket.record_receive_times()
         {

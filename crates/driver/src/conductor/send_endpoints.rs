@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use memory::log::LogBuffer;
 use runtime::Now;
+use runtime::elastic::ElasticPages;
 use runtime::network::{Socket, SocketOptions};
 use wire::counters::{
     ChannelKey, CounterId, CounterTypeId, Label, LocalAddressKey, SEND_LOCAL_ADDRESS, StreamKey,
@@ -25,7 +26,7 @@ use crate::sender::endpoint::SendEndpoint;
 use crate::sender::flow::FlowControl;
 use crate::sender::publication::{SenderCounters, SenderPublication, SenderSettings};
 use crate::sender::retransmit::Retransmits;
-use crate::shared::PublicationShared;
+use crate::shared::{PublicationShared, QUIET_TIMEOUT_MIN};
 
 /// A send endpoint in the conductor.
 pub(crate) struct SendEndpointRecord {
@@ -260,7 +261,7 @@ impl Conductor {
         let has_one_destination = matches!(udp.control_mode(), ControlMode::None);
         let mut options = self.socket_options(udp, local);
         options.connect = udp.endpoint.filter(|_| has_one_destination);
-        Ok((self.bind(&options, now)?, None))
+        Ok((self.bind_replying(options, udp.parameters.reply_to, now)?, None))
     }
 
     /// Opens an endpoint for a publication that cannot share one.
@@ -270,7 +271,8 @@ impl Conductor {
         registration_id: i64,
         now: Now,
     ) -> Result<EndpointId, Refusal> {
-        let (socket, control) = self.bind_sender(udp, now)?;
+        let (mut socket, control) = self.bind_sender(udp, now)?;
+        self.mark_datagrams(&mut *socket, udp);
         let data_address = BoundAddress { address: socket.local_address(), is_multicast: false };
         let group = control.as_ref().map(|control| control.local_address());
         let group = group.map(|address| BoundAddress { address, is_multicast: true });
@@ -378,7 +380,7 @@ impl Conductor {
         &mut self,
         plan: &PublicationPlan,
         (udp, endpoint): (&UdpChannel, EndpointId),
-        log: &LogBuffer,
+        (log, pages): (&LogBuffer, Option<ElasticPages>),
         key: &StreamKey<'_>,
         counter_ids: &mut Vec<CounterId>,
     ) -> Result<Media, Refusal> {
@@ -412,12 +414,17 @@ impl Conductor {
         // On a response channel, the publication sends to this address until the first status
         // message arrives.
         publication.requester = udp.endpoint;
+        publication.pages = pages;
         // A channel that has only a tag takes the canonical form of its endpoint.
         let record = self.send_endpoints.get(&endpoint);
         let canonical = record.map_or(&udp.canonical, |record| &record.udp.canonical).clone();
         self.to_sender.push(SenderCommand::AddPublication(endpoint, Box::new(publication)));
         let sender_counters = counter_ids[first_sender_counter..].to_vec();
-        Ok(Media::Network(NetworkPart { endpoint, shared, sender_counters, canonical }))
+        let destination = udp.endpoint.filter(|_| !udp.is_multicast());
+        let may_be_quiet = settings.may_be_quiet;
+        let network =
+            NetworkPart { endpoint, shared, sender_counters, canonical, destination, may_be_quiet };
+        Ok(Media::Network(network))
     }
 
     fn flow_control(&self, udp: &UdpChannel, plan: &PublicationPlan) -> FlowControl {
@@ -434,14 +441,21 @@ impl Conductor {
         let is_group = udp.is_multicast() || udp.is_multi_destination();
         let is_response = udp.control_mode() == ControlMode::Response;
         let ttl = udp.parameters.ttl.unwrap_or(self.config.sockets.multicast_ttl);
+        let connection_timeout = self.config.timeouts.publication_connection;
+        // These parameters show that the program at the other end of a reply is Coracle's client.
+        let is_reply = udp.parameters.reply_to.is_some();
+        let is_asked = !is_group && (is_reply || parameters.greet.is_some());
         SenderSettings {
+            may_be_quiet: is_asked && connection_timeout >= QUIET_TIMEOUT_MIN,
+            may_sleep: is_reply,
+            has_setup_backoff: parameters.has_setup_backoff,
             signals_end: parameters.signals_end,
             is_group,
             is_unicast: !is_group,
             wants_response_setup: parameters.response_correlation_id.is_some() && !is_response,
             notifies_when_connected: is_response,
             ttl: if udp.is_multicast() { i32::from(ttl) } else { 0 },
-            connection_timeout: self.config.timeouts.publication_connection,
+            connection_timeout,
             // A batch of 0 datagrams would send nothing.
             batch: self.config.sockets.send_batch.max(1),
         }

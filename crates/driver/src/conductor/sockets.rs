@@ -125,6 +125,16 @@ impl Conductor {
         }
     }
 
+    /// Sets the type of service of a channel's new socket, unless it is the system's default.
+    pub(super) fn mark_datagrams(&mut self, socket: &mut dyn Socket, udp: &UdpChannel) {
+        let value = udp.parameters.type_of_service.unwrap_or(self.config.sockets.type_of_service);
+        if value != 0
+            && let Err(error) = socket.set_type_of_service(value)
+        {
+            self.proxy.error(&format!("cannot set the type of service {value}: {error}"));
+        }
+    }
+
     /// Binds a socket.
     ///
     /// Fails with `RESOURCE_TEMPORARILY_UNAVAILABLE` only while this driver is closing a socket on

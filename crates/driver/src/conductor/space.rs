@@ -77,6 +77,11 @@ impl ReservedSpace {
         }
     }
 
+    /// For an elastic log, which is never reserved as a whole: its pages below `released` are gone.
+    pub(crate) fn follow_releases(&mut self, released: i64) {
+        (self.reserved, self.end) = (self.reserved.max(released), i64::MAX);
+    }
+
     /// Highest position that a stream now at `position` may reach while space is scarce; `i64::MAX`
     /// if the whole file is reserved.
     pub(crate) fn limit(&self, position: i64) -> i64 {
@@ -108,8 +113,12 @@ impl ReservedSpace {
             return None;
         }
         let margin = if waits_for_space { self.margin } else { 0 };
-        let target = position.saturating_add(RESERVED_AHEAD + margin).min(self.end);
-        if target < self.reserved.saturating_add(RESERVATION_LENGTH_MIN).min(self.end) {
+        // The pages of an elastic log must not be reserved a whole round ahead.
+        let ahead = if self.end == i64::MAX { self.term_length / 2 } else { i64::MAX };
+        let ahead = ahead.min(RESERVED_AHEAD);
+        let target = position.saturating_add(ahead + margin).min(self.end);
+        let length_min = RESERVATION_LENGTH_MIN.min(ahead / 2);
+        if target < self.reserved.saturating_add(length_min).min(self.end) {
             return None;
         }
         let file_length = 3 * self.term_length;
@@ -144,16 +153,6 @@ impl ReservedSpace {
     pub(crate) fn retry(&mut self) {
         self.has_failed = false;
     }
-}
-
-/// The parts of the log file that hold `length` bytes of the stream from `position` on. The second
-/// part is empty unless the stream wraps around the end of the file.
-pub(crate) fn ranges(position: i64, length: i64, term_length: i32) -> [Range<u64>; 2] {
-    let file_length = 3 * i64::from(term_length);
-    let offset = position.rem_euclid(file_length);
-    let end = offset + length.min(file_length);
-    let range = |from: i64, to: i64| from.unsigned_abs()..to.max(from).unsigned_abs();
-    [range(offset, end.min(file_length)), range(0, end - file_length)]
 }
 
 /// How far beyond its limit a publisher may store, in bytes: one message with the headers of its
@@ -252,11 +251,5 @@ mod tests {
         let mut space = ReservedSpace::new((0, 0), TERM, false, 0);
         assert_eq!(space.begin_reservation(1 << 20, true), None);
         assert_eq!(space.limit(0), i64::MAX);
-    }
-
-    #[test]
-    fn a_range_of_a_stream_may_wrap_around_the_file() {
-        assert_eq!(ranges(65_536, 8_192, 65_536), [65_536..73_728, 0..0]);
-        assert_eq!(ranges(3 * 65_536 - 4_096, 8_192, 65_536), [192_512..196_608, 0..4_096]);
     }
 }

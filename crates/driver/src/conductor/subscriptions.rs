@@ -64,6 +64,7 @@ pub(crate) struct SubscriptionRecord {
     pub(crate) is_tethered: bool,
     pub(crate) rejoins: bool,
     pub(crate) is_sparse: bool,
+    pub(crate) is_elastic: bool,
     /// Whether the subscription receives the responses of a response channel.
     pub(crate) is_response: bool,
     pub(crate) local_destinations: Vec<LocalDestination>,
@@ -151,6 +152,7 @@ impl Conductor {
             is_tethered: parameters.tether.unwrap_or(self.config.subscriptions.tether),
             rejoins: parameters.rejoin.unwrap_or(self.config.subscriptions.rejoin),
             is_sparse: common.sparse.unwrap_or(self.config.terms.sparse),
+            is_elastic: common.is_elastic,
             is_response: !channel.is_spy() && channel.is_response(),
             parameters,
             local_destinations: Vec::new(),
@@ -184,7 +186,9 @@ impl Conductor {
         if !(record.is_response && session.is_none()) {
             self.add_interest(endpoint, command.stream, session);
         }
+        let greet = record.parameters.greet;
         self.insert_subscription(id, record, status, now);
+        greet.into_iter().for_each(|number| self.greet(number, ..));
         self.join_images(id, now.mono);
         Ok(Progress::Done)
     }

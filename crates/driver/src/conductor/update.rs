@@ -23,7 +23,10 @@ pub(crate) struct UpdateSchedule {
     busy: BTreeSet<i64>,
     /// Publications that need no update until a publisher writes the watched frame. Publications
     /// without subscribers or receivers are neither busy nor idle: clients cannot write to them.
+    /// Nor are those that follow the acknowledgements of their receiver.
     idle: Vec<(i64, FrameWatch)>,
+    /// The images for which the conductor reserves space: all but the elastic ones.
+    pub(crate) images: BTreeSet<i64>,
     /// The next pass begins with the image that has this id, or the next higher one.
     next_image: i64,
     /// Whether disk space was scarce in the last pass.
@@ -78,12 +81,10 @@ impl Conductor {
             let has_changed = record.update(is_scarce);
             count += usize::from(has_changed);
             needs_new_limit_soon |= record.has_used_much_of_window_since(position_before);
-            if let Some(range) =
-                record.space.begin_reservation(record.position.get(), record.waits_for_space)
-            {
+            if let Some(range) = record.begin_reservation() {
                 self.logs.reserve(id, &record.file, range);
             }
-            if !record.has_consumers() {
+            if !record.has_consumers() || record.follows_acknowledgements() {
                 return false;
             }
             let Some(watch) = record.watch_if_idle(has_changed || is_scarce) else { return true };
@@ -108,13 +109,15 @@ impl Conductor {
 
     /// Starts to reserve space for at most `count_max` images, which take turns.
     fn update_images(&mut self, count_max: usize) {
-        let first = if self.images.len() > count_max { self.schedule.next_image } else { i64::MIN };
-        let mut images = self.images.range_mut(first..);
-        for (id, image) in images.by_ref().take(count_max) {
+        let UpdateSchedule { images, next_image, .. } = &mut self.schedule;
+        let first = if images.len() > count_max { *next_image } else { i64::MIN };
+        let mut ids = images.range(first..);
+        for id in ids.by_ref().take(count_max) {
+            let Some(image) = self.images.get_mut(id) else { continue };
             if let Some(range) = image.update_space(self.logs.is_space_scarce) {
                 self.logs.reserve(*id, &image.file, range);
             }
         }
-        self.schedule.next_image = images.next().map_or(i64::MIN, |(id, _)| *id);
+        *next_image = ids.next().copied().unwrap_or(i64::MIN);
     }
 }

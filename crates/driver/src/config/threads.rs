@@ -20,6 +20,8 @@ config! {
         /// Whether the values of `aeron.*.cpu.affinity` are indices into the CPUs that the process
         /// may use. For containers, whose CPUs are not known in advance.
         cpus_are_indices: bool = false, "aeron.driver.cpuset.affinity";
+        /// The name of `aeron.driver.cpuset.affinity` from Aeron 1.54 on.
+        cpus_are_offsets: bool = false, "aeron.thread.affinity.use.cpuset.offsets";
         /// Parameters of `aeron.shared.idle.strategy`: how long to sleep, as in `50us`, or spins,
         /// yields, first and longest sleep of a backoff, as in `10-20-1us-1ms`.
         shared_idle: Option<IdleParameters> = None, "aeron.shared.idle.strategy.init.args";

@@ -130,6 +130,11 @@ impl Connections {
         }
     }
 
+    /// Where the status messages for the first source are sent.
+    pub(crate) fn first_address(&self) -> Option<SocketAddr> {
+        self.list.first().map(|connection| connection.control)
+    }
+
     /// Number of sources from which data arrived within `timeout`.
     pub(crate) fn live_count(&self, now: Nanos, timeout: Nanos) -> i32 {
         let live =

@@ -79,6 +79,8 @@ pub(crate) struct Dispatcher {
     sessions: BTreeMap<(i32, i32), SessionState>,
     /// Largest number of images per stream.
     session_limit: usize,
+    /// False if no session is pending, so that passes need not look at each session.
+    has_pending: bool,
 }
 
 impl Dispatcher {
@@ -147,6 +149,7 @@ impl Dispatcher {
             return DispatchAction::Ignore;
         }
         self.sessions.insert((stream, session), SessionState::Pending { since: now });
+        self.has_pending = true;
         DispatchAction::ElicitSetup
     }
 
@@ -208,14 +211,23 @@ impl Dispatcher {
 
     /// Removes sessions whose setup did not arrive in time.
     pub(crate) fn on_timer(&mut self, now: Nanos) {
+        if !std::mem::take(&mut self.has_pending) {
+            return;
+        }
         self.sessions.retain(|_, session| match session {
-            SessionState::Pending { since } => now - *since < PENDING_TIMEOUT,
+            SessionState::Pending { since } => {
+                self.has_pending = true;
+                now - *since < PENDING_TIMEOUT
+            }
             _ => true,
         });
     }
 
     /// When the next pending session has to be removed.
     pub(crate) fn next_deadline(&self) -> Nanos {
+        if !self.has_pending {
+            return Nanos::MAX;
+        }
         let pending = self.sessions.values().filter_map(|session| match session {
             SessionState::Pending { since } => Some(*since + PENDING_TIMEOUT),
             _ => None,

@@ -3,7 +3,10 @@
 //! Input: datagrams of senders. Output: data for images; status messages and NAKs to the senders;
 //! events for the conductor.
 
+mod relaying;
+
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use memory::loss_report::LossReport;
 use runtime::network::{Datagram, Outgoing, Socket};
@@ -21,9 +24,11 @@ use super::loss_generator::LossGenerators;
 use crate::messages::{ConductorEvent, EndpointId, ImageChange};
 use crate::poll_limit::datagrams_per_poll;
 use crate::queue::Outbox;
+use crate::relay::Relay;
 use crate::shared::ImageState;
 use crate::system::SystemCounters;
 use crate::time_stamps::TimeStamps;
+use relaying::Relaying;
 
 /// Interval at which setups are requested from a `control=` address.
 const SETUP_REQUEST_INTERVAL: Nanos = Nanos::from_secs(1);
@@ -82,6 +87,7 @@ pub(crate) struct ReceiveEndpoint {
     last_setup_request: Option<Nanos>,
     /// `None` if the channel has neither `channel-rcv-ts-offset` nor `media-rcv-ts-offset`.
     time_stamps: Option<Box<TimeStamps>>,
+    pub(crate) relaying: Relaying,
     system: SystemCounters,
 }
 
@@ -111,6 +117,7 @@ impl ReceiveEndpoint {
     pub(crate) fn new(
         settings: EndpointSettings,
         transports: Vec<Transport>,
+        relay: Arc<Relay>,
         system: SystemCounters,
     ) -> Self {
         Self {
@@ -121,6 +128,7 @@ impl ReceiveEndpoint {
             setup_requests: Vec::new(),
             last_setup_request: None,
             time_stamps: None,
+            relaying: Relaying::new(relay),
             system,
         }
     }
@@ -258,6 +266,7 @@ impl ReceiveEndpoint {
                 dispatcher: &mut self.dispatcher,
                 images: &mut self.images,
                 setup_requests: &mut self.setup_requests,
+                relaying: &mut self.relaying,
                 transport: transport.registration_id,
                 control: transport.control,
                 ttl: transport.ttl,
@@ -304,12 +313,18 @@ impl ReceiveEndpoint {
             }
         }
         self.send_setup_requests();
+        self.send_greetings(now);
         count
     }
 
     /// Sends status messages and NAKs, and checks timeouts. Returns 0 if no image had
     /// anything to do.
-    pub(crate) fn work(&mut self, report: &mut LossReport, time: Now) -> usize {
+    pub(crate) fn work(
+        &mut self,
+        report: &mut LossReport,
+        events: &mut Outbox<ConductorEvent>,
+        time: Now,
+    ) -> usize {
         let now = time.mono;
         let mut done = 0;
         let mut timed_out = None;
@@ -317,6 +332,9 @@ impl ReceiveEndpoint {
             TransportFeedback { transports: &mut self.transports, system: &self.system };
         self.images.for_each_busy(now, |image| {
             done += image.work(&mut feedback, report, time);
+            if image.has_acknowledged_step() {
+                events.push(ConductorEvent::Acknowledged(image.shared.correlation_id));
+            }
             if image.state() == ImageState::Gone {
                 timed_out = Some(image.key());
             }
@@ -398,6 +416,7 @@ impl ReceiveEndpoint {
 
     pub(crate) fn next_deadline(&self) -> Nanos {
         let deadline = self.images.next_deadline().min(self.dispatcher.next_deadline());
+        let deadline = deadline.min(self.relaying.greeter.next_deadline());
         if !self.requests_setups() {
             return deadline;
         }
@@ -411,6 +430,7 @@ struct DatagramHandler<'a> {
     dispatcher: &'a mut Dispatcher,
     images: &'a mut Images,
     setup_requests: &'a mut Vec<SetupRequest>,
+    relaying: &'a mut Relaying,
     transport: i64,
     control: Option<SocketAddr>,
     ttl: i32,
@@ -436,15 +456,11 @@ impl DatagramHandler<'_> {
             Ok(Frame::Data(datagram)) => self.on_data(&datagram, received),
             Ok(Frame::Setup(setup)) => self.on_setup(&setup, *source),
             Ok(Frame::RoundTrip(round_trip)) => self.on_round_trip(&round_trip, *source),
+            Ok(frame @ (Frame::StatusMessage(_) | Frame::Nak(_) | Frame::Error(_))) => {
+                self.relaying.on_frame(&frame, received, self.transport);
+            }
             // Not for receivers. Frames for senders may arrive here through a multicast group.
-            Ok(
-                Frame::StatusMessage(_)
-                | Frame::Nak(_)
-                | Frame::Error(_)
-                | Frame::ResponseSetup(_)
-                | Frame::Resolution(_)
-                | Frame::Unknown(_),
-            ) => {}
+            Ok(Frame::ResponseSetup(_) | Frame::Resolution(_) | Frame::Unknown(_)) => {}
             Err(_) => self.system.increment(SystemCounter::InvalidPackets),
         }
     }
@@ -526,7 +542,9 @@ impl DatagramHandler<'_> {
 
     fn on_round_trip(&mut self, frame: &RoundTrip, source: SocketAddr) {
         let key = (frame.stream_id.0, frame.session_id.0);
-        let Some(image) = self.images.get_mut(key) else { return };
+        let Some(image) = self.images.get_mut(key) else {
+            return self.relaying.greeter.on_cookie(frame, source);
+        };
         // The flag `REPLY` asks for a reply, so it marks requests.
         if frame.flags & flags::REPLY == 0 {
             image.on_round_trip_reply(frame, self.now);

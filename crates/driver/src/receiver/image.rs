@@ -11,6 +11,7 @@ use std::sync::Arc;
 use memory::counters::{Counter, CounterReader};
 use memory::log::gap::Gap;
 use memory::loss_report::LossReport;
+use runtime::elastic::ElasticPages;
 use runtime::{Nanos, Now};
 use wire::counters::SystemCounter;
 use wire::frame::{DataDatagram, Nak, RoundTrip, flags};
@@ -58,6 +59,8 @@ pub(crate) struct ImageSettings {
     pub(crate) status_timeout: Nanos,
     /// The image ends if nothing arrives for longer than this.
     pub(crate) liveness_timeout: Nanos,
+    /// Whether sender and receiver may send only rare frames while the stream is idle.
+    pub(crate) may_be_quiet: bool,
 }
 
 struct Subscriber {
@@ -94,6 +97,8 @@ pub(crate) struct ReceiverImage {
     is_consumed: bool,
     /// Arrival time of the last datagram that shows that the stream is alive.
     last_packet: Nanos,
+    /// Whether the sender has shown that it has got a status message.
+    has_had_packet: bool,
     is_end_of_stream: bool,
     /// Why a subscriber has rejected the image. The sender gets this reason instead of status
     /// messages.
@@ -102,6 +107,8 @@ pub(crate) struct ReceiverImage {
     response_session: Option<SessionId>,
     /// A reply that the next pass sends, with the transport and the address to use.
     round_trip_reply: Option<((i64, std::net::SocketAddr), RoundTrip)>,
+    /// `None` unless the log is elastic.
+    pages: Option<ElasticPages>,
     system: SystemCounters,
 }
 
@@ -134,6 +141,7 @@ impl ReceiverImage {
                 position: join_position,
                 window,
                 is_due: true,
+                is_quiet: false,
             },
             state: ImageState::Active,
             window_max,
@@ -142,12 +150,28 @@ impl ReceiverImage {
             contiguous_position: join_position,
             is_consumed: false,
             last_packet: now,
+            has_had_packet: false,
             is_end_of_stream: false,
             rejection: None,
             response_session: None,
             round_trip_reply: None,
+            pages: None,
             system,
         }
+    }
+
+    pub(crate) fn with_pages(self, pages: Option<ElasticPages>) -> Self {
+        Self { pages, ..self }
+    }
+
+    /// Whether the conductor can release more pages than at the last call.
+    pub(crate) fn has_acknowledged_step(&self) -> bool {
+        self.pages.is_some() && self.shared.acknowledged.raise(self.status.sent_position)
+    }
+
+    /// The address of the first sender.
+    pub(crate) fn source(&self) -> Option<std::net::SocketAddr> {
+        self.connections.first_address()
     }
 
     pub(crate) fn state(&self) -> ImageState {
@@ -207,6 +231,7 @@ impl ReceiverImage {
             self.system.increment(SystemCounter::InvalidPackets);
             return;
         };
+        self.has_had_packet = true;
         let header = &datagram.header;
         if header.term_id.terms_since(shape.initial_term_id) < 0 {
             self.system.increment(SystemCounter::FlowControlUnderRuns);
@@ -224,7 +249,7 @@ impl ReceiverImage {
             self.on_heartbeat(datagram, position, origin, now);
             return;
         }
-        if end > self.shared.space_limit() {
+        if !self.has_room(end) {
             // The log has no disk space for this data yet. The data is dropped and will be sent
             // again, but it still shows that the stream is alive.
             self.system.increment(SystemCounter::FlowControlOverRuns);
@@ -271,9 +296,11 @@ impl ReceiverImage {
             return;
         }
         self.system.increment(SystemCounter::HeartbeatsReceived);
+        // A sender that is not quiet misses a status message.
+        self.status.is_quiet &= now - self.last_packet > SENDER_SILENCE;
         self.last_packet = now;
         self.connections.on_activity(origin, now);
-        if position > self.shared.space_limit() {
+        if !self.has_room(position) {
             // There is no disk space yet for the data before this position. The heartbeat is
             // ignored, so that the image sends no NAKs for this data.
             return;
@@ -369,7 +396,7 @@ impl ReceiverImage {
     /// The earliest time for the next periodic status message: three quarters of `status_timeout`
     /// after the previous one. Sending early lets an idle thread wake up once for many images.
     fn next_early_status(&self) -> Nanos {
-        let interval_min = Nanos(self.settings.status_timeout.0 / 4 * 3);
+        let interval_min = Nanos(self.status_interval().0 / 4 * 3);
         self.status.sent_at.map_or(Nanos(i64::MIN), |sent| sent + interval_min)
     }
 
@@ -406,6 +433,10 @@ impl ReceiverImage {
         let mut done = 0;
         if rebuilt > before {
             self.counters.rebuild.set_release(rebuilt);
+            if let Some(pages) = &self.pages {
+                // An empty append, which wakes the subscribers that sleep.
+                let _ = pages.begin_append(0);
+            }
             done += 1;
         }
         let is_pointless =
@@ -468,7 +499,7 @@ impl ReceiverImage {
     /// The time at which the image has to act without new input. 1 ns is added to the liveness
     /// timeout, because the image ends only once that timeout is exceeded.
     pub(crate) fn next_deadline(&self) -> Nanos {
-        let timeout = self.settings.status_timeout;
+        let timeout = self.status_interval();
         let mut deadline = self.status.sent_at.map_or(Nanos(0), |sent| sent + timeout);
         if self.state == ImageState::Active {
             deadline = deadline

@@ -4,28 +4,29 @@
 //! Input: datagrams from receivers. Output: datagrams of the publications to every destination, and
 //! events for the conductor.
 
+mod feedback;
+
 use std::net::SocketAddr;
 
-use memory::counters::Counter;
+use memory::counters::{Counter, CounterReader};
+use memory::log::elastic::Sleep;
 use runtime::network::{Outgoing, Socket};
 use runtime::{Nanos, Now};
 use wire::counters::SystemCounter;
-use wire::frame::{self, ErrorFrame, Frame, Nak, RoundTrip, StatusMessage, flags};
+use wire::frame;
 use wire::uri::TimestampOffset;
 
 use super::destinations::{DESTINATION_TIMEOUT, Destination, Destinations};
 use super::publication::{DatagramSender, SenderPublication};
 use super::refusals::Refusals;
-use crate::messages::{ConductorEvent, DestinationKey, EndpointId, ReceivedError};
+use crate::messages::{ConductorEvent, DestinationKey, EndpointId};
 use crate::poll_limit::datagrams_per_poll;
 use crate::queue::Outbox;
 use crate::receiver::loss_generator::LossGenerators;
 use crate::system::SystemCounters;
 use crate::time_stamps::TimeStamps;
+use feedback::DatagramHandler;
 
-/// Term length, in bytes, for checking a frame whose publication is unknown. It is the longest that
-/// Aeron allows, so that no valid frame fails the check.
-const TERM_LENGTH_UNKNOWN: i32 = 1 << 30;
 /// Number of datagrams in one batch. A poll reads a limited number of batches, so that reading does
 /// not delay the sending of data. The limit grows with the number of publications: see
 /// `datagrams_per_poll`.
@@ -387,6 +388,21 @@ impl SendEndpoint {
         publications.fold(self.transport.destinations.next_deadline(), Nanos::min)
     }
 
+    /// Whether the endpoint has one publication, which needs only a rare heartbeat.
+    pub(crate) fn is_silent(&self, now: Nanos) -> bool {
+        matches!(&self.publications[..], [publication] if publication.is_silent(now))
+    }
+
+    /// See [`SenderPublication::fall_asleep`]. On success, the socket is dormant.
+    pub(crate) fn fall_asleep(&mut self, now: Nanos) -> Option<(Sleep, CounterReader)> {
+        let [publication] = &self.publications[..] else { return None };
+        publication.fall_asleep(now).filter(|_| self.transport.socket.set_dormant(true))
+    }
+
+    pub(crate) fn wake(&mut self) {
+        self.transport.socket.set_dormant(false);
+    }
+
     pub(crate) fn add_destination(&mut self, destination: Destination, now: Nanos) {
         self.transport.destinations.add(destination, now);
         self.publications.iter_mut().for_each(SenderPublication::on_destination_added);
@@ -451,147 +467,11 @@ impl CopiedDatagram {
     }
 }
 
-/// Handles the datagrams that one poll has received.
-struct DatagramHandler<'a> {
-    endpoint: &'a mut SendEndpoint,
-    events: &'a mut Outbox<ConductorEvent>,
-    now: Nanos,
-}
-
-impl DatagramHandler<'_> {
-    fn on_datagram(&mut self, source: SocketAddr, bytes: &[u8]) {
-        // Each `on_*` function returns whether the frame is valid.
-        let is_valid = match frame::decode(bytes) {
-            Ok(Frame::StatusMessage(message)) => self.on_status_message(&message, source),
-            Ok(Frame::Nak(nak)) => self.on_nak(&nak),
-            Ok(Frame::RoundTrip(round_trip)) => self.on_round_trip(&round_trip),
-            Ok(Frame::Error(error)) => self.on_error(&error, source),
-            Ok(Frame::ResponseSetup(setup)) => {
-                let publication_index =
-                    self.find_publication(setup.session_id.0, setup.stream_id.0);
-                if let Some(index) = publication_index {
-                    let publication = &self.endpoint.publications[index];
-                    self.events.offer(ConductorEvent::ResponseSetup {
-                        registration_id: publication.registration_id(),
-                        session: setup.response_session_id,
-                    });
-                }
-                true
-            }
-            // These are valid, but not for senders.
-            Ok(Frame::Data(_) | Frame::Setup(_) | Frame::Resolution(_) | Frame::Unknown(_)) => true,
-            Err(_) => false,
-        };
-        if !is_valid {
-            self.endpoint.system.increment(SystemCounter::InvalidPackets);
-        }
-    }
-
-    fn find_publication(&self, session: i32, stream: i32) -> Option<usize> {
-        self.endpoint
-            .publications
-            .iter()
-            .position(|publication| publication.matches(session, stream))
-    }
-
-    fn on_status_message(&mut self, message: &StatusMessage, source: SocketAddr) -> bool {
-        let publication_index = self.find_publication(message.session_id.0, message.stream_id.0);
-        let term_length = publication_index.map_or(TERM_LENGTH_UNKNOWN, |index| {
-            self.endpoint.publications[index].shared.shape.term_length
-        });
-        if message.check(term_length).is_err() {
-            return false;
-        }
-        self.endpoint.system.increment(SystemCounter::StatusMessagesReceived);
-        // A receiver that requests a setup does not know the stream yet, so its position is not
-        // checked.
-        let asks_for_setup = message.flags & flags::SEND_SETUP != 0;
-        if let (Some(index), false) = (publication_index, asks_for_setup)
-            && !self.endpoint.publications[index].is_plausible(message)
-        {
-            self.endpoint.system.increment(SystemCounter::StatusMessagesRejected);
-            return true;
-        }
-        let destinations = &mut self.endpoint.transport.destinations;
-        if destinations.on_status_message(message.receiver_id, source, self.now) {
-            self.endpoint.update_destination_counter();
-        }
-        self.endpoint.last_status = Some(self.now);
-        self.endpoint.refusals.on_status_message();
-        let Some(index) = publication_index else { return true };
-        let publication = &mut self.endpoint.publications[index];
-        publication.requester = Some(source);
-        if asks_for_setup {
-            publication.on_setup_elicited(message, self.now);
-        } else if publication.on_status_message(message, self.now).is_newly_connected {
-            let registration_id = publication.registration_id();
-            self.events.push(ConductorEvent::ResponseConnected { registration_id });
-        }
-        true
-    }
-
-    fn on_nak(&mut self, nak: &Nak) -> bool {
-        let Some(index) = self.find_publication(nak.session_id.0, nak.stream_id.0) else {
-            return nak.check(TERM_LENGTH_UNKNOWN).is_ok();
-        };
-        if nak.check(self.endpoint.publications[index].shared.shape.term_length).is_err() {
-            return false;
-        }
-        self.endpoint.system.increment(SystemCounter::NaksReceived);
-        let (publication, transport) = self.endpoint.output(index);
-        publication.on_nak(nak, transport, self.now);
-        true
-    }
-
-    /// Answers a receiver that measures the round-trip time. The flag `REPLY` marks its request;
-    /// the answer has no flags.
-    fn on_round_trip(&mut self, request: &RoundTrip) -> bool {
-        if request.flags & flags::REPLY != 0
-            && let Some(index) = self.find_publication(request.session_id.0, request.stream_id.0)
-        {
-            let reply = RoundTrip { flags: 0, reception_delta_ns: 0, ..*request };
-            let (_, transport) = self.endpoint.output(index);
-            let _accepted = transport.send(&[&reply.to_bytes()]);
-        }
-        true
-    }
-
-    fn on_error(&mut self, error: &ErrorFrame<'_>, source: SocketAddr) -> bool {
-        self.endpoint.system.increment(SystemCounter::ErrorFramesReceived);
-        let Some(index) = self.find_publication(error.session_id.0, error.stream_id.0) else {
-            return true;
-        };
-        // If the conductor cannot take the report now, the receiver stays connected. It sends its
-        // error again, and the error is reported then.
-        if self.events.is_full() {
-            return true;
-        }
-        let destination =
-            self.endpoint.transport.destinations.registration_of(error.receiver_id, source);
-        let publication = &mut self.endpoint.publications[index];
-        // Only errors of connected receivers are reported. An error disconnects its receiver, so a
-        // repeated error is not reported again.
-        if publication.on_error(error.receiver_id) {
-            self.events.push(ConductorEvent::PublicationError(Box::new(ReceivedError {
-                registration_id: publication.registration_id(),
-                destination,
-                session: error.session_id,
-                stream: error.stream_id,
-                receiver_id: error.receiver_id,
-                group_tag: error.group_tag.unwrap_or(-1),
-                source,
-                code: error.code,
-                text: String::from_utf8_lossy(error.text).into_owned(),
-            })));
-        }
-        true
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
     use std::sync::atomic::AtomicBool;
+    use wire::frame::{ErrorFrame, StatusMessage};
 
     use memory::buffer::AtomicBuffer;
     use memory::counters::CountersManager;
@@ -645,6 +525,9 @@ mod tests {
         let must_update_all = Arc::new(AtomicBool::new(false));
         let shared = PublicationShared::new(1, shape, log, position, false, must_update_all);
         let settings = SenderSettings {
+            may_be_quiet: false,
+            may_sleep: false,
+            has_setup_backoff: false,
             signals_end: true,
             is_group: false,
             is_unicast: true,

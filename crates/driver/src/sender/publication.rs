@@ -4,29 +4,28 @@
 //! Input: the log, status messages and NAKs. Output: datagrams, the sender position and the sender
 //! limit. The endpoint owns the sockets.
 
+mod resend;
+mod sleep;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use memory::counters::Counter;
 use memory::log::watch::FrameWatch;
 use runtime::Nanos;
+use runtime::elastic::ElasticPages;
 use wire::counters::SystemCounter;
 use wire::frame::{DataHeader, FrameType, Nak, Setup, StatusMessage, flags};
 use wire::position::Position;
 
 use super::batch::{Batch, SendRange};
 use super::flow::{FlowControl, ReceiverStatus};
+use super::quiet::Heartbeats;
 use super::retransmit::{NakAction, Retransmits, TermRange};
 use super::setups::Setups;
 use crate::shared::PublicationShared;
 use crate::system::SystemCounters;
 
-/// Longest time from the last data or heartbeat that was sent to the next heartbeat.
-const HEARTBEAT_INTERVAL: Nanos = Nanos::from_millis(100);
-/// Shortest time from the last data or heartbeat to the next heartbeat. After this time, a pass
-/// that runs for another reason sends the heartbeat early. So an idle thread wakes up once for many
-/// streams.
-const HEARTBEAT_INTERVAL_MIN: Nanos = Nanos::from_millis(75);
 /// Interval at which limits and receivers are checked while nothing is sent.
 const IDLE_CHECK_INTERVAL: Nanos = Nanos::from_millis(1);
 
@@ -66,6 +65,12 @@ pub(crate) struct SenderSettings {
     pub(crate) connection_timeout: Nanos,
     /// Maximum number of datagrams in one call (`coracle.sender.batch`), at most `BATCH_MAX`.
     pub(crate) batch: usize,
+    /// Whether setups have the flag `QUIET`.
+    pub(crate) may_be_quiet: bool,
+    /// Whether the publication may sleep while it is silent.
+    pub(crate) may_sleep: bool,
+    /// See `setup-backoff`.
+    pub(crate) has_setup_backoff: bool,
 }
 
 /// A connected receiver, and when its last status message arrived.
@@ -90,6 +95,8 @@ pub(crate) struct StatusOutcome {
     /// Whether to notify the conductor, because a response publication got a receiver after it had
     /// none.
     pub(crate) is_newly_connected: bool,
+    /// Whether to notify the conductor, because it can release pages of an elastic log.
+    pub(crate) has_acknowledged_step: bool,
 }
 
 /// A network publication in the sender.
@@ -108,8 +115,9 @@ pub(crate) struct SenderPublication {
     /// How many setups were sent, and when the last one was sent. Reset when a destination is added
     /// before any receiver has answered.
     setups: Setups,
-    /// When the last data or heartbeat was sent.
-    last_send: Option<Nanos>,
+    heartbeats: Heartbeats,
+    /// `None` unless the log is elastic.
+    pub(crate) pages: Option<ElasticPages>,
     /// Whether a receiver has requested a setup. Cleared by the first setup that is sent while a
     /// receiver is connected.
     is_setup_elicited: bool,
@@ -141,8 +149,9 @@ impl SenderPublication {
             retransmits: control.1,
             requester: None,
             receivers: Vec::new(),
-            setups: Setups::default(),
-            last_send: None,
+            setups: Setups::new(settings.has_setup_backoff),
+            heartbeats: Heartbeats::default(),
+            pages: None,
             is_setup_elicited: false,
             has_initial_connection: false,
             spies_simulate_connection: shared.spies_simulate_connection,
@@ -198,7 +207,7 @@ impl SenderPublication {
             return None;
         }
         let deadline = self.next_deadline();
-        let until = deadline.min(self.last_send? + HEARTBEAT_INTERVAL_MIN);
+        let until = deadline.min(self.heartbeats.earliest());
         let next_frame = self.shared.log.watch(Position(self.counters.position.get()));
         Some(Idle { next_frame, until, deadline })
     }
@@ -238,6 +247,9 @@ impl SenderPublication {
         }
         if self.settings.is_group {
             setup_flags |= flags::GROUP;
+        }
+        if self.settings.may_be_quiet {
+            setup_flags |= flags::QUIET;
         }
         let setup = Setup {
             flags: setup_flags,
@@ -291,7 +303,7 @@ impl SenderPublication {
         let bytes: usize = batch.lengths[..accepted].iter().sum();
         let padding = if accepted == batch.count { batch.padding } else { 0 };
         self.counters.position.set_release(start + (bytes + padding) as i64);
-        self.last_send = Some(now);
+        self.heartbeats.on_data(now);
         self.is_stalled = false;
         bytes
     }
@@ -302,8 +314,7 @@ impl SenderPublication {
 
     /// Sends a heartbeat if one is due: a data header without data, at the sender position.
     fn send_heartbeat(&mut self, output: &mut dyn DatagramSender, now: Nanos) {
-        let is_due = self.last_send.is_none_or(|last| last + HEARTBEAT_INTERVAL_MIN <= now);
-        if !self.has_initial_connection || !is_due {
+        if !self.has_initial_connection || now < self.heartbeats.earliest() {
             return;
         }
         let (shape, position) = (self.shared.shape, self.counters.position.get());
@@ -324,7 +335,7 @@ impl SenderPublication {
             term_id: shape.term_id(position),
             reserved_value: 0,
         };
-        self.last_send = Some(now);
+        self.heartbeats.on_heartbeat(now);
         if output.send(&[&header.to_bytes()]) == 0 {
             self.system.increment(SystemCounter::ShortSends);
         } else {
@@ -395,7 +406,7 @@ impl SenderPublication {
     /// earlier setups went only to other destinations.
     pub(crate) fn on_destination_added(&mut self) {
         if !self.has_initial_connection {
-            self.setups = Setups::default();
+            self.setups = Setups::new(self.settings.has_setup_backoff);
         }
     }
 
@@ -450,7 +461,13 @@ impl SenderPublication {
             self.shared.log.set_connected(true);
         }
         let is_newly_connected = !had_receivers && !self.receivers.is_empty();
+        let sent = self.counters.position.get();
+        let allows_quiet = self.settings.may_be_quiet && message.flags == flags::QUIET;
+        let is_open = self.shared.end_position() == i64::MAX;
+        self.heartbeats.set_quiet(allows_quiet && is_open && status.position >= sent, now);
         StatusOutcome {
+            has_acknowledged_step: self.pages.is_some()
+                && self.shared.acknowledged.raise(status.position.min(sent)),
             is_newly_connected: is_newly_connected && self.settings.notifies_when_connected,
         }
     }
@@ -482,51 +499,6 @@ impl SenderPublication {
         self.receivers.len() != before
     }
 
-    /// Retransmits a range of the log, but nothing beyond the sender position. Does nothing if
-    /// the range is too old.
-    fn resend(&self, range: TermRange, output: &mut dyn DatagramSender) {
-        let shape = &self.shared.shape;
-        let start = shape.position(range.term_id, range.offset);
-        let sender_position = self.counters.position.get();
-        let message_max = wire::log::message_length_max(shape.term_length);
-        // As in Aeron, a retransmission begins at most half a term plus the maximum message length
-        // before the sender position.
-        let oldest = sender_position - i64::from(shape.term_length / 2) - i64::from(message_max);
-        if start < oldest.max(0) || start >= sender_position {
-            return;
-        }
-        let end = (start + i64::from(range.length)).min(sender_position);
-        let (mut position, mut count, mut resent_bytes) = (start, 0, 0);
-        while position < end {
-            let scan = self.shared.log.scan(Position(position), self.mtu());
-            if scan.available == 0 {
-                break;
-            }
-            let accepted =
-                self.shared.log.with_scanned(Position(position), scan.available, |bytes| {
-                    // A NAK may name any offset, so this checks that a frame begins here.
-                    let header = DataHeader::read(bytes);
-                    let is_frame = header.is_some_and(|header| {
-                        header.term_offset == shape.offset(position)
-                            && header.term_id == shape.term_id(position)
-                    });
-                    if is_frame { Some(output.send(&[bytes])) } else { None }
-                });
-            let Some(accepted) = accepted else { break };
-            if accepted == 0 {
-                self.system.increment(SystemCounter::ShortSends);
-                break;
-            }
-            position += scan.advance() as i64;
-            count += 1;
-            resent_bytes += scan.available as i64;
-        }
-        if count > 0 {
-            self.system.increment(SystemCounter::RetransmitsSent);
-            self.system.add(SystemCounter::RetransmittedBytes, resent_bytes);
-        }
-    }
-
     /// The time at which the publication has to act even without new input. The deadline for a
     /// silent receiver is 1 ns after its connection timeout, because the receiver is removed only
     /// once that timeout is exceeded.
@@ -539,8 +511,7 @@ impl SenderPublication {
             deadline = deadline.min(self.next_setup());
         }
         if self.has_initial_connection {
-            deadline =
-                deadline.min(self.last_send.map_or(Nanos(0), |last| last + HEARTBEAT_INTERVAL));
+            deadline = deadline.min(self.heartbeats.deadline());
         }
         let oldest = self.receivers.iter().map(|receiver| receiver.last_status).min();
         let timeout = self.settings.connection_timeout;

@@ -19,17 +19,32 @@ const SETUPS_BEFORE_SLOWDOWN: u32 = 250;
 /// between heartbeats.
 const SLOW_INTERVAL: Nanos = Nanos::from_millis(100);
 
+/// With `setup-backoff`, the longest interval between setups that no receiver has asked for.
+const BACKOFF_INTERVAL_MAX: Nanos = Nanos::from_secs(1);
+
 /// The setups that a publication has sent.
 #[derive(Debug, Default)]
 pub(super) struct Setups {
+    /// Whether each interval is half the time since the first setup. That limits what is sent to an
+    /// address which a stranger has named.
+    has_backoff: bool,
+    first: Nanos,
     last: Option<Nanos>,
     count: u32,
 }
 
 impl Setups {
+    pub(super) fn new(has_backoff: bool) -> Self {
+        Self { has_backoff, ..Self::default() }
+    }
+
     /// When the next setup is due. `is_elicited` is whether a receiver asks for it.
     pub(super) fn due(&self, is_elicited: bool) -> Nanos {
         let interval = match self.count {
+            _ if self.has_backoff && !is_elicited => {
+                let elapsed = self.last.map_or(0, |last| (last - self.first).0);
+                Nanos(elapsed / 2).clamp(FIRST_INTERVAL, BACKOFF_INTERVAL_MAX)
+            }
             0..FIRST_SETUPS => FIRST_INTERVAL,
             FIRST_SETUPS..SETUPS_BEFORE_SLOWDOWN => INTERVAL,
             _ if is_elicited => INTERVAL,
@@ -39,7 +54,9 @@ impl Setups {
     }
 
     pub(super) fn on_sent(&mut self, now: Nanos) {
-        self.last = Some(now);
+        if self.last.replace(now).is_none() {
+            self.first = now;
+        }
         self.count = self.count.saturating_add(1);
     }
 }
@@ -47,6 +64,16 @@ impl Setups {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn with_backoff_an_address_that_never_answers_gets_few_setups() {
+        let (mut setups, mut count) = (Setups::new(true), 0);
+        while setups.due(false) < Nanos::from_secs(10) {
+            setups.on_sent(setups.due(false));
+            count += 1;
+        }
+        assert_eq!(count, 26);
+    }
 
     #[test]
     fn setups_become_rarer_unless_a_receiver_asks_for_them() {

@@ -114,6 +114,11 @@ impl CounterReader {
         self.record.load_i64_acquire(VALUE_OFFSET)
     }
 
+    /// Adds to a counter that has many writers: see [`crate::log::elastic::Listener`].
+    pub(crate) fn add_shared(&self, amount: i64) {
+        self.record.fetch_add_i64(VALUE_OFFSET, amount);
+    }
+
     /// The current registration id. If the registration id has changed, the driver has reused the
     /// counter id for another counter.
     #[must_use]

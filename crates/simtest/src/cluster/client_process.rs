@@ -86,7 +86,8 @@ impl ClientProcess {
     ) -> Self {
         let config = Config {
             ingress_endpoints: plan.ingress_text(),
-            egress_channel: format!("aeron:udp?endpoint={}:0", Plan::address(host)),
+            ingress_channel: "aeron:udp?elastic=true".to_string(),
+            egress_channel: format!("aeron:udp?endpoint={}:0|elastic=true", Plan::address(host)),
             message_timeout: Nanos::from_secs(3),
             ..Config::default()
         };

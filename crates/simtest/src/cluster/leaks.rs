@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use runtime::Ports;
-use wire::counters::SystemCounter;
+use wire::counters::{CounterTypeId, SystemCounter};
 
 use super::node::DRIVER_DIRECTORY;
 use crate::counters;
@@ -40,7 +40,9 @@ impl DriverResources {
     pub(super) fn read(ports: &Ports) -> Self {
         let mut resources = Self::default();
         if let Ok(counters) = counters::open(ports, DRIVER_DIRECTORY) {
-            resources.counters = counters.records().map(|record| record.label).collect();
+            // A driver has at most two bells, from the first log that needs each.
+            let others = counters.records().filter(|it| it.type_id != CounterTypeId::BELL);
+            resources.counters = others.map(|record| record.label).collect();
             for record in counters.records() {
                 resources.labels_by_type.entry(record.type_id.0).or_default().push(record.label);
             }

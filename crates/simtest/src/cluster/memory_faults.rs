@@ -59,6 +59,14 @@ impl SimulationRun {
         self.world.memory_faults(self.members[member].host).repair();
     }
 
+    /// Checks that nobody has stored to a page of an elastic log without reserving it (I-42).
+    pub(super) fn check_pages(&self) -> Result<(), Failure> {
+        let is_careless = |host: &_| self.world.memory_faults(*host).unreserved_pages() > 0;
+        self.world.hosts().find(is_careless).map_or(Ok(()), |host| {
+            Err(self.failure(format!("I-42: host {} has used a page that it lacks", host.0)))
+        })
+    }
+
     /// Checks that the member does not continue without its files in shared memory: see invariant
     /// I-28 in docs/simulation.md, "Invariants". Skips this check in runs that corrupt datagrams
     /// (`Plan::is_hostile`). Also skips it while the disk has a fault, because a stalled disk

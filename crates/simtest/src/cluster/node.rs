@@ -380,6 +380,7 @@ fn config_for(
     module.joins_without_older_terms = plan.joins_without_older_terms;
     module.channels.log_channel = plan.log_channel(member);
     module.limits.max_sessions = 64;
+    module.channels.has_elastic_clients = true;
     module.snapshots = plan.snapshots.clone();
     module.timeouts.session_timeout = Nanos::from_secs(5);
     for (property, text) in &plan.properties {

@@ -297,6 +297,8 @@ pub struct Plan {
     /// Whether the main service has a state hash, which the members compare.
     pub(super) has_state_hashes: bool,
     pub(super) backup: Option<BackupKind>,
+    /// Whether the hosts of clients are behind NAT.
+    pub(super) has_nat: bool,
     /// Number of hosts with clients.
     pub(super) client_hosts: usize,
     /// Number of clients on each of these hosts.
@@ -366,6 +368,7 @@ impl Plan {
             has_secret: false,
             has_queries: false,
             has_reports: false,
+            has_nat: false,
             has_state_hashes: false,
             backup: None,
             client_hosts: 1 + draw_index(rng, 2),
@@ -403,6 +406,7 @@ impl Plan {
         (self.has_queries, self.has_reports) = (rng.chance(0.4), rng.chance(0.4));
         self.has_state_hashes = rng.chance(0.7);
         self.backup = BackupKind::ALL.get(draw_index(rng, 6)).copied();
+        self.has_nat = rng.chance(0.3);
     }
 
     /// The secret; empty if there is none.

@@ -237,6 +237,7 @@ fn apply_feature(
         "names" => plan.has_names = parse_yes_no(value)?,
         "secret" => plan.has_secret = parse_yes_no(value)?,
         "queries" => plan.has_queries = parse_yes_no(value)?,
+        "nat" => plan.has_nat = parse_yes_no(value)?,
         "reports" => plan.has_reports = parse_yes_no(value)?,
         "hashes" => plan.has_state_hashes = parse_yes_no(value)?,
         "copy" => plan.backup = Some(BackupKind::from_name(value)?),
@@ -264,6 +265,7 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         ("secret", plan.has_secret),
         ("queries", plan.has_queries),
         ("reports", plan.has_reports),
+        ("nat", plan.has_nat),
         ("hashes", plan.has_state_hashes),
         ("service-process", plan.has_service_process),
     ];

@@ -412,7 +412,7 @@ impl ClusteredService for HashChainService {
         if is_scripted && !is_numbered() {
             return self.echo(cluster, session, message);
         }
-        match self.deduplication.admit(message) {
+        match self.deduplication.admit_in(cluster, message) {
             Admission::Execute { header, payload }
                 if is_scripted && !lock(&self.oracle).clients.is_registered(header.client) =>
             {

@@ -122,6 +122,9 @@ impl SimulationRun {
             .map(|host| world.add_host(&format!("host{host}"), &[Plan::address(host)]))
             .collect();
         let client_hosts = hosts[plan.members..].to_vec();
+        if plan.has_nat {
+            client_hosts.iter().for_each(|&host| world.hide_behind_nat(host));
+        }
         let mut new_member = |host| {
             world.disk_faults(host).tear_blocks(plan.tears_blocks);
             let start_at = Nanos::from_millis(rng.below(800).cast_signed());
@@ -498,6 +501,7 @@ impl SimulationRun {
         if self.plan.is_hostile {
             return Ok(());
         }
+        self.check_pages()?;
         let violation = lock(&self.oracle).violations.first().cloned();
         violation.map_or(Ok(()), |violation| Err(self.failure(violation)))
     }

@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod backup;
+mod client_streams;
 mod corruption;
 mod elections;
 mod exactly_once;

@@ -18,7 +18,7 @@ const ALL: &[usize] = &[0, 1, 2];
 
 impl Script {
     /// A client that asks only these members.
-    fn reader(&mut self, members: &[usize], secret: &str) -> QueryClient {
+    pub(crate) fn reader(&mut self, members: &[usize], secret: &str) -> QueryClient {
         self.reader_with(members, secret, |_| ())
     }
 
@@ -57,7 +57,11 @@ impl Script {
         result.unwrap()
     }
 
-    fn query(&mut self, reader: &mut QueryClient, query: &[u8]) -> Result<Vec<u8>, QueryFailure> {
+    pub(crate) fn query(
+        &mut self,
+        reader: &mut QueryClient,
+        query: &[u8],
+    ) -> Result<Vec<u8>, QueryFailure> {
         self.query_from(reader, query).map(|(_, answer)| answer)
     }
 }

@@ -27,6 +27,8 @@ const MAGIC: [u8; 8] = *b"CorLogId";
 pub const QUERY_VERSION: SemanticVersion = SemanticVersion::new(0, 3, 128);
 /// Flag of an [`IdentityReport`]: the sender knows a settled membership.
 pub const KNOWS_SETTLED: i32 = 1;
+/// A flag of [`IdentityReport`]: the sender has a version that knows the attachments of clients.
+pub const KNOWS_ATTACHMENTS: i32 = 2;
 
 /// The random number that identifies a log. It is never 0, and is shown as 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

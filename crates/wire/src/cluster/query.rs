@@ -7,9 +7,10 @@ use crate::message::{Message, messages};
 use crate::open_enum::open_enum;
 use crate::position::StreamId;
 
-/// Term buffer length in bytes of all streams that carry queries or answers.
+/// Term buffer length in bytes of the streams on which clients send queries. Streams of answers
+/// have at least this length.
 pub const TERM_LENGTH: i32 = 1 << 20;
-/// Maximum length of a query or an answer in bytes. Aeron limits a message to an eighth of the term
+/// Maximum length of a query in bytes. Aeron limits a message to an eighth of the term
 /// buffer length, here 128 KiB. Of these, 8 KiB are reserved for the header and the client's
 /// principal.
 pub const PAYLOAD_LENGTH_MAX: usize = 120 << 10;

@@ -78,6 +78,11 @@ impl QueryWorker {
         })
     }
 
+    /// Whether a query waits for its answer.
+    pub(in crate::connection) fn is_busy(&self) -> bool {
+        !self.table_ids.is_empty()
+    }
+
     pub(in crate::connection) fn close(&mut self, pause_until: Nanos) {
         if let Phase::Running(client) = &mut self.phase {
             client.close();
@@ -101,9 +106,15 @@ impl QueryWorker {
 
     fn connect(&mut self, local_endpoint: &LocalEndpoint, now: Now) -> Result<Work, String> {
         let Phase::FindingDriver(connecting) = &mut self.phase else { return Ok(Work::NONE) };
+        let term_parameter =
+            self.options.term_length.map(|it| format!("|term-length={it}")).unwrap_or_default();
         let config = cluster_client::Config {
             ingress_endpoints: self.ingress_endpoints.clone(),
-            egress_channel: format!("aeron:udp?endpoint={}", local_endpoint.current()?),
+            ingress_channel: "aeron:udp?elastic=true".to_string(),
+            egress_channel: format!(
+                "aeron:udp?endpoint={}|elastic=true{term_parameter}",
+                local_endpoint.current()?
+            ),
             ..cluster_client::Config::default()
         };
         let Some(transport) = connecting.poll(now).map_err(|error| error.to_string())? else {

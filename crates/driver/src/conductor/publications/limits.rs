@@ -3,13 +3,14 @@
 //! Before a limit is raised, the old data in the part of the log that will be written next is
 //! cleaned, that is, overwritten with zeros.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use memory::log::watch::FrameWatch;
 use wire::position::Position;
 
 use super::{Media, Phase, PublicationRecord};
-use crate::shared::PublicationShared;
+use crate::shared::{PublicationShared, release_step};
 
 /// A publication can become idle only after this many consecutive updates without a change, so that
 /// it does not become idle and busy again for each message.
@@ -23,6 +24,9 @@ impl PublicationRecord {
         let has_moved = produced != self.position.get();
         if has_moved {
             self.position.set_release(produced);
+        }
+        if self.elastic.is_some() {
+            self.release_pages();
         }
         match self.phase {
             Phase::Active => {}
@@ -45,6 +49,53 @@ impl PublicationRecord {
                 self.update_network(&shared, is_space_scarce) || has_moved
             }
         }
+    }
+
+    /// Releases the pages of an elastic log that no receiver and no subscriber needs any more.
+    fn release_pages(&mut self) {
+        let slowest = self.update_consumed();
+        let consumed = match &self.media {
+            Media::Ipc => slowest.unwrap_or(self.consumed),
+            Media::Network(network) => {
+                slowest.unwrap_or(i64::MAX).min(network.shared.acknowledged.get())
+            }
+        };
+        let Some(elastic) = &mut self.elastic else { return };
+        elastic.release(consumed, self.subscribers.has_had_untethered());
+        self.clean_position = self.clean_position.max(elastic.released());
+        self.space.follow_releases(elastic.released());
+    }
+
+    /// Called before a client gets the log whose library does not reserve pages.
+    pub(crate) fn on_foreign_publisher(&mut self, is_space_scarce: bool) {
+        if let Some(elastic) = &mut self.elastic {
+            elastic.on_foreign_publisher();
+            self.update(is_space_scarce);
+        }
+    }
+
+    /// Whether the publishers reserve the pages of the log, so that the driver does not have to.
+    fn is_reserved_by_publishers(&self) -> bool {
+        self.elastic.as_ref().is_some_and(|elastic| !elastic.has_foreign_publisher())
+    }
+
+    /// The next range of the file for which the driver has to reserve space.
+    pub(crate) fn begin_reservation(&mut self) -> Option<Range<u64>> {
+        if self.is_reserved_by_publishers() {
+            return None;
+        }
+        self.space.begin_reservation(self.position.get(), self.waits_for_space)
+    }
+
+    /// Whether the publication needs an update only when its receiver has acknowledged another
+    /// step, which the sender reports.
+    pub(crate) fn follows_acknowledgements(&self) -> bool {
+        let is_window_wide =
+            i64::from(self.settings.window) >= 16 * release_step(self.shape.term_length);
+        self.is_reserved_by_publishers()
+            && is_window_wide
+            && self.subscribers.is_empty()
+            && !self.is_ipc()
     }
 
     /// Called after each update. Returns a watch for the next frame if the publication is idle: no
@@ -85,8 +136,8 @@ impl PublicationRecord {
     /// only up to the position for which disk space is reserved. Also lowers the current limit to
     /// that position, if a higher limit was set before disk space became scarce.
     fn cap_limit(&mut self, proposed: i64, is_space_scarce: bool) -> i64 {
-        let reserved =
-            if is_space_scarce { self.space.limit(self.position.get()) } else { i64::MAX };
+        let is_capped = is_space_scarce && !self.is_reserved_by_publishers();
+        let reserved = if is_capped { self.space.limit(self.position.get()) } else { i64::MAX };
         self.waits_for_space = proposed > reserved;
         if self.waits_for_space && self.limit.get() > reserved {
             self.limit.set_release(reserved);
@@ -172,6 +223,10 @@ impl PublicationRecord {
 
     /// Cleans the log up to the position `target`.
     fn clean(&mut self, target: i64) {
+        // An elastic log is clean as far as its pages are released.
+        if self.elastic.is_some() {
+            return;
+        }
         while self.clean_position < target {
             let (from, to) = (Position(self.clean_position), Position(target));
             let cleaned = if self.subscribers.has_had_untethered() {

@@ -14,6 +14,14 @@ const CLEANED_AHEAD: i64 = 16 << 10;
 pub(crate) const WRITTEN_AHEAD_MAX: i64 = CLEANED_AHEAD + 4_096;
 
 impl ReceiverImage {
+    /// Whether the log has disk space for frames up to `end`, and for the cleaning after them.
+    #[inline]
+    pub(super) fn has_room(&self, end: i64) -> bool {
+        let Some(pages) = &self.pages else { return end <= self.shared.space_limit() };
+        let cleaned = if self.has_had_untethered { CLEANED_AHEAD } else { FRAME_ALIGNMENT.into() };
+        pages.make_room(self.status.sent_position..end + cleaned)
+    }
+
     /// Makes room in the log for frames from `position` to `end`. Zeroes the old bytes before `end`
     /// that these frames will not overwrite. Also zeroes the length field of the frame at `end`, so
     /// that readers stop there.

@@ -19,15 +19,33 @@ pub(super) struct StatusPlan {
     pub(super) window: i32,
     /// Whether to send the next status message without waiting for the timeout.
     pub(super) is_due: bool,
+    /// Whether the sender needs status messages only as signs of life.
+    pub(super) is_quiet: bool,
 }
 
+/// Longest time between two status messages of a quiet stream. A client sends a keep-alive each
+/// second, whose acknowledgement then makes periodic messages unnecessary.
+const QUIET_STATUS_INTERVAL: Nanos = Nanos::from_millis(1_500);
+
 impl ReceiverImage {
+    /// Longest time from the last status message to the next one.
+    pub(super) fn status_interval(&self) -> Nanos {
+        let usual = self.settings.status_timeout;
+        if self.status.is_quiet { usual.max(QUIET_STATUS_INTERVAL) } else { usual }
+    }
+
     /// Plans a status message if the window has changed, or if congestion control forces a message.
     /// Also plans one if the slowest subscriber has consumed more than a quarter of the window
     /// since the last planned message.
     pub(super) fn plan_status(&mut self, slowest: i64, is_forced: bool) {
         let window = self.congestion.window();
-        let has_moved = slowest > self.status.position + i64::from(window / 4);
+        let mut planned = self.status.position;
+        if self.settings.may_be_quiet && slowest > planned {
+            // The next periodic message acknowledges everything, so that the sender can be quiet.
+            planned = self.status.sent_position;
+            (self.status.position, self.status.is_quiet) = (slowest, false);
+        }
+        let has_moved = slowest > planned + i64::from(window / 4);
         if !is_forced && !has_moved && window == self.status.window {
             return;
         }
@@ -95,7 +113,11 @@ impl ReceiverImage {
         }
         let is_ending = self.state == ImageState::Draining;
         let message = StatusMessage {
-            flags: if is_ending { flags::END_OF_STREAM } else { 0 },
+            flags: match (is_ending, self.settings.may_be_quiet) {
+                (true, _) => flags::END_OF_STREAM,
+                (false, true) => flags::QUIET,
+                (false, false) => 0,
+            },
             session_id: shape.session,
             stream_id: shape.stream,
             consumption_term_id: shape.term_id(self.status.position),
@@ -109,6 +131,7 @@ impl ReceiverImage {
         self.connections.for_each_live(now, |transport, to| feedback.send(transport, to, frame));
         self.system.increment(SystemCounter::StatusMessagesSent);
         self.status.sent_position = self.status.position;
+        self.status.is_quiet = self.settings.may_be_quiet && !is_ending && self.has_had_packet;
         self.shared.log.set_active_transport_count(self.connections.live_count(now, liveness));
     }
 }

@@ -93,7 +93,8 @@ fn endpoint(image: ReceiverImage) -> (ReceiveEndpoint, SentDatagrams) {
         batch: 1,
     };
     let system = image.system.clone();
-    let mut endpoint = ReceiveEndpoint::new(settings, vec![transport], system);
+    let relay = Arc::new(crate::relay::Relay::new(runtime::random::Rng::new(1, "relay")));
+    let mut endpoint = ReceiveEndpoint::new(settings, vec![transport], relay, system);
     endpoint.add_image(image);
     (endpoint, sent)
 }
@@ -136,6 +137,7 @@ fn image(counters: &mut CountersManager, start: i64) -> ReceiverImage {
     };
     let rebuilt = image_counters.rebuild.reader();
     let settings = ImageSettings {
+        may_be_quiet: false,
         is_reliable: true,
         receiver_id: 7,
         group_tag: None,
