@@ -231,6 +231,37 @@ fn closed_connections_leave_nothing_in_a_snapshot() {
     assert_eq!(snapshot_length(0), snapshot_length(20));
 }
 
+/// Takes its time for each message, and counts those that it has executed.
+struct Slow(EchoService, Arc<AtomicUsize>);
+
+impl ClusteredService for Slow {
+    fn on_snapshot(&mut self, _: &mut Cluster<'_>, _: &[u8]) {}
+
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClusterSessionId>,
+        message: &[u8],
+    ) {
+        std::thread::sleep(Duration::from_millis(60));
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.on_session_message(cluster, session, message);
+    }
+
+    fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
+        Step::Done
+    }
+}
+
+#[test]
+fn close_waits_until_the_service_has_the_farewell() {
+    let (fixture, executed) = (Fixture::new(26_220), Arc::new(AtomicUsize::new(0)));
+    let _node = fixture.launch(Slow(EchoService::default(), Arc::clone(&executed)));
+    connect(fixture.options()).unwrap().close().unwrap();
+    // The request for an epoch, the attachment and the farewell.
+    assert!(executed.load(Ordering::Relaxed) >= 3);
+}
+
 #[test]
 fn dropped_connections_free_their_sessions_at_once() {
     let fixture = Fixture::new(26_020);

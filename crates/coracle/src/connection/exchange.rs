@@ -7,7 +7,9 @@ use cluster_client::OfferError;
 use cluster_client::numbered::{Answer, Numbered, TooLongAnswer};
 use cluster_client::reports::ReportReceiver;
 use runtime::{Nanos, Work};
-use wire::numbered::{AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, NOT_NUMBERED, OpenEpoch};
+use wire::numbered::{
+    AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, Marked, NOT_NUMBERED, OpenEpoch,
+};
 
 use super::mailbox::WorkerEvent;
 use super::{ConnectionError, Received};
@@ -41,6 +43,9 @@ struct Numbering {
     numbered: Numbered,
     /// See [`Numbered::attach_to`].
     session_id: Option<i64>,
+    /// The replies to attachments in this leadership term: first to the session, then to the
+    /// farewell.
+    attachment_replies: u32,
     /// How many messages were submitted, under all names of this client.
     submitted: u64,
     /// How many of them were submitted under earlier names. `numbered` counts from 1 for each name.
@@ -68,6 +73,7 @@ impl Exchange {
             window,
             numbered: Numbered::new(client, window, RESEND_AFTER),
             session_id: None,
+            attachment_replies: 0,
             submitted: 0,
             number_offset: 0,
             handshake: Some(Handshake::default()),
@@ -92,7 +98,7 @@ impl Exchange {
             report_receiver.on_new_leader();
         }
         if let Some(numbering) = &mut self.numbering {
-            numbering.session_id = session_id;
+            (numbering.session_id, numbering.attachment_replies) = (session_id, 0);
             numbering.numbered.on_new_leader();
             numbering.numbered.attach_to(session_id);
         }
@@ -101,6 +107,11 @@ impl Exchange {
     /// The last message of the connection: its name is random, so nobody will use it again.
     pub(super) fn farewell(&self) -> Option<impl AsRef<[u8]> + use<>> {
         self.numbering.as_ref()?.numbered.farewell()
+    }
+
+    /// Whether the service has executed the [farewell](Exchange::farewell).
+    pub(super) fn has_left(&self) -> bool {
+        self.numbering.as_ref().is_none_or(|it| it.attachment_replies >= 2)
     }
 
     /// Whether no message waits to be sent or answered.
@@ -171,6 +182,9 @@ impl Exchange {
             self.events.push(foreign());
             return Ok(());
         };
+        let is_attachment_reply = message.len() == MARKED_HEADER_LENGTH
+            && Marked::<AnswerHeader>::decode(message).is_some_and(|(it, _)| it.epoch == i64::MAX);
+        numbering.attachment_replies += u32::from(is_attachment_reply);
         match numbering.numbered.on_message(message) {
             Answer::Executed { number, payload } => {
                 let number = numbering.number_offset + number.cast_unsigned();

@@ -351,6 +351,31 @@ impl Worker {
         self.has_session = false;
     }
 
+    /// Makes the service forget this client. Waits for its reply, because nobody sends a lost
+    /// datagram again once the driver has ended. Without it, the service forgets the client when
+    /// others need its place.
+    fn say_farewell(&mut self, deadline: Nanos) {
+        let (Phase::Session(session), Some(message)) = (&mut self.phase, self.exchange.farewell())
+        else {
+            return;
+        };
+        let (mut now, mut is_sent) = (os::clock::now(), false);
+        while now.mono < deadline && session.is_connected() && !self.exchange.has_left() {
+            is_sent = is_sent || session.offer(message.as_ref()).is_ok();
+            let (Ok(of_driver), Ok(of_session), Ok(received)) = (
+                self.driver.do_work(now),
+                session.do_work(now),
+                receive(session, &mut self.exchange, now),
+            ) else {
+                return;
+            };
+            if of_driver.done + of_session.done + received == 0 {
+                self.ports.network.wait(Nanos::from_millis(1));
+            }
+            now = os::clock::now();
+        }
+    }
+
     /// Closes the session, and gives an embedded driver time to send the close request. Without
     /// that request, the session would count towards the cluster's session limit until its timeout.
     fn close(&mut self) {
@@ -362,17 +387,13 @@ impl Worker {
             // client that connects as the same recipient.
             let _ = session.offer(&message);
         }
-        if let (Phase::Session(session), Some(message)) =
-            (&mut self.phase, self.exchange.farewell())
-        {
-            // If this is lost, the service forgets the client once others need its place.
-            let _ = session.offer(message.as_ref());
-        }
+        let deadline = os::clock::now_mono() + LINGER_MAX;
+        self.say_farewell(deadline);
         let had_session = self.has_session;
         self.close_session(Nanos::MAX);
         self.queries.close(Nanos::MAX);
         let mut now = os::clock::now();
-        let (deadline, mut last_work) = (now.mono + LINGER_MAX, now.mono);
+        let (deadline, mut last_work) = (deadline.max(now.mono + LINGER_IDLE), now.mono);
         let must_linger = had_session && self.driver.is_embedded();
         while must_linger && now.mono < deadline.min(last_work + LINGER_IDLE) {
             match self.driver.do_work(now) {
