@@ -278,6 +278,9 @@ fn slow_aeron_services(context: &TestContext) -> Result<String, String> {
     for kill in 1..=KILLS {
         nodes.remove(leader).kill()?;
         services.remove(leader).kill()?;
+        // Aeron's container does not start while this file is younger than 10 s.
+        let mark_file = plan.home(leader).join("cluster/cluster-mark-service-0.dat");
+        std::fs::remove_file(mark_file).map_err(|error| error.to_string())?;
         send_round(&nodes, 2 * kill)?;
         nodes.insert(leader, start_node(leader)?);
         services.insert(leader, start_service(leader)?);
