@@ -1,5 +1,5 @@
 //! A service with state, a timer and snapshots. It counts messages and answers each one with the
-//! count. It also sends the count to all clients once per second.
+//! count. It also sends the count to all clients every ten seconds.
 //!
 //! ```text
 //! cargo run -p coracle-examples --bin counter -- examples/node.toml
@@ -17,7 +17,7 @@ use coracle::service::{
 /// The only timer. It is scheduled while sessions are open.
 const TICK: TimerId = TimerId(1);
 /// Interval of the timer in units of [`Cluster::time`]. By default these are milliseconds.
-const INTERVAL: i64 = 1_000;
+const INTERVAL: i64 = 10_000;
 
 /// The state of the service. It must be equal on all members, so it depends only on the log: the
 /// service uses no clock, no random numbers and no files.
