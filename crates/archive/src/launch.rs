@@ -104,7 +104,7 @@ pub fn launch(
         config,
         ports: ports.clone(),
         stage,
-        pass_timer: FullPassTimer::new(),
+        pass_timer: FullPassTimer::relaxed(),
         ends_stalled_replays: false,
     })
 }

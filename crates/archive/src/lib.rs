@@ -21,7 +21,6 @@ mod control;
 mod counters;
 pub mod directory;
 mod events;
-mod folios;
 mod frame;
 mod header_checksums;
 mod history;
@@ -41,6 +40,7 @@ mod testing;
 pub mod tools;
 mod unwritten;
 pub mod writer;
+mod zeros_ahead;
 
 pub use authentication::{AllowAll, Authenticator, SharedSecret, Verdict};
 pub use config::Config;

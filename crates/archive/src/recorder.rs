@@ -36,6 +36,7 @@ use crate::counters::IoTotals;
 use crate::pace::RateLimiter;
 use crate::page_cache::{CacheLimit, PageAdvice};
 use crate::writer::{KeptSegments, Store, Writer};
+use crate::zeros_ahead::ZerosAhead;
 
 /// Events for the conductor.
 pub(crate) enum RecorderEvent {
@@ -85,8 +86,7 @@ pub(crate) struct Recorder {
     sync_level: crate::config::SyncLevel,
     block_length_max: usize,
     /// One queue for the syncs of recordings without a rate limit, and one for those with a limit.
-    /// Both are separate from `segment_jobs`, so that syncs do not wait while segments are filled
-    /// with zeros.
+    /// Both are separate from `segment_jobs`, so that syncs do not wait while segments are created.
     syncs: [SyncQueue; 2],
     /// Queue for creating and removing segments.
     segment_jobs: Box<dyn Background>,
@@ -97,8 +97,7 @@ pub(crate) struct Recorder {
     /// long time for it.
     cache_jobs: Box<dyn Background>,
     cache_ticket: Option<Ticket>,
-    /// Whether the host caches segments in large folios: see [`folios`](crate::folios).
-    uses_large_folios: bool,
+    zeros_ahead: ZerosAhead,
     sessions: Vec<Session>,
     events: Vec<RecorderEvent>,
     written: IoTotals,
@@ -107,10 +106,11 @@ pub(crate) struct Recorder {
 impl Recorder {
     pub(crate) fn new(store: &Store, config: &StorageConfig, ports: &Ports) -> Self {
         let has_large_folios = || store.files.has_large_folios(&store.directory);
-        // The kernel allocates folios only for pages that are not cached yet. If syncs are enabled,
-        // a segment is usually filled with zeros before its use, so its pages are cached already.
-        let uses_large_folios = config.file_sync_level.kind().is_none()
-            && config.large_folios.unwrap_or_else(has_large_folios);
+        let zeros_ahead = match config.file_sync_level.kind() {
+            Some(_) => ZerosAhead::ShortBlocks,
+            None if config.large_folios.unwrap_or_else(has_large_folios) => ZerosAhead::LongBlocks,
+            None => ZerosAhead::Never,
+        };
         Self {
             store: store.clone(),
             sync_level: config.file_sync_level,
@@ -121,7 +121,7 @@ impl Recorder {
             cache_limit: CacheLimit::new(config.cached_length),
             cache_jobs: ports.background(),
             cache_ticket: None,
-            uses_large_folios,
+            zeros_ahead,
             sessions: Vec::new(),
             events: Vec::new(),
             written: IoTotals::default(),
@@ -149,8 +149,7 @@ impl Recorder {
         let position = image.position().0;
         let open_writer = if is_unwritten { Writer::open_without_cleanup } else { Writer::open };
         let mut writer = open_writer(&self.store, recording, position)?;
-        writer.use_large_folios(self.uses_large_folios);
-        writer.prefill_segments(rate_limiter.is_none());
+        writer.set_zeros_ahead(self.zeros_ahead);
         if let Some(prepared_segment) = self.kept_segments.take(recording.id) {
             writer.reuse_prepared_segment(prepared_segment, &mut *self.segment_jobs);
         }

@@ -27,13 +27,13 @@ use runtime::files::{File, Files, read_exact_at, write_all_at};
 
 use crate::catalog::Recording;
 use crate::checksum::Checksum;
-use crate::folios;
 use crate::frame::{HEADER_LENGTH, Header, store_checksums};
 use crate::header_checksums::{self, ChecksumWriter};
 use crate::page_cache::{PageAdvice, PageCacheTracker};
 use crate::payload::{PAGE, has_zero_unit};
 use crate::recovery::zero_tail;
 use crate::segment::{self, Layout};
+use crate::zeros_ahead::ZerosAhead;
 
 pub(crate) use spares::KeptSegments;
 use spares::{NextSegment, PreparedSegment};
@@ -79,10 +79,7 @@ pub struct Writer {
     /// writer was opened and has no header checksum. Always false if segments are not synced.
     looks_torn: bool,
     page_cache: PageCacheTracker,
-    /// Whether to prepare segments for large folios: see [`folios`].
-    uses_large_folios: bool,
-    /// See [`Writer::prefill_segments`].
-    prefills_segments: bool,
+    zeros_ahead: ZerosAhead,
 }
 
 impl Writer {
@@ -168,22 +165,13 @@ impl Writer {
             // synced position in the `.rec.sum` file already shows that the frame is complete.
             looks_torn: store.is_synced && !store.has_sums && position > recording.start_position,
             page_cache: PageCacheTracker::new(recording.id, layout, position),
-            uses_large_folios: false,
-            prefills_segments: true,
+            zeros_ahead: ZerosAhead::Never,
         })
     }
 
-    /// Sets whether the kernel caches the segments in large folios: see [`folios`]. This is off
-    /// until the first call, and does not change the content of the segments.
-    pub(crate) fn use_large_folios(&mut self, is_enabled: bool) {
-        self.uses_large_folios = is_enabled;
-    }
-
-    /// Sets whether the next segment is filled with zeros before it is used. That makes later syncs
-    /// faster, but keeps the disk busy for a moment. The default is on. The setting has an effect
-    /// only if segments are synced.
-    pub(crate) fn prefill_segments(&mut self, is_enabled: bool) {
-        self.prefills_segments = is_enabled;
+    /// [`ZerosAhead::Never`] until the first call.
+    pub(crate) fn set_zeros_ahead(&mut self, zeros_ahead: ZerosAhead) {
+        self.zeros_ahead = zeros_ahead;
     }
 
     /// The position after the last block written.
@@ -225,9 +213,7 @@ impl Writer {
         let is_padding = Header::read(block).is_some_and(|header| header.is_padding());
         let stored = if is_padding { &block[..HEADER_LENGTH] } else { block };
         let offset = self.layout.offset(self.position);
-        if self.uses_large_folios {
-            folios::prepare(&*self.file, offset..offset + stored.len() as u64);
-        }
+        self.zeros_ahead.prepare(&*self.file, offset..offset + stored.len() as u64);
         match self.store.checksum {
             Some(checksum) if !is_padding => {
                 self.scratch.reset(stored.len());
@@ -265,8 +251,7 @@ impl Writer {
         {
             let path = self.store.directory.join(self.prepared_segment_name());
             let length = self.layout.segment_length.cast_unsigned();
-            let sync = self.store.is_synced && self.prefills_segments;
-            let job = Job::CreateZeroed { path, length, sync };
+            let job = Job::CreateZeroed { path, length, sync: false };
             self.next = NextSegment::Preparing(background.submit(job));
         }
     }

@@ -2,8 +2,8 @@
 //! its next segment while it still fills the current one: see [`writer`](super).
 //!
 //! A member of a cluster stops recording its log when an election begins, and extends the recording
-//! a moment later. If the prepared segment were removed and created again, filling it with 128 MiB
-//! of zeros would delay the syncs of the log during the election.
+//! a moment later. If the prepared segment were removed and created again, freeing and reserving
+//! its blocks would delay the syncs of the log during the election.
 
 use std::io;
 use std::path::PathBuf;

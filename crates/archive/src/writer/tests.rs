@@ -248,13 +248,13 @@ fn a_prepared_segment_is_removed_if_its_recording_is_not_extended_or_was_truncat
 #[test]
 fn a_kill_while_segments_are_prepared_for_large_folios_leaves_all_complete_blocks() {
     // Before a block reaches a new unit of 64 KiB, the writer fills this unit with zeros (see
-    // `folios`). The terms are longer than a unit here, so that a block can begin in one unit and
-    // end in the next.
+    // `zeros_ahead`). The terms are longer than a unit here, so that a block can begin in one unit
+    // and end in the next.
     let recording = Recording { term_buffer_length: SEGMENT as i32, ..recording() };
     let (disk, journal) = Disk::with_journal();
     let mut fixture = Fixture::on_disk(disk, None);
     let mut writer = Writer::open(&fixture.store, &recording, 0).unwrap();
-    writer.use_large_folios(true);
+    writer.set_zeros_ahead(ZerosAhead::LongBlocks);
     while writer.position() < 100_000 {
         let frame = test_frame(recording.frame_location(writer.position()), 99, &[7; 6_016]);
         writer.write(&frame, frame.len() as i64, &mut *fixture.background).unwrap();
