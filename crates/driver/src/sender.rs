@@ -273,4 +273,8 @@ impl Agent for Sender {
         self.update_deadline(done > 0, now);
         Ok(Work { done, next_deadline: self.deadline })
     }
+
+    fn on_close(&mut self, now: Now) {
+        self.endpoints.iter_mut().for_each(|endpoint| endpoint.announce_ends(now.mono));
+    }
 }

@@ -90,7 +90,11 @@ impl Images {
         self.earliest = None;
         self.idle.remove(index);
         self.keys.remove(index);
-        Some(self.list.remove(index))
+        let image = self.list.remove(index);
+        if self.list.len() < self.list.capacity() / 4 {
+            self.list.shrink_to(2 * self.list.len());
+        }
+        Some(image)
     }
 
     pub(crate) const fn len(&self) -> usize {

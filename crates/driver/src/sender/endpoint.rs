@@ -231,7 +231,7 @@ impl SendEndpoint {
             refused_segments: 0,
             refusals: Refusals::default(),
             next_publication: 0,
-            inbox: Vec::with_capacity(RECEIVE_BATCH),
+            inbox: Vec::new(),
             system,
         }
     }
@@ -281,6 +281,14 @@ impl SendEndpoint {
         self.next_publication =
             first_skipped.unwrap_or_else(|| self.next_publication.wrapping_add(1));
         sent
+    }
+
+    /// Called when the driver ends: see [`SenderPublication::announce_end`].
+    pub(crate) fn announce_ends(&mut self, now: Nanos) {
+        for index in 0..self.publications.len() {
+            let (publication, transport) = self.output(index);
+            publication.announce_end(transport, now);
+        }
     }
 
     /// Handles datagrams from receivers, except those that `loss` drops. Returns how many were

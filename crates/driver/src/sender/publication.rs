@@ -343,6 +343,16 @@ impl SenderPublication {
         }
     }
 
+    /// Sends the next heartbeat of a client's closed stream at once, because the driver ends. The
+    /// member would otherwise keep its image until the stream has timed out.
+    pub(crate) fn announce_end(&mut self, output: &mut dyn DatagramSender, now: Nanos) {
+        let has_ended = self.shared.end_position() <= self.counters.position.get();
+        if has_ended && self.settings.may_be_quiet && self.pages.is_some() {
+            self.heartbeats = Heartbeats::default();
+            self.send_heartbeat(output, now);
+        }
+    }
+
     /// Called when nothing was sent. Removes receivers that are silent, and updates the limit.
     /// While only spies are connected (`ssc=`), each pass moves the sender position to that of the
     /// furthest spy.
