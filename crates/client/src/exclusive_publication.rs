@@ -36,6 +36,16 @@ impl ExclusivePublication {
     /// See [`OfferError`].
     #[inline(always)]
     pub fn offer(&mut self, message: &[u8]) -> Result<Position, OfferError> {
+        if self.setup.elastic.is_some() {
+            return self.offer_elastic(message);
+        }
+        let appended = self.appender.append_one(self.setup.limit_if_open()?, message, |_, _| 0);
+        appended.map_err(|error| self.setup.offer_error(error))
+    }
+
+    /// Not inlined, so that offers to other logs need not keep a reservation in their registers.
+    #[inline(never)]
+    fn offer_elastic(&mut self, message: &[u8]) -> Result<Position, OfferError> {
         let (limit, _room) = self.setup.begin_offer(|log| message_extent(log, message.len()))?;
         let appended = self.appender.append_one(limit, message, |_, _| 0);
         appended.map_err(|error| self.setup.offer_error(error))
