@@ -244,7 +244,7 @@ impl Conductor {
             last_timer_pass: None,
             space_retry_at: None,
             is_terminated: false,
-            pass_timer: FullPassTimer::new(),
+            pass_timer: FullPassTimer::relaxed(),
             was_idle: false,
         }
     }
@@ -403,7 +403,7 @@ impl Agent for Conductor {
         if self.space_retry_at.is_some_and(|due| due <= now.mono) {
             self.check_space();
         }
-        done += self.update_streams() + self.trim_elastic_logs();
+        done += self.update_streams(now) + self.trim_elastic_logs();
         self.logs.shortage.publish(&mut self.proxy, now.mono);
         // Commands that did not fit into the queue of sender or receiver need another pass soon.
         if self.to_sender.has_overflow() || self.to_receiver.has_overflow() {

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use memory::log::watch::FrameWatch;
+use runtime::Now;
 
 use super::Conductor;
 use super::publications::PublicationRecord;
@@ -55,32 +56,33 @@ impl UpdateSchedule {
 
 impl Conductor {
     /// Updates publications and images. Returns the number of publications that changed.
-    pub(super) fn update_streams(&mut self) -> usize {
+    pub(super) fn update_streams(&mut self, now: Now) -> usize {
         let is_scarce = self.logs.is_space_scarce;
         let was_scarce = std::mem::replace(&mut self.schedule.was_space_scarce, is_scarce);
         // Acquire: pairs with the release store in `PublicationShared::set_receivers`.
         let must_update_all = self.must_update_all.swap(false, Ordering::Acquire);
-        let count = self.update_publications(must_update_all || is_scarce != was_scarce);
+        let count = self.update_publications(must_update_all || is_scarce != was_scarce, now);
         self.update_images(if is_scarce || was_scarce { usize::MAX } else { IMAGES_PER_PASS });
         count
     }
 
     /// Updates the limits of the busy publications, or of all, and starts to reserve space for
     /// them. Returns the number of publications that changed.
-    fn update_publications(&mut self, must_update_all: bool) -> usize {
+    fn update_publications(&mut self, must_update_all: bool, now: Now) -> usize {
         if must_update_all {
             self.schedule.idle.clear();
         }
         self.schedule.find_new_frames();
         let UpdateSchedule { busy, idle, .. } = &mut self.schedule;
-        let (mut count, mut needs_new_limit_soon) = (0, false);
+        let (mut count, mut needs_new_limit_soon, mut is_fast) = (0, false, false);
         // Returns whether the publication is busy after the update.
         let mut update = |id: i64, record: &mut PublicationRecord| {
             let is_scarce = self.logs.is_space_scarce;
             let position_before = record.position.get();
             let has_changed = record.update(is_scarce);
             count += usize::from(has_changed);
-            needs_new_limit_soon |= record.has_used_much_of_window_since(position_before);
+            needs_new_limit_soon |= record.has_used_part_of_window_since(position_before, 8);
+            is_fast |= record.has_used_part_of_window_since(position_before, 128);
             if let Some(range) = record.begin_reservation() {
                 self.logs.reserve(id, &record.file, range);
             }
@@ -104,6 +106,9 @@ impl Conductor {
         }
         // If a fast publisher will need a new limit soon, the next full pass comes earlier.
         self.pass_timer.set_awaited(needs_new_limit_soon);
+        if is_fast {
+            self.pass_timer.on_rare_event(now);
+        }
         count
     }
 

@@ -11,7 +11,9 @@ use crate::agent::Work;
 /// Where threads share a core, each pass begins with cold caches, and most of its time goes to
 /// checks that find nothing. Rarer full passes help there. With three members and a client on two
 /// cores, a round trip took 157 us when there was a full pass every 16 us. It took 129 us when
-/// there was one every 131 us.
+/// there was one every 131 us. With syncs, whose waits leave the caches even colder, it took 743 us
+/// with that interval, and 663 us with one of 2 ms. A [relaxed](FullPassTimer::relaxed) timer has
+/// the long interval while its full passes find nothing.
 ///
 /// A short pass leaves requests of other agents unread. So it returns the time of the next full
 /// pass as its deadline, and the thread does not sleep past that time. After a full pass the thread
@@ -25,6 +27,8 @@ pub struct FullPassTimer {
     is_awaited: bool,
     /// Until this time all passes are full, because a request is often followed by another one.
     all_full_until: Nanos,
+    /// From this time on, spans are long.
+    relaxed_from: Option<Nanos>,
     /// Time of the last full pass.
     last_full: Option<Nanos>,
     /// Time of the last pass, full or short.
@@ -37,6 +41,10 @@ pub struct FullPassTimer {
 const SPAN_BITS: u32 = 17;
 /// A full pass every 2^14 ns, which are 16 us, while another agent waits for the next one.
 const AWAITED_SPAN_BITS: u32 = 14;
+/// A full pass every 2^21 ns, which are 2 ms, while a relaxed timer sees no rare events.
+const RELAXED_SPAN_BITS: u32 = 21;
+/// A relaxed timer has short spans for this long after a rare event.
+const ALERT_SPAN: Nanos = Nanos::from_millis(20);
 /// After a request, another one is likely for this long: creating one stream takes several requests
 /// between agents.
 const ALL_FULL_SPAN: Nanos = Nanos::from_micros(500);
@@ -55,10 +63,26 @@ impl FullPassTimer {
             span_bits: SPAN_BITS,
             is_awaited: false,
             all_full_until: Nanos(0),
+            relaxed_from: None,
             last_full: None,
             last: None,
             due: Nanos(0),
         }
+    }
+
+    /// A timer for an agent that calls [`FullPassTimer::on_rare_event`]. The first such event after
+    /// a quiet time may wait for 2 ms.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn relaxed() -> Self {
+        Self { relaxed_from: Some(Nanos(i64::MIN)), ..Self::new() }
+    }
+
+    /// Called when there was work that only full passes do, or when such work is expected.
+    #[doc(hidden)]
+    pub fn on_rare_event(&mut self, now: Now) {
+        self.relaxed_from = self.relaxed_from.map(|_| now.mono + ALERT_SPAN);
+        self.span_bits = self.span_bits.min(SPAN_BITS);
     }
 
     /// Sets whether another agent waits for the next full pass. If so, full passes come every 16 us
@@ -72,6 +96,7 @@ impl FullPassTimer {
     pub fn on_requests(&mut self, count: usize, now: Now) {
         if count > 0 {
             self.all_full_until = now.mono + ALL_FULL_SPAN;
+            self.on_rare_event(now);
         }
     }
 
@@ -86,7 +111,11 @@ impl FullPassTimer {
     pub fn is_full_pass(&mut self, now: Now) -> bool {
         let now = now.mono;
         let is_repeated = self.last.replace(now) == Some(now);
-        self.span_bits = if self.is_awaited { AWAITED_SPAN_BITS } else { SPAN_BITS };
+        self.span_bits = match self.relaxed_from {
+            _ if self.is_awaited => AWAITED_SPAN_BITS,
+            Some(from) if now >= from => RELAXED_SPAN_BITS,
+            _ => SPAN_BITS,
+        };
         let is_same_span =
             self.last_full.is_some_and(|last| last.0 >> self.span_bits == now.0 >> self.span_bits);
         if is_same_span && !is_repeated && now < self.due && now >= self.all_full_until {
@@ -202,5 +231,20 @@ mod tests {
         // One millisecond has 8 spans of 131 us. After a request, the passes of the first 500 us
         // are full, and then 4 more.
         assert_eq!([full_passes(0, 0), full_passes(1 << 30, 1)], [8, 504]);
+    }
+
+    #[test]
+    fn a_relaxed_timer_has_short_spans_only_for_a_while_after_a_rare_event() {
+        let now = |mono| Now { mono: Nanos(mono), epoch: wire::time::EpochNanos(0) };
+        let next_full_pass = |timer: &mut FullPassTimer, mono| {
+            assert!(timer.is_full_pass(now(mono)));
+            let _ = timer.after_full_pass(Work::NONE);
+            timer.after_short_pass(Work::NONE).next_deadline.0 - mono
+        };
+        let mut timer = FullPassTimer::relaxed();
+        assert_eq!(next_full_pass(&mut timer, 0), 1 << 21);
+        timer.on_rare_event(now(0));
+        assert_eq!(next_full_pass(&mut timer, 1 << 24), 1 << 17);
+        assert_eq!(next_full_pass(&mut timer, 1 << 25), 1 << 21);
     }
 }

@@ -116,10 +116,9 @@ impl PublicationRecord {
         is_idle.then(|| self.log.watch(Position(sent)))
     }
 
-    /// Whether publishers have used more than an eighth of their window since `position`, so that
-    /// they may soon need a new limit.
-    pub(crate) fn has_used_much_of_window_since(&self, position: i64) -> bool {
-        self.position.get() - position > i64::from(self.settings.window) / 8
+    /// Whether publishers have used more than their window divided by `divisor` since `position`.
+    pub(crate) fn has_used_part_of_window_since(&self, position: i64, divisor: i64) -> bool {
+        self.position.get() - position > i64::from(self.settings.window) / divisor
     }
 
     /// Updates the highest position of IPC subscribers. Returns the position of the slowest
