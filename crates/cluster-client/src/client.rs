@@ -308,6 +308,13 @@ impl ClusterClient {
         self.open_session().filter(|session| session.is_attachable).map(Session::id)
     }
 
+    /// Whether the leader has said that all services accept batches of numbered messages.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allows_batches(&self) -> bool {
+        self.open_session().is_some_and(|session| session.allows_batches)
+    }
+
     /// The id of the session; `None` if none is open.
     #[must_use]
     pub fn session_id(&self) -> Option<i64> {

@@ -295,6 +295,7 @@ impl Connect {
                 longest_message,
                 log_identity,
                 is_attachable,
+                allows_batches,
             } => {
                 let opened = SessionOpened {
                     session_id,
@@ -304,6 +305,7 @@ impl Connect {
                     longest_message,
                     log_identity,
                     is_attachable,
+                    allows_batches,
                     image,
                 };
                 return Ok((*self).open(opened, request.route, context.config, now));

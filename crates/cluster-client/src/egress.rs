@@ -7,6 +7,7 @@ use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::transfer::TransferNotice;
 use wire::message::Message as _;
 use wire::numbered::attachment::ATTACH_DETAIL;
+use wire::numbered::batch::BATCH_DETAIL;
 
 /// An event of a session, borrowed from the received message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,6 +131,7 @@ pub(crate) enum Answer {
         longest_message: Option<usize>,
         log_identity: Option<LogIdentity>,
         is_attachable: bool,
+        allows_batches: bool,
     },
     Redirect {
         leadership_term_id: i64,
@@ -163,6 +165,7 @@ pub(crate) fn decode_answer(message: &[u8], correlation_id: i64) -> Option<Answe
                     longest_message: longest_message(&detail),
                     log_identity: LogIdentity::from_detail(&detail),
                     is_attachable: detail.split(',').any(|part| part == ATTACH_DETAIL),
+                    allows_batches: detail.split(',').any(|part| part == BATCH_DETAIL),
                 }),
                 EventCode::Redirect => Some(Answer::Redirect {
                     leadership_term_id: event.leadership_term_id,
@@ -306,6 +309,7 @@ mod tests {
             longest_message,
             log_identity: None,
             is_attachable: false,
+            allows_batches: false,
         };
         assert_eq!(decode_answer(&event(EventCode::Ok, b""), 9), Some(opened(None)));
         let with_limit = event(EventCode::Ok, b"longest-message=8160");

@@ -274,6 +274,7 @@ impl ExactlyOnce {
             self.last_session_and_term = session_and_term;
             self.numbered.on_new_leader();
             self.numbered.attach_to(self.cluster.attachable_session_id());
+            self.numbered.allow_batches(self.cluster.allows_batches());
             self.discard_too_long();
         }
         let cluster = &mut self.cluster;

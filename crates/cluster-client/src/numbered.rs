@@ -13,14 +13,12 @@
 //! message is sent until then. The first version of the message format has no epochs.
 
 mod attachment;
+mod sending;
 mod too_long;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use wire::numbered::{
-    AnswerHeader, AnswerStatus, EpochOpened, HEADER_LENGTH, MARKED_HEADER_LENGTH, Marked,
-    OpenEpoch, RequestHeader,
-};
+use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, MARKED_HEADER_LENGTH, Marked};
 use wire::time::Nanos;
 
 pub use too_long::TooLongAnswer;
@@ -54,6 +52,11 @@ pub struct Numbered {
     is_attached: bool,
     /// Buffers of answered messages, reused for new messages.
     free_buffers: Vec<Vec<u8>>,
+    /// Ordinal of the last message that was sent again because it was overdue. Behind it, each
+    /// message was sent no earlier than the one before.
+    last_overdue: i64,
+    /// Buffer for a batch; `None` unless the services accept batches.
+    batch: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -154,13 +157,15 @@ impl Numbered {
             submitted_count: 0,
             discarded_count: 0,
             window_start: 1,
-            entries: VecDeque::with_capacity(window),
+            entries: VecDeque::new(),
             sent_count: 0,
             superseded_from: None,
             too_long: BTreeMap::new(),
             session_id: None,
             is_attached: false,
-            free_buffers: Vec::with_capacity(window),
+            free_buffers: Vec::new(),
+            last_overdue: 0,
+            batch: None,
         }
     }
 
@@ -287,82 +292,14 @@ impl Numbered {
         }
     }
 
-    /// Calls `send` with each message that is due, in order, until `send` returns false. Returns
-    /// how many messages were sent.
-    ///
-    /// `send` returns false if it cannot send the message now, for example under back pressure.
-    pub fn poll_send(&mut self, now: Nanos, mut send: impl FnMut(&[u8]) -> bool) -> usize {
-        if let Some(attachment) = self.due_attachment() {
-            self.is_attached = send(&attachment.encode());
-            if !self.is_attached {
-                return 0;
-            }
-        }
-        let (epoch, number_offset) = match &mut self.stage {
-            Stage::Opening { current, requested_at } => {
-                if requested_at.is_some_and(|requested_at| now - requested_at < self.resend_after) {
-                    return 0;
-                }
-                let request = OpenEpoch { client: self.client, current: *current };
-                let is_sent = send(&request.encode());
-                *requested_at = if is_sent { Some(now) } else { None };
-                return usize::from(is_sent);
-            }
-            Stage::Open(EpochOpened { epoch, first, .. }) => (Some(*epoch), *first - 1),
-            Stage::WithoutEpochs => (None, 0),
-        };
-        // The service's numbers continue over all processes of the client. All messages before the
-        // window are answered, so the window begins with the number after `acknowledged`.
-        let acknowledged = number_offset + self.window_start - 1;
-        let client = self.client;
-        let mut count = 0;
-        let mut send_entry = |entry: &mut WindowEntry, number| {
-            let header = RequestHeader { client, number, acknowledged };
-            let is_sent = send(entry.with_header(epoch, header));
-            if is_sent {
-                entry.sent_at = now;
-                count += 1;
-            }
-            is_sent
-        };
-        for (index, entry) in self.entries.iter_mut().enumerate() {
-            let number = acknowledged + 1 + index as i64;
-            let is_new = index >= self.sent_count;
-            let is_overdue = !is_new && !entry.answered && now - entry.sent_at >= self.resend_after;
-            // Skips a message that is answered already. It counts as new only because
-            // `self.sent_count` was lowered in order to send messages again.
-            if entry.answered && is_new {
-                self.sent_count += 1;
-                continue;
-            }
-            if !is_new && !is_overdue {
-                continue;
-            }
-            if !send_entry(entry, number) {
-                break;
-            }
-            self.sent_count += usize::from(is_new);
-        }
-        count
-    }
-
-    /// When the next message is due to be sent again; [`Nanos::MAX`] when none is.
-    #[must_use]
-    pub fn next_deadline(&self) -> Nanos {
-        if let Stage::Opening { requested_at, .. } = self.stage {
-            return requested_at
-                .map_or(Nanos::MAX, |requested_at| requested_at + self.resend_after);
-        }
-        let sent = self.entries.iter().take(self.sent_count).filter(|entry| !entry.answered);
-        sent.map(|entry| entry.sent_at + self.resend_after).min().unwrap_or(Nanos::MAX)
-    }
-
     /// Handles a message that the service sent.
     pub fn on_message<'a>(&mut self, message: &'a [u8]) -> Answer<'a> {
-        if let Some(opened) = EpochOpened::decode(message) {
+        let marked = Marked::<AnswerHeader>::decode(message);
+        if marked.is_none()
+            && let Some(opened) = EpochOpened::decode(message)
+        {
             return self.on_epoch(opened);
         }
-        let marked = Marked::<AnswerHeader>::decode(message);
         match (self.stage, marked) {
             (_, Some((marked, _))) if marked.header.client != self.client => Answer::Foreign,
             (Stage::Open(opened), Some((marked, payload))) if marked.epoch == opened.epoch => {
@@ -502,23 +439,10 @@ impl Numbered {
     }
 }
 
-impl WindowEntry {
-    /// Writes the header in the format of the service's version; returns header and payload.
-    fn with_header(&mut self, epoch: Option<i64>, header: RequestHeader) -> &[u8] {
-        let message = &mut self.message;
-        if let Some(epoch) = epoch {
-            let header = Marked { epoch, header }.encode();
-            message[..MARKED_HEADER_LENGTH].copy_from_slice(&header);
-            return message;
-        }
-        let start = MARKED_HEADER_LENGTH - HEADER_LENGTH;
-        message[start..MARKED_HEADER_LENGTH].copy_from_slice(&header.encode());
-        &message[start..]
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use wire::numbered::{OpenEpoch, RequestHeader};
+
     use super::*;
 
     const RESEND: Nanos = Nanos(100);

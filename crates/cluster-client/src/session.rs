@@ -68,6 +68,7 @@ pub(crate) struct SessionOpened {
     pub(crate) longest_message: Option<usize>,
     pub(crate) log_identity: Option<crate::LogIdentity>,
     pub(crate) is_attachable: bool,
+    pub(crate) allows_batches: bool,
     /// The egress image on which the answer arrived: that of the leader.
     pub(crate) image: CorrelationId,
 }
@@ -97,6 +98,7 @@ pub(crate) struct Session {
     longest_message: usize,
     pub(crate) log_identity: Option<crate::LogIdentity>,
     pub(crate) is_attachable: bool,
+    pub(crate) allows_batches: bool,
     /// Id of the leader's last notice about a leadership transfer, until the client has
     /// acknowledged the notice.
     unsent_ack: Option<i64>,
@@ -177,6 +179,7 @@ impl Session {
             longest_message: opened.longest_message.unwrap_or(usize::MAX),
             log_identity: opened.log_identity,
             is_attachable: opened.is_attachable,
+            allows_batches: opened.allows_batches,
             unsent_ack: None,
             is_pause_requested: false,
             inquiry: opened.longest_message.map(|_| Box::new(Inquiry::new(config))),

@@ -280,7 +280,7 @@ impl Container {
             gauges: GaugeCounters::default(),
             link: ModuleLink::new(publication, subscription, self.config.service_id),
             stalls: StallTracker::new(self.config.cycle_threshold),
-            full_pass_timer: FullPassTimer::new(),
+            full_pass_timer: FullPassTimer::relaxed(),
             stage: Stage::Recovering { search_at: now.mono },
         }));
         Ok(work.and(Work::done(1)))
@@ -318,6 +318,9 @@ impl Container {
         running.stage = stage;
         self.events.on_pass(running.stage.activity(), self.host.event.role, now);
         self.record_pending_errors(&mut running.counters, now);
+        if client_work.done > 0 || !matches!(running.stage, Stage::Active(_)) {
+            running.full_pass_timer.on_rare_event(now);
+        }
         let work = client_work.and(work);
         if work.done == 0 {
             // The thread may sleep until the next pass: that time is not a stall.

@@ -25,6 +25,7 @@
 //! So the code calls messages and clients with epochs "marked", and those of the first version
 //! "plain".
 
+mod cached_hash;
 mod forgetting;
 mod numbered_only;
 mod records;
@@ -178,9 +179,8 @@ impl Deduplication {
     ) -> Admission<'s, 'm> {
         let RequestHeader { client, number, acknowledged } = header;
         if number == 1 && !self.plain.contains_key(&client) {
-            self.forgotten =
-                evict_if_full(&mut self.plain, (self.limits.clients, None), &mut self.shared);
-            self.shared.insert(&mut self.plain, client, Window::default());
+            self.forgotten = evict_if_full(&mut self.plain, self.limits.clients, None);
+            self.plain.insert(client, Window::default());
         }
         let next = self.plain.get(&client).map_or(1, |window| window.next);
         let status = if acknowledged >= next {
@@ -247,10 +247,9 @@ impl Deduplication {
         if epoch != current {
             return refusal;
         }
-        let previous = self.shared.remove(&mut self.marked, client);
+        let previous = self.marked.remove(&client);
         if previous.is_none() {
-            self.forgotten =
-                evict_if_full(&mut self.marked, (self.limits.clients, sessions), &mut self.shared);
+            self.forgotten = evict_if_full(&mut self.marked, self.limits.clients, sessions);
         }
         // Numbers continue from the previous epoch, so that the service executes each number of a
         // client once.
@@ -265,12 +264,10 @@ impl Deduplication {
             ..refusal
         };
         self.last_epoch += 1;
-        let window =
+        let mut window =
             Window { epoch: answer.epoch, first, next: first, earlier, ..Window::default() };
-        self.shared.insert(&mut self.marked, client, window);
-        if let Some(window) = self.marked.get_mut(&client) {
-            self.shared.count_admission(client, window);
-        }
+        self.shared.count_admission(&mut window);
+        self.marked.insert(client, window);
         answer
     }
 
@@ -311,16 +308,13 @@ impl Deduplication {
 
     /// A hash of the state. It is the same after the state is restored from its records.
     ///
-    /// The first call hashes all stored answers. From then on, each new answer is hashed once when
-    /// it is stored, and once when the client has acknowledged it.
+    /// A call hashes the answers that were stored since the last call and are not acknowledged yet,
+    /// and adds up one number for each client.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
-        let hash = self.shared.hash.get_or_init(|| {
-            let windows = self.plain.iter().chain(&self.marked);
-            let hashes = windows.map(|(&client, window)| window.full_hash(client));
-            hashes.fold(0, u64::wrapping_add)
-        });
-        hash.wrapping_add(self.last_epoch.cast_unsigned())
+        let windows = self.plain.iter().chain(&self.marked);
+        let hashes = windows.map(|(&client, window)| window.full_hash(client));
+        hashes.fold(self.last_epoch.cast_unsigned(), u64::wrapping_add)
     }
 
     /// Whether this client is remembered.

@@ -17,6 +17,7 @@ use wire::cluster::log::{
 };
 use wire::cluster::state_hash::StateHash;
 use wire::cluster::{Role, TimeUnit};
+use wire::numbered::batch::Batch;
 use wire::position::{Position, SessionId};
 
 use crate::cluster::{Cluster, Event, Gauges};
@@ -60,6 +61,8 @@ pub(crate) struct Host {
     app_version: SemanticVersion,
     /// The next state hash is taken after the first event at or after this cluster time.
     next_hash_time: i64,
+    /// Buffer for one message of a batch; `None` if the service does not accept batches.
+    batched_message: Option<Vec<u8>>,
 }
 
 impl Host {
@@ -74,6 +77,7 @@ impl Host {
             service_id: config.service_id,
         };
         Self {
+            batched_message: service.accepts_batches().then(Vec::new),
             service,
             event,
             requests: Requests::default(),
@@ -347,6 +351,32 @@ impl Host {
         if session.is_some() && !self.sessions.is_open(id) {
             return;
         }
+        if self.batched_message.is_some()
+            && session.is_some()
+            && let Some(batch) = Batch::decode(payload)
+        {
+            return self.on_batch(session, batch);
+        }
+        self.deliver(session, payload);
+    }
+
+    /// Delivers each message as if it had come alone. Their positions count up to that of the
+    /// entry, which has more bytes than messages.
+    fn on_batch(&mut self, session: Option<ClusterSessionId>, batch: Batch<'_>) {
+        let mut message = self.batched_message.take().unwrap_or_default();
+        self.event.position.0 -= batch.len() as i64;
+        for (header, payload) in batch {
+            message.clear();
+            message.extend_from_slice(&header.encode());
+            message.extend_from_slice(payload);
+            self.event.position.0 += 1;
+            self.deliver(session, &message);
+        }
+        self.batched_message = Some(message);
+    }
+
+    #[inline(always)]
+    fn deliver(&mut self, session: Option<ClusterSessionId>, payload: &[u8]) {
         let result =
             self.try_call(|service, cluster| service.on_session_message(cluster, session, payload));
         if let Err(panic) = result {
@@ -438,6 +468,8 @@ fn panic_text(panic: &(dyn Any + Send)) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use wire::numbered::{Marked, RequestHeader, batch};
+
     use super::*;
 
     /// A service whose background work sets a timer from the second call on. It panics at every
@@ -480,6 +512,51 @@ mod tests {
         fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
             Step::Done
         }
+    }
+
+    /// Adds a gauge for each message, with its position, number and length as the label.
+    struct Lister {
+        accepts_batches: bool,
+    }
+
+    impl ClusteredService for Lister {
+        fn on_snapshot(&mut self, _: &mut Cluster<'_>, _: &[u8]) {}
+
+        fn on_session_message(
+            &mut self,
+            cluster: &mut Cluster<'_>,
+            _: Option<ClusterSessionId>,
+            message: &[u8],
+        ) {
+            let number = Marked::<RequestHeader>::decode(message).map(|it| it.0.header.number);
+            let label = format!("{} {number:?} {}", cluster.position().0, message.len());
+            cluster.add_gauge(1_000, &label);
+        }
+
+        fn accepts_batches(&self) -> bool {
+            self.accepts_batches
+        }
+
+        fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
+            Step::Done
+        }
+    }
+
+    #[test]
+    fn only_a_service_that_accepts_batches_gets_their_messages_one_by_one() {
+        let listed = |accepts_batches| {
+            let mut host = Host::new(Box::new(Lister { accepts_batches }), &Config::default());
+            host.sessions.open(ClusterSessionId(1), Session::new(0, Vec::new(), Vec::new()));
+            let session =
+                SessionMessageHeader { leadership_term_id: 0, cluster_session_id: 1, timestamp: 0 };
+            let header = RequestHeader { client: 7, number: 5, acknowledged: 0 };
+            let header = batch::encode_header(&Marked { epoch: 1, header });
+            let entry = [&session.to_bytes()[..], &header, b"\x02\0ab\x01\0c"].concat();
+            host.on_log(&entry, Position(128), None).unwrap();
+            host.gauges.iter().map(|(_, label, _)| label.to_string()).collect::<Vec<_>>()
+        };
+        assert_eq!(listed(true), ["127 Some(5) 42", "128 Some(6) 41"]);
+        assert_eq!(listed(false), ["128 None 47"]);
     }
 
     fn host() -> Host {

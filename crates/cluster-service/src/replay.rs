@@ -6,6 +6,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::ingress::payload_length_max;
 use wire::cluster::{CloseReason, Role};
 use wire::position::Position;
@@ -126,6 +127,12 @@ impl Replayer {
         // Drops the service's requests to the cluster: the log already contains their results.
         self.host.requests.drain(|_, _| true);
         let mut last = std::mem::take(&mut lock(&self.shared).last);
+        // A batch is one event here, with the outputs of all its messages.
+        if let Some(LogEvent::Message(_, bytes)) = &mut last.event
+            && let Some((_, payload)) = SessionMessageHeader::split(message)
+        {
+            payload.clone_into(bytes);
+        }
         let failure = self.host.take_failure();
         if !matches!(last.outputs.last(), Some(Output::Fail(_))) {
             last.outputs.extend(failure.map(Output::Fail));
@@ -178,7 +185,7 @@ impl RecordedService {
         let Shared { service, last } = &mut *lock(&self.0);
         // Stored before the call, so that the event is known after a panic.
         let event = last.event.insert(event);
-        last.outputs = cluster.record(|cluster| event.deliver(&mut **service, cluster)).outputs;
+        last.outputs.extend(cluster.record(|it| event.deliver(&mut **service, it)).outputs);
     }
 }
 
@@ -202,6 +209,10 @@ impl ClusteredService for RecordedService {
         message: &[u8],
     ) {
         self.on_event(cluster, LogEvent::Message(session, message.to_vec()));
+    }
+
+    fn accepts_batches(&self) -> bool {
+        lock(&self.0).service.accepts_batches()
     }
 
     fn on_session_close(

@@ -76,6 +76,14 @@ pub trait ClusteredService: Send {
         message: &[u8],
     );
 
+    /// Whether clients may put several numbered messages into one entry of the log, which then
+    /// carries about twice as many short ones. The service still gets each message by itself, with
+    /// a position of its own. The result must never change, unless a snapshot follows the last
+    /// batch: see docs/exactly-once.md, "Batches".
+    fn accepts_batches(&self) -> bool {
+        false
+    }
+
     /// Answers a query: a read that does not go through the log (docs/queries.md). Append the
     /// answer to `answer`. It may be as long as the answer to a numbered message.
     ///

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use wire::cluster::CloseReason;
+use wire::numbered::batch::Batch;
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
 use crate::cluster::Cluster;
@@ -115,8 +116,14 @@ impl Output {
 }
 
 fn request_text(bytes: &[u8], service: &dyn ClusteredService) -> String {
-    if let Some((Marked { header, .. }, payload)) = Marked::<RequestHeader>::decode(bytes) {
-        return format!("request {}: {}", header.number, Payload::Request(payload).text(service));
+    let text = |(Marked { header, .. }, payload): (Marked<RequestHeader>, _)| {
+        format!("request {}: {}", header.number, Payload::Request(payload).text(service))
+    };
+    if let Some(request) = Marked::<RequestHeader>::decode(bytes) {
+        return text(request);
+    }
+    if let Some(batch) = Batch::decode(bytes).filter(|_| service.accepts_batches()) {
+        return batch.map(text).collect::<Vec<_>>().join("; ");
     }
     match OpenEpoch::decode(bytes) {
         Some(_) => "the request of ExactlyOnce for a new epoch".to_string(),

@@ -168,6 +168,9 @@ runtime::config! {
         max_sessions: i32 = 10, "aeron.cluster.max.sessions";
         /// Whether clients may tell the services which session they have, and when they leave.
         allows_attachments: bool = true, "coracle.cluster.attach.clients";
+        /// Whether all services of this member accept batches of numbered messages. If unset, a
+        /// node asks its services, and assumes that those in other processes do not.
+        accepts_batches: Option<bool> = None, "coracle.cluster.batches";
         /// Maximum number of ingress fragments that one pass reads, for each subscription.
         ingress_fragment_limit: i32 = 512, "aeron.cluster.ingress.fragment.limit";
         /// Maximum number of log fragments that one pass reads.

@@ -28,7 +28,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use client::{AddError, Client, Counter, Pending};
-use consensus::{ClusterSessionId, Consensus, Input, ModuleState, RecordingId};
+use consensus::{ClusterSessionId, Consensus, ElectionState, Input, ModuleState, RecordingId};
 use runtime::duty_cycle::{FullPassTimer, StallTracker};
 use runtime::event_log::EventLog;
 use runtime::files::{FileLock, Files};
@@ -172,7 +172,7 @@ impl State {
             storage_failure: None,
             ends_at: None,
             logged: None,
-            full_pass_timer: FullPassTimer::new(),
+            full_pass_timer: FullPassTimer::relaxed(),
         }
     }
 }
@@ -219,6 +219,11 @@ impl Module {
             self.check_storage(now);
             self.recovery.advance(&self.core).map_err(failed)?;
         }
+        let is_steady = self.core.election_state() == ElectionState::Closed
+            && self.core.module_state() == ModuleState::Active;
+        if work.done > 0 || !is_steady {
+            self.state.full_pass_timer.on_rare_event(now);
+        }
         if self.core.halted().is_none() {
             work = work.and(self.receive_events(is_full_pass, now)?);
             self.receive_transfer_events(is_full_pass, now)?;
@@ -227,9 +232,12 @@ impl Module {
                 self.compare_state_hashes(now);
                 self.advance_replacements(now)?;
                 self.advance_snapshot_join(now);
-                work = work.and(self.watch_progress(now));
-                work = work.and(self.answer_backups(now));
-                work = work.and(self.step_retention(now)?);
+                let rare = self.watch_progress(now).and(self.answer_backups(now));
+                let rare = rare.and(self.step_retention(now)?);
+                if rare.done > 0 {
+                    self.state.full_pass_timer.on_rare_event(now);
+                }
+                work = work.and(rare);
             }
             work = work.and(self.receive_from_clients(is_full_pass, now)?);
             work = work.and(Work::done(self.read_log(now)?));
@@ -264,6 +272,9 @@ impl Module {
         let Self { queries, core, peers, authenticator, state, .. } = self;
         if queries.is_idle() && !peers.has_read_message() {
             return Work::NONE;
+        }
+        if peers.has_read_message() {
+            core.announce_commit_soon();
         }
         let (authenticator, warnings) = (&mut **authenticator, &mut state.warnings);
         queries.do_work(QueryContext { core, peers, authenticator, warnings }, is_full_pass, now)

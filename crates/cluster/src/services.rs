@@ -24,6 +24,8 @@ use crate::peers::state_hash;
 
 /// Maximum number of fragments that one pass (duty cycle) reads.
 const FRAGMENT_LIMIT: usize = 25;
+/// How many state hashes wait for the caller beyond one call of [`Services::receive`].
+const STATE_HASHES_MAX: usize = 256;
 /// Maximum number of attempts to offer a message in one pass.
 const SEND_ATTEMPTS: usize = 5;
 /// How often the heartbeats of services are checked.
@@ -116,7 +118,7 @@ pub struct Services {
     containers: Vec<Container>,
     next_watch: Nanos,
     queries: Vec<MembersQuery>,
-    /// The hashes that the last call of [`Services::receive`] has read.
+    /// The hashes that [`Services::receive`] has read, and the caller has not taken yet.
     state_hashes: VecDeque<StateHash>,
     buffer: Vec<u8>,
 }
@@ -145,7 +147,7 @@ impl Services {
         mut on_error: impl FnMut(ServicesError),
     ) -> usize {
         let Self { assembler, containers, queries, state_hashes, .. } = self;
-        state_hashes.clear();
+        state_hashes.drain(..state_hashes.len().saturating_sub(STATE_HASHES_MAX));
         self.subscription.controlled_poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment_controlled(fragment, |message| {
                 match codec::decode(message.payload(), message.reserved_value()) {
@@ -166,7 +168,7 @@ impl Services {
         })
     }
 
-    /// Removes and returns the oldest state hash that the last [`Services::receive`] has read.
+    /// Removes and returns the oldest state hash that [`Services::receive`] has read.
     pub(crate) fn next_state_hash(&mut self) -> Option<StateHash> {
         self.state_hashes.pop_front()
     }

@@ -207,6 +207,7 @@ impl Context {
             succession: _,
             last_update,
             verified,
+            is_commit_awaited: _,
         } = leadership;
         let ElectionHistory {
             is_node_start: _,

@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::id::{LeadershipTermId, MemberId};
 use crate::session::ClusterInfo;
 use crate::transfer::succession::Succession;
+use crate::waits::Wait;
 
 /// Role of this member in the cluster (counter type 201).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +39,8 @@ pub(crate) struct Leadership {
     /// On a follower, this is the commit position that its leader has sent (F4). On the leader, it
     /// is the commit position that the leader has sent to its followers.
     pub(crate) commit_position: Position,
+    /// Whether a follower has asked for a read position since this leader's last commit position.
+    pub(crate) is_commit_awaited: bool,
     /// The last leader, if it closed its log in an orderly shutdown, or if its process has probably
     /// ended. Elections do not wait for its vote.
     pub(crate) closed_leader: Option<MemberId>,
@@ -56,12 +59,18 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
+    /// Minimum time from this leader's last commit position to the next one.
+    pub(crate) const fn commit_interval(&self) -> Wait {
+        if self.is_commit_awaited { Wait::AwaitedCommitInterval } else { Wait::CommitInterval }
+    }
+
     pub(crate) const fn new(term: LeadershipTermId, now: Nanos) -> Self {
         Self {
             term,
             leader: None,
             role: Role::Follower,
             commit_position: Position(0),
+            is_commit_awaited: false,
             closed_leader: None,
             unreachable_term: None,
             succession: None,

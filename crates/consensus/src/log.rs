@@ -86,6 +86,12 @@ impl Consensus {
         sessions.allows_attachments = allows_attachments;
     }
 
+    /// Sets whether new sessions are told that they may send batches of numbered messages.
+    #[doc(hidden)]
+    pub const fn allow_batches(&mut self, allows_batches: bool) {
+        self.ctx.state.sessions.allows_batches = allows_batches;
+    }
+
     /// Refuses new sessions with this reason; `None` accepts them again. Open sessions stay open.
     pub fn refuse_sessions(&mut self, reason: Option<String>) {
         self.ctx.state.sessions.refusal = reason;

@@ -66,6 +66,13 @@ enum ReadRole<'a> {
 }
 
 impl Consensus {
+    /// Called when a message about reads has arrived. A follower can answer its queries only once
+    /// it knows the commit position, so a leader sends the next one early.
+    #[doc(hidden)]
+    pub const fn announce_commit_soon(&mut self) {
+        self.ctx.leadership.is_commit_awaited = true;
+    }
+
     /// The present role of this member, for [`ReadIndex`]. Do not reuse the result: get a new
     /// context for each call that takes one.
     #[must_use]

@@ -8,6 +8,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use wire::numbered::attachment::ATTACH_DETAIL;
+use wire::numbered::batch::BATCH_DETAIL;
 use wire::position::Position;
 use wire::time::Nanos;
 
@@ -120,6 +121,7 @@ pub(crate) struct Sessions {
     pub(crate) lack_of_room: Option<String>,
     /// Whether the OK event tells clients that they may name their session to the services.
     pub(crate) allows_attachments: bool,
+    pub(crate) allows_batches: bool,
     /// Maximum number of sessions.
     max: usize,
     /// How long a client may be silent, and how long it may take to accept its last event.
@@ -155,6 +157,7 @@ impl Sessions {
             refusal: None,
             lack_of_room: None,
             allows_attachments: false,
+            allows_batches: false,
             max,
             timeout,
             checked_at: Nanos(0),
@@ -488,8 +491,9 @@ impl Sessions {
                     .map(|bytes| alloc::format!("{MESSAGE_LIMIT_PREFIX}{bytes}"));
                 let log = self.log_identity.map(|identity| identity.to_detail());
                 let attach = self.allows_attachments.then(|| ATTACH_DETAIL.to_string());
-                let detail =
-                    limit.into_iter().chain(log).chain(attach).collect::<Vec<_>>().join(",");
+                let batch = self.allows_batches.then(|| BATCH_DETAIL.to_string());
+                let parts = [limit, log, attach, batch].into_iter().flatten();
+                let detail = parts.collect::<Vec<_>>().join(",");
                 self.push(id, info.event(correlation_id, EventCode::Ok, &detail));
             }
             Stage::Closing(reason) => {

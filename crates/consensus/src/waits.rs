@@ -84,6 +84,8 @@ pub(crate) enum Wait {
     /// not wait for these messages. If there are fewer of them, the services of followers read more
     /// of the log at once.
     CommitInterval,
+    /// Replaces `CommitInterval` while queries on followers wait for the commit position.
+    AwaitedCommitInterval,
     /// Time between reports of progress, when nothing has changed.
     ReportInterval,
     /// A report of progress counts for this long.
@@ -164,7 +166,8 @@ impl Waits {
                 Nanos(regular.max(busy)).min(self.length(Wait::Heartbeat))
             }
             Wait::StuckRecording => times(self.length(Wait::Heartbeat), 5),
-            Wait::CommitInterval => Nanos::from_micros(200),
+            Wait::CommitInterval => Nanos::from_millis(2),
+            Wait::AwaitedCommitInterval => Nanos::from_micros(200),
             Wait::ReportInterval => times(timeouts.leader_heartbeat_interval, 2),
             Wait::ReportSilence => {
                 self.pauses.heartbeat_timeout() + self.length(Wait::ReportInterval)

@@ -8,6 +8,7 @@
 //! futures of this module work with every async runtime.
 
 mod blocking;
+mod calls;
 mod error;
 mod exchange;
 mod idling;
@@ -15,9 +16,11 @@ mod inbox;
 mod mailbox;
 mod media_driver;
 mod members;
+mod message_queue;
 mod options;
 mod query;
 mod reports;
+mod window;
 mod worker;
 
 use std::fmt;

@@ -13,8 +13,8 @@ use coracle::connection::{ConnectionStatus, DriverChoice, Received};
 use coracle::consensus::Toggle;
 use coracle::node::{self, EchoService, Members, Settings};
 use coracle::service::{
-    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, Outbox, SnapshotWriter,
-    Step,
+    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
+    Outbox, SnapshotWriter, Step,
 };
 use coracle::{ClusterConnection, ConnectOptions, ConnectionError, Driver, Node, driver};
 
@@ -29,6 +29,7 @@ struct Counter {
     deduplication: Deduplication,
     /// How many bytes it has loaded from a snapshot.
     loaded: Arc<AtomicUsize>,
+    accepts_batches: bool,
 }
 
 impl ClusteredService for Counter {
@@ -65,6 +66,10 @@ impl ClusteredService for Counter {
             Admission::Reply(answer) => drop(cluster.send(session, answer)),
             Admission::Ignore => {}
         }
+    }
+
+    fn accepts_batches(&self) -> bool {
+        self.accepts_batches
     }
 
     fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {
@@ -203,6 +208,34 @@ fn an_answer_that_is_too_long_is_an_error_for_its_caller_and_stops_no_snapshot()
     let _node = fixture.launch(Counter { loaded: Arc::clone(&loaded), ..Counter::default() });
     assert_eq!(cluster.request(b"after"), Ok(answer(4, b"after")));
     assert!(loaded.load(Ordering::Relaxed) > length);
+}
+
+/// Makes this many requests as fast as the window allows, and checks their answers.
+fn request_all(cluster: &ClusterConnection, numbers: std::ops::RangeInclusive<u64>) {
+    let start = |number: u64| (number, cluster.start_request(&number.to_le_bytes()).unwrap());
+    for (number, mut pending) in numbers.map(start).collect::<Vec<_>>() {
+        assert_eq!(pending.wait(), Ok(answer(number, &number.to_le_bytes())));
+    }
+}
+
+#[test]
+fn the_default_window_works_with_a_service_that_stores_few_answers() {
+    let fixture = Fixture::new(26_240);
+    let deduplication = Deduplication::new(DeduplicationLimits { window: 64, clients: 8 });
+    let _node = fixture.launch(Counter { deduplication, ..Counter::default() });
+    request_all(&connect(fixture.options()).unwrap(), 1..=5_000);
+}
+
+#[test]
+fn batches_are_executed_in_order_and_again_when_the_log_is_replayed() {
+    let fixture = Fixture::new(26_260);
+    let service = || Counter { accepts_batches: true, ..Counter::default() };
+    let node = fixture.launch(service());
+    let cluster = connect(fixture.options()).unwrap();
+    request_all(&cluster, 1..=5_000);
+    drop(node);
+    let _node = fixture.launch(service());
+    request_all(&cluster, 5_001..=6_000);
 }
 
 #[test]

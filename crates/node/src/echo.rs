@@ -6,8 +6,6 @@
 //! that distinguishes the header from other bytes. The epoch identifies the process of the client.
 //! Each process requests its epoch first, with the message `OpenEpoch`.
 
-use std::mem;
-
 use cluster_service::cluster::GaugeId;
 use cluster_service::{
     Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, Query, QueryError,
@@ -41,13 +39,6 @@ impl EchoService {
         self.messages
     }
 
-    fn count(&mut self, cluster: &mut Cluster<'_>) {
-        self.messages += 1;
-        if let Some(gauge) = self.gauge {
-            cluster.set_gauge(gauge, self.messages);
-        }
-    }
-
     fn restore(&mut self, message: &[u8]) -> Result<(), String> {
         if self.is_restored {
             return self.deduplication.restore(message).map_err(|error| error.to_string());
@@ -64,6 +55,10 @@ impl ClusteredService for EchoService {
         if let Err(cause) = self.restore(message) {
             cluster.fail(format!("the snapshot of the echo service is damaged: {cause}"));
         }
+    }
+
+    fn accepts_batches(&self) -> bool {
+        true
     }
 
     fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
@@ -85,7 +80,11 @@ impl ClusteredService for EchoService {
         // Without a session, the message comes from a service and not from a client.
         let Some(session) = session else { return };
         // Results of `send` are ignored: a client without an answer may send its message again.
-        let mut deduplication = mem::take(&mut self.deduplication);
+        let Self { deduplication, messages, gauge, .. } = self;
+        let mut count = |cluster: &mut Cluster<'_>| {
+            *messages += 1;
+            gauge.iter().for_each(|&gauge| cluster.set_gauge(gauge, *messages));
+        };
         let is_marked = Marked::<RequestHeader>::decode(message).is_some()
             || OpenEpoch::decode(message).is_some();
         // A message without a mark may be a numbered message of the first version, or look like one
@@ -93,7 +92,7 @@ impl ClusteredService for EchoService {
         let unmarked = if is_marked { None } else { RequestHeader::decode_unmarked(message) };
         match deduplication.admit_in(cluster, message) {
             Admission::Execute { header, payload } => {
-                self.count(cluster);
+                count(cluster);
                 let _ = cluster.send(session, deduplication.answer(header, payload));
             }
             Admission::Reply(answer) if is_marked || is_answer_to(answer, message) => {
@@ -104,7 +103,7 @@ impl ClusteredService for EchoService {
             // The message has no number, or it is a numbered message of the first version without a
             // stored answer. The service counts the message and sends it back.
             Admission::Reply(_) | Admission::Ignore => {
-                self.count(cluster);
+                count(cluster);
                 // A client of the first version becomes known when it sends message number 1. So a
                 // message from an unknown client probably looks numbered only by chance, and is
                 // sent back unchanged.
@@ -117,7 +116,6 @@ impl ClusteredService for EchoService {
                 }
             }
         }
-        self.deduplication = deduplication;
     }
 
     fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {

@@ -143,7 +143,7 @@ pub fn launch(
         archive.end_stalled_replays();
     }
     let launcher = ModuleLauncher {
-        config: config.cluster,
+        config: with_batches(config.cluster, &services),
         client: module_client,
         archive: config.archive_client,
         authenticator: SharedAuthenticator::new(authenticator),
@@ -170,6 +170,18 @@ pub fn launch(
     }
     let observer = None;
     Ok(NodeAgents { driver, archive, module, containers, launcher, termination_timeout, observer })
+}
+
+/// Lets the module tell the other members whether all services of this one accept batches.
+fn with_batches(
+    mut config: cluster::config::Config,
+    services: &[Box<dyn ClusteredService>],
+) -> cluster::config::Config {
+    let are_all_here = usize::try_from(config.member.service_count) == Ok(services.len());
+    let is_allowed = config.limits.accepts_batches.unwrap_or(are_all_here);
+    config.limits.accepts_batches =
+        Some(is_allowed && services.iter().all(|service| service.accepts_batches()));
+    config
 }
 
 fn close_all(containers: &mut [Container], now: Now) {

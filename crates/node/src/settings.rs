@@ -308,9 +308,8 @@ impl Settings {
         config.driver.terms.term_length = network;
         config.driver.terms.ipc_term_length = log;
         config.cluster.channels.log_channel = format!("aeron:udp?term-length={log}");
-        // A segment holds two terms, but is at most 1 GiB long, the limit for segments. An archive
-        // that syncs fills each new segment with zeros in advance, which would take long if the
-        // segments were much longer than the terms.
+        // A segment holds two terms, but is at most 1 GiB long, the limit for segments. The log
+        // is purged in whole segments, so short ones keep the disk use close to what is needed.
         config.archive.storage.segment_file_length = log.saturating_mul(2).min(1 << 30);
         Ok(())
     }

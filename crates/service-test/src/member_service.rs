@@ -83,6 +83,10 @@ impl ClusteredService for MemberService {
         self.on_event(cluster, LogEvent::Message(session, message.to_vec()));
     }
 
+    fn accepts_batches(&self) -> bool {
+        self.instance.service().accepts_batches()
+    }
+
     fn on_session_close(
         &mut self,
         cluster: &mut Cluster<'_>,

@@ -501,7 +501,8 @@ fn a_client_asks_the_followers_if_its_leader_is_silent_and_leaves_it_for_a_later
 #[test]
 fn a_session_whose_connection_is_lost_ends_soon_if_the_leader_has_stayed() {
     let (mut fixture, mut client) = session_at_coracle(15);
-    fixture.members[1].egress.drain(..).for_each(Publication::close);
+    // The members have one driver, so they share the stream if both were asked for the session.
+    fixture.members.iter_mut().flat_map(|it| it.egress.drain(..)).for_each(Publication::close);
     let error = run_client(&mut fixture, &mut client, 10_000);
     let Some(SessionError::NewLeaderTimeout { waited }) = error else { panic!("{error:?}") };
     assert!(waited < Nanos::from_millis(2_500), "{waited:?}");

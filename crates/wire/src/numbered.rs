@@ -33,6 +33,8 @@
 
 #[doc(hidden)]
 pub mod attachment;
+#[doc(hidden)]
+pub mod batch;
 pub mod reports;
 
 /// The answer to a message without a number, from a service that accepts only numbered ones. It is

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::error::Error;
 use std::time::Instant;
 
-use coracle::{ClusterConnection, ConnectOptions};
+use coracle::ClusterConnection;
 
 /// Most messages without an answer.
 const WINDOW: usize = 1_000;
@@ -19,7 +19,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [members, count] = &arguments[..] else { return Err("usage: load MEMBERS COUNT".into()) };
     let count: u64 = count.parse().map_err(|_| format!("COUNT {count}: expected a number"))?;
-    let cluster = ClusterConnection::connect_with(members, ConnectOptions::new().window(WINDOW))?;
+    let cluster = ClusterConnection::connect(members)?;
     let start = Instant::now();
     let mut requests = VecDeque::with_capacity(WINDOW);
     let mut unsent = 0..count;

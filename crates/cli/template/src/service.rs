@@ -84,6 +84,11 @@ impl ClusteredService for Ledger {
         let _ = cluster.send(session, answer);
     }
 
+    /// Lets many short requests of a client share one entry of the log.
+    fn accepts_batches(&self) -> bool {
+        true
+    }
+
     fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {
         for (name, balance) in &self.accounts {
             writer.write(&[&[ACCOUNT][..], &balance.to_le_bytes(), name.as_bytes()].concat());

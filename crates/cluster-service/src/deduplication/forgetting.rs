@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use wire::numbered::attachment::Attachment;
 
 use super::Deduplication;
-use super::window::{Shared, Window};
+use super::window::Window;
 use crate::service::ClusterSessionId;
 
 /// At most this many clients are kept because of their sessions, or twice as many as there are
@@ -31,7 +31,7 @@ impl Deduplication {
         if session.is_some() {
             return self.attach(client, session);
         }
-        self.shared.remove(&mut self.marked, client);
+        self.marked.remove(&client);
         self.forgotten = Some(client);
         // A snapshot has no record of the count: it is restored as the highest one of a client.
         let admissions =
@@ -41,7 +41,8 @@ impl Deduplication {
 
     pub(super) fn attach(&mut self, client: i64, session: Option<i64>) {
         if let Some(window) = self.marked.get_mut(&client) {
-            self.shared.set_session(client, window, session);
+            window.session = session;
+            window.hash.clear();
         }
     }
 }
@@ -50,8 +51,8 @@ impl Deduplication {
 /// Returns the forgotten client.
 pub(super) fn evict_if_full(
     clients: &mut BTreeMap<i64, Window>,
-    (limit, sessions): (usize, OpenSessions<'_>),
-    shared: &mut Shared,
+    limit: usize,
+    sessions: OpenSessions<'_>,
 ) -> Option<i64> {
     if clients.len() < limit {
         return None;
@@ -66,7 +67,7 @@ pub(super) fn evict_if_full(
     }
     let candidates = clients.iter().filter(|(_, window)| is_attached(window) == evicts_attached);
     let (&client, _) = candidates.min_by_key(|(_, window)| window.last_admission)?;
-    shared.remove(clients, client);
+    clients.remove(&client);
     Some(client)
 }
 

@@ -27,6 +27,7 @@ use std::ops::Bound;
 
 use wire::numbered::{AnswerHeader, Marked};
 
+use super::cached_hash::StoredAnswer;
 use super::window::{EarlierEpoch, Window};
 use super::{Deduplication, RestoreError};
 
@@ -212,8 +213,8 @@ impl Deduplication {
         if header.client != client || !is_executed || !is_next {
             return None;
         }
-        self.shared.add_answer_hash(answer);
-        answers.push_back(answer.to_vec());
+        answers.push_back(StoredAnswer::new(answer.to_vec()));
+        window.hash.clear();
         Some(())
     }
 
@@ -223,8 +224,7 @@ impl Deduplication {
         }
         let clients = if window.epoch == 0 { &mut self.plain } else { &mut self.marked };
         self.shared.admissions = self.shared.admissions.max(window.last_admission);
-        self.shared.remove(clients, client);
-        self.shared.insert(clients, client, window);
+        clients.insert(client, window);
         Some(())
     }
 }

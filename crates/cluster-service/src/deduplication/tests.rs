@@ -200,15 +200,16 @@ fn a_restored_state_has_the_same_answers_and_hash() {
 }
 
 #[test]
-fn answers_are_hashed_only_for_a_service_that_asks_for_the_hash() {
+fn the_hash_does_not_depend_on_when_the_service_has_asked_for_it() {
     let (mut with_hash, mut without_hash) = (with_small_limits(), with_small_limits());
-    assert_eq!(with_hash.state_hash(), 0);
-    for deduplication in [&mut with_hash, &mut without_hash] {
+    for (deduplication, asks) in [(&mut with_hash, true), (&mut without_hash, false)] {
         open_epoch(deduplication, 5, 0);
         for message in
             [epoch_request(1, 5, 1, 0), epoch_request(1, 5, 2, 0), epoch_request(1, 5, 3, 1)]
         {
+            let before = asks.then(|| deduplication.state_hash());
             assert!(execute(deduplication, &message));
+            assert!(before.is_none_or(|hash| hash != deduplication.state_hash()));
         }
         open_epoch(deduplication, 5, 1);
         // Client 8 takes the place of client 6.
@@ -216,7 +217,6 @@ fn answers_are_hashed_only_for_a_service_that_asks_for_the_hash() {
             assert!(execute(deduplication, &request(client, 1, 0)));
         }
     }
-    assert_eq!(without_hash.shared.hash.get(), None);
     assert_eq!(without_hash.state_hash(), with_hash.state_hash());
 }
 

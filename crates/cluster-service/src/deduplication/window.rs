@@ -2,12 +2,12 @@
 //! may have to be sent again. Each process of a client sends its messages in a new epoch: see the
 //! parent module.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::OnceLock;
+use std::collections::VecDeque;
 
 use wire::numbered::{AnswerHeader, AnswerStatus, Marked, RequestHeader};
 
 use super::Admission;
+use super::cached_hash::{CachedHash, StoredAnswer, hash_of};
 
 /// The state of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,10 +23,12 @@ pub(super) struct Window {
     pub(super) last_admission: u64,
     /// The stored answers with their headers, oldest first. The last one belongs to the message
     /// before `next`.
-    pub(super) answers: VecDeque<Vec<u8>>,
+    pub(super) answers: VecDeque<StoredAnswer>,
     pub(super) earlier: Option<EarlierEpoch>,
     /// The session that the process of the current epoch has named last.
     pub(super) session: Option<i64>,
+    /// Cleared with each change of another field.
+    pub(super) hash: CachedHash,
 }
 
 /// The most recent epoch that has ended and in which a message was executed.
@@ -37,7 +39,7 @@ pub(super) struct EarlierEpoch {
     /// Number of the last message that was executed, plus one.
     pub(super) next: i64,
     /// The answers that the process of that epoch had not acknowledged.
-    pub(super) answers: VecDeque<Vec<u8>>,
+    pub(super) answers: VecDeque<StoredAnswer>,
 }
 
 /// State that all clients share.
@@ -45,10 +47,6 @@ pub(super) struct EarlierEpoch {
 pub(super) struct Shared {
     /// Counts the calls of [`Window::admit`] for all clients, and the epochs that were opened.
     pub(super) admissions: u64,
-    /// The sum of the hashes of windows and answers. It is set when the service first asks for the
-    /// hash, and then updated with each change. It is not calculated for a service that never asks,
-    /// because hashing long answers would take most of the time when the log is replayed.
-    pub(super) hash: OnceLock<u64>,
     /// Buffer for a refusal or for the answer to a request for an epoch. Neither is stored.
     reply: Vec<u8>,
     /// Buffers of acknowledged answers, reused for new answers.
@@ -65,6 +63,7 @@ impl Default for Window {
             answers: VecDeque::new(),
             earlier: None,
             session: None,
+            hash: CachedHash::default(),
         }
     }
 }
@@ -87,13 +86,12 @@ impl Window {
         shared: &'s mut Shared,
     ) -> Admission<'s, 'm> {
         let RequestHeader { client, number, acknowledged } = header;
-        shared.count_admission(client, self);
+        shared.count_admission(self);
         // Removes the answers that the client has received. The left side is the number of the
         // oldest stored answer.
         while self.next - (self.answers.len() as i64) <= acknowledged {
             let Some(answer) = self.answers.pop_front() else { break };
-            shared.subtract_hash(|| hash_of(&answer));
-            shared.free_buffers.push(answer);
+            shared.free_buffers.push(answer.into_buffer());
         }
         if number == self.next && self.answers.len() < answers_max {
             return Admission::Execute { header, payload };
@@ -113,12 +111,10 @@ impl Window {
         let mut answer = shared.free_buffers.pop().unwrap_or_default();
         self.encode(header, &mut answer);
         answer.extend_from_slice(payload);
-        shared.subtract_hash(|| self.progress_hash(client));
         self.next += 1;
-        shared.add_hash(|| self.progress_hash(client));
-        shared.add_hash(|| hash_of(&answer));
-        self.answers.push_back(answer);
-        self.answers.back().map_or(&[], Vec::as_slice)
+        self.hash.clear();
+        self.answers.push_back(StoredAnswer::new(answer));
+        self.answers.back().map_or(&[], |answer| answer)
     }
 
     /// Writes a header in the format of the client's version.
@@ -144,7 +140,7 @@ impl Window {
     }
 
     /// The hash of the fields that change with each message.
-    pub(super) fn progress_hash(&self, client: i64) -> u64 {
+    fn progress_hash(&self, client: i64) -> u64 {
         hash_of(
             [client, self.next, self.last_admission.cast_signed()]
                 .map(i64::to_le_bytes)
@@ -160,6 +156,10 @@ impl Window {
     /// The hash of all fields and answers. For a client with the first version of the message
     /// format, it is the same as in releases of Coracle that had only this version.
     pub(super) fn full_hash(&self, client: i64) -> u64 {
+        self.hash.get_or_compute(|| self.compute_hash(client))
+    }
+
+    fn compute_hash(&self, client: i64) -> u64 {
         let mut hash = self.progress_hash(client);
         if self.epoch > 0 {
             let earlier = self.earlier.as_ref().map_or([0; 3], |it| [it.epoch, it.first, it.next]);
@@ -169,26 +169,12 @@ impl Window {
         }
         hash = hash.wrapping_add(self.session_hash(client));
         let earlier = self.earlier.iter().flat_map(|earlier| &earlier.answers);
-        let answers = self.answers.iter().chain(earlier).map(|answer| hash_of(answer));
+        let answers = self.answers.iter().chain(earlier).map(StoredAnswer::hash);
         answers.fold(hash, u64::wrapping_add)
     }
 }
 
 impl Shared {
-    /// Adds a part of the hash. Does not calculate it if the service has never asked for the hash.
-    fn add_hash(&mut self, part: impl FnOnce() -> u64) {
-        if let Some(hash) = self.hash.get_mut() {
-            *hash = hash.wrapping_add(part());
-        }
-    }
-
-    /// Removes a part of the hash, as [`Shared::add_hash`] adds it.
-    fn subtract_hash(&mut self, part: impl FnOnce() -> u64) {
-        if let Some(hash) = self.hash.get_mut() {
-            *hash = hash.wrapping_sub(part());
-        }
-    }
-
     /// Copies a reply into the buffer, from which the service sends it.
     pub(super) fn reply_with(&mut self, bytes: &[u8]) -> &[u8] {
         self.reply.clear();
@@ -197,57 +183,20 @@ impl Shared {
     }
 
     /// Counts a message or a new epoch, and stores the count as the client's last admission.
-    pub(super) fn count_admission(&mut self, client: i64, window: &mut Window) {
+    pub(super) fn count_admission(&mut self, window: &mut Window) {
         self.admissions += 1;
-        self.subtract_hash(|| window.progress_hash(client));
         window.last_admission = self.admissions;
-        self.add_hash(|| window.progress_hash(client));
-    }
-
-    pub(super) fn set_session(&mut self, client: i64, window: &mut Window, session: Option<i64>) {
-        self.subtract_hash(|| window.session_hash(client));
-        window.session = session;
-        self.add_hash(|| window.session_hash(client));
-    }
-
-    /// Adds the hash of an answer that was restored from a snapshot.
-    pub(super) fn add_answer_hash(&mut self, answer: &[u8]) {
-        self.add_hash(|| hash_of(answer));
-    }
-
-    /// Adds a client, and its part of the hash.
-    pub(super) fn insert(
-        &mut self,
-        clients: &mut BTreeMap<i64, Window>,
-        client: i64,
-        window: Window,
-    ) {
-        self.add_hash(|| window.full_hash(client));
-        clients.insert(client, window);
-    }
-
-    /// Removes a client, and its part of the hash.
-    pub(super) fn remove(
-        &mut self,
-        clients: &mut BTreeMap<i64, Window>,
-        client: i64,
-    ) -> Option<Window> {
-        let window = clients.remove(&client)?;
-        self.subtract_hash(|| window.full_hash(client));
-        Some(window)
+        window.hash.clear();
     }
 }
 
 /// Finds the answer to the message `number`. The last of `answers` belongs to the message before
 /// `next`.
-pub(super) fn find_answer(answers: &VecDeque<Vec<u8>>, next: i64, number: i64) -> Option<&[u8]> {
+pub(super) fn find_answer(
+    answers: &VecDeque<StoredAnswer>,
+    next: i64,
+    number: i64,
+) -> Option<&[u8]> {
     let index_from_end = usize::try_from(next - 1 - number).ok()?;
-    answers.iter().rev().nth(index_from_end).map(Vec::as_slice)
-}
-
-/// The FNV-1a hash: equal on all members, and in all releases of Coracle.
-fn hash_of(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    })
+    answers.iter().rev().nth(index_from_end).map(|answer| &**answer)
 }

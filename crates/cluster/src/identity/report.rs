@@ -31,10 +31,11 @@ pub(crate) fn state_of(report: &IdentityReport<'_>) -> IdentityState {
     }
 }
 
-/// Passes the report of a member's claim to `encode`.
+/// Passes the report of a member's claim to `encode`. `service_flags` describe its services.
 pub(crate) fn with_report<T>(
     claim: &LogClaim,
     (cluster_id, member): (i32, MemberId),
+    service_flags: i32,
     encode: impl FnOnce(&IdentityReport<'_>) -> T,
 ) -> T {
     let directories: Vec<_> =
@@ -43,7 +44,9 @@ pub(crate) fn with_report<T>(
         leadership_term_id: claim.term.map_or(-1, |term| term.0),
         member_id: member.0,
         cluster_id,
-        flags: KNOWS_ATTACHMENTS | if claim.knows_settled { KNOWS_SETTLED } else { 0 },
+        flags: KNOWS_ATTACHMENTS
+            | service_flags
+            | if claim.knows_settled { KNOWS_SETTLED } else { 0 },
         directories: directories.as_slice().into(),
         ..with_state(claim.state)
     })

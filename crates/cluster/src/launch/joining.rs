@@ -109,6 +109,7 @@ impl ConsensusModule {
         let handle = client.handle();
         let mut peers = Peers::new(&handle, peers, &startup.settings, channels, version)
             .with_access(&startup.authenticator.member_access());
+        peers.set_accepts_batches(self.config.limits.accepts_batches == Some(true));
         peers.update_claim(|claim| {
             let (recovery, _) = startup.directory.recovery(0, None);
             claim.set_directories(recovery.incarnation, &recovery.known.unwrap_or_default());

@@ -197,6 +197,7 @@ impl ClientMessageHandler<'_> {
                 core.set_longest_message(length_max);
                 let allows_attachments = self.peers.is_some_and(Peers::all_allow_attachments);
                 core.set_admission(|count| self.room?.refusal(count), allows_attachments);
+                core.allow_batches(self.peers.is_some_and(Peers::all_accept_batches));
                 // Compares the newest session before and after the request, to find out whether the
                 // core has created one. It creates none if it refuses or redirects the client.
                 let before = core.newest_session();

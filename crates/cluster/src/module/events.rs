@@ -17,7 +17,7 @@ use crate::{halt, snapshot};
 impl Module {
     /// Passes events of archive, services, other members and operator to the core. A pass is one
     /// duty cycle of the module, and is either full or short. In a short pass, this function
-    /// handles only messages of members and the recorded position of the log.
+    /// handles only messages of members and services, and the recorded position of the log.
     pub(super) fn receive_events(&mut self, is_full_pass: bool, now: Now) -> Result<Work, Halt> {
         let Self { core, log, state, persister, .. } = self;
         let held = &mut state.held_inputs;
@@ -37,7 +37,7 @@ impl Module {
         }
         work = work.and(Work::done(self.receive_from_members(now)));
         if !is_full_pass {
-            return Ok(work);
+            return Ok(work.and(Work::done(self.receive_from_services(now))));
         }
         let Self { core, log, state, .. } = self;
         let warnings = &mut state.warnings;
@@ -53,16 +53,9 @@ impl Module {
         warnings.extend(core.take_snapshot_result().and_then(snapshot::describe));
         warnings.extend(core.take_clock_notice().as_ref().map(halt::describe_clock));
         self.check_corruption(now)?;
+        work = work.and(Work::done(self.receive_from_services(now)));
         let Self { core, log, services, peers, gauges, state, persister, events, .. } = self;
         let warnings = &mut state.warnings;
-        let fragments = services.receive(
-            |input| {
-                events.log_all(|| event_log::service_input(&input));
-                core.handle(now, Input::Service(input));
-            },
-            |error| warnings.push(error.to_string()),
-        );
-        work = work.and(Work::done(fragments));
         work = work.due(services.watch(now, |input| core.handle(now, Input::Service(input))));
         peers.advance(now, |error| warnings.push(error.to_string()));
         let is_active = core.module_state() == ModuleState::Active
@@ -73,9 +66,22 @@ impl Module {
         if let Some(request) = gauges.take_request() {
             events.log_all(|| [event_log::requested(request)]);
             core.handle(now, Input::Control(request));
+            state.full_pass_timer.on_rare_event(now);
             work = work.and(Work::done(1));
         }
         Ok(work)
+    }
+
+    /// Passes the messages of services to the core. Returns the number of fragments read.
+    fn receive_from_services(&mut self, now: Now) -> usize {
+        let Self { core, services, state, events, .. } = self;
+        services.receive(
+            |input| {
+                events.log_all(|| event_log::service_input(&input));
+                core.handle(now, Input::Service(input));
+            },
+            |error| state.warnings.push(error.to_string()),
+        )
     }
 
     /// Passes the messages of other members to the core. Returns the number of fragments read.

@@ -7,7 +7,7 @@ use consensus::{
     IdentityState, Introduction, LogClaim, MemberId, SourceIdentity, excluded_members,
 };
 use runtime::Nanos;
-use wire::cluster::identity::{IdentityReport, KNOWS_ATTACHMENTS};
+use wire::cluster::identity::{ACCEPTS_BATCHES, IdentityReport, KNOWS_ATTACHMENTS};
 use wire::cluster::proof::Proof;
 use wire::message::Message as _;
 use wire::position::SessionId;
@@ -32,8 +32,10 @@ pub(crate) struct Identities {
     /// For each member, the last publication that was excluded. It stays if a second machine with
     /// the same member id replaces the entry in `peers`.
     excluded_sessions: BTreeMap<MemberId, SessionId>,
-    /// For each member, whether its last claim has shown a version that knows attachments.
-    knows_attachments: BTreeMap<MemberId, bool>,
+    /// The flags of this member's claims that describe its services.
+    service_flags: i32,
+    /// The flags of each member's last claim.
+    flags: BTreeMap<MemberId, i32>,
     /// Members that were excluded after some of their messages had been accepted.
     pub(super) withdrawn: Vec<MemberId>,
     /// Texts for the error log.
@@ -94,8 +96,7 @@ impl Identities {
 
     pub(super) fn on_report(&mut self, session: SessionId, report: &IdentityReport<'_>) {
         report::read_claim(report, &mut self.scratch);
-        self.knows_attachments
-            .insert(MemberId(report.member_id), report.flags & KNOWS_ATTACHMENTS != 0);
+        self.flags.insert(MemberId(report.member_id), report.flags);
         self.on_claim((MemberId(report.member_id), session), true);
     }
 
@@ -114,8 +115,7 @@ impl Identities {
             (self.scratch.state, self.scratch.term) = (IdentityState::None, None);
             self.scratch.set_directories(introduction.incarnation, &introduction.known);
         }
-        let flags = report.as_ref().map_or(0, |report| report.flags);
-        self.knows_attachments.insert(sender.0, flags & KNOWS_ATTACHMENTS != 0);
+        self.flags.insert(sender.0, report.as_ref().map_or(0, |report| report.flags));
         self.on_claim(sender, report.is_some());
         // The core must forget a withdrawn member before it acts on the message of another one.
         !self.is_excluded(sender.0) && self.withdrawn.is_empty()
@@ -161,7 +161,22 @@ impl Peers {
     /// Whether each other member is known to have a version whose services handle the attachments
     /// of clients. If only some did, their states would differ.
     pub(crate) fn all_allow_attachments(&self) -> bool {
-        self.links.keys().all(|member| self.identities.knows_attachments.get(member) == Some(&true))
+        self.all_have_flag(KNOWS_ATTACHMENTS)
+    }
+
+    /// Whether the services of this member and of all others are known to accept batches.
+    pub(crate) fn all_accept_batches(&self) -> bool {
+        self.identities.service_flags & ACCEPTS_BATCHES != 0 && self.all_have_flag(ACCEPTS_BATCHES)
+    }
+
+    fn all_have_flag(&self, flag: i32) -> bool {
+        let flags = &self.identities.flags;
+        self.links.keys().all(|member| flags.get(member).is_some_and(|it| it & flag != 0))
+    }
+
+    /// Called before the first claim.
+    pub(crate) const fn set_accepts_batches(&mut self, accepts_batches: bool) {
+        self.identities.service_flags = if accepts_batches { ACCEPTS_BATCHES } else { 0 };
     }
 
     /// Lets `update` set all fields of this member's claim.
@@ -173,7 +188,8 @@ impl Peers {
         }
         identities.own.clone_from(&identities.scratch);
         // The memberships of a member have far fewer directories than a report can hold.
-        identities.encoded = report::with_report(&identities.own, sender, |report| {
+        let flags = identities.service_flags;
+        identities.encoded = report::with_report(&identities.own, sender, flags, |report| {
             (report.to_bytes().unwrap_or_default(), report.to_trailer().unwrap_or_default())
         });
         identities.next_report = Nanos(0);
@@ -239,7 +255,8 @@ mod tests {
 
     fn admit(identities: &mut Identities, (member, session): (i32, i32), id: u64) -> bool {
         let sender = (MemberId(member), SessionId(session));
-        let trailer = report::with_report(&claim(id), (0, sender.0), |it| it.to_trailer().unwrap());
+        let trailer =
+            report::with_report(&claim(id), (0, sender.0), 0, |it| it.to_trailer().unwrap());
         identities.admit(sender, &trailer, &Introduction::SILENT)
     }
 

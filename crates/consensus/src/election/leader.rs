@@ -493,7 +493,7 @@ impl Leader {
         let has_risen = position > ctx.leadership.commit_position && self.commit_due(ctx) <= now;
         if has_risen || is_heartbeat_due(self.last_commit_sent, interval, now) {
             self.last_commit_sent = Some(now);
-            ctx.leadership.commit_position = position;
+            (ctx.leadership.commit_position, ctx.leadership.is_commit_awaited) = (position, false);
             let message = CommitPosition {
                 leadership_term_id: ctx.leadership.term,
                 log_position: position,
@@ -516,8 +516,9 @@ impl Leader {
         if self.announced_commit(ctx) <= ctx.leadership.commit_position {
             return Nanos::MAX;
         }
+        let interval = ctx.leadership.commit_interval();
         match self.last_commit_sent {
-            Some(last) if self.is_election_complete() => last + ctx.wait(Wait::CommitInterval),
+            Some(last) if self.is_election_complete() => last + ctx.wait(interval),
             _ => ctx.mono(),
         }
     }

@@ -8,16 +8,22 @@ use std::time::Duration;
 
 use runtime::Nanos;
 
+thread_local! {
+    static WAKER: Waker = ParkedThread::waker();
+}
+
 /// Polls `future` on this thread until it is ready, or returns `None` after `timeout`. The caller
 /// may then pass the same future again, for example after it has checked for signals.
 pub fn block_on<F: Future>(mut future: Pin<&mut F>, timeout: Duration) -> Option<F::Output> {
-    let deadline = Deadline::after(timeout);
-    let waker = Waker::from(Arc::new(ParkedThread(thread::current())));
+    // The thread's waker is gone while its other thread-local values are dropped.
+    let waker = WAKER.try_with(Waker::clone).unwrap_or_else(|_| ParkedThread::waker());
+    // Most calls are ready at once, and need no clock.
+    let mut deadline = None;
     loop {
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return Some(output);
         }
-        let remaining = deadline.remaining();
+        let remaining = deadline.get_or_insert_with(|| Deadline::after(timeout)).remaining();
         if remaining.is_zero() {
             return None;
         }
@@ -45,6 +51,12 @@ pub(super) fn to_nanos(span: Duration) -> Nanos {
 }
 
 struct ParkedThread(Thread);
+
+impl ParkedThread {
+    fn waker() -> Waker {
+        Waker::from(Arc::new(Self(thread::current())))
+    }
+}
 
 impl Wake for ParkedThread {
     fn wake(self: Arc<Self>) {

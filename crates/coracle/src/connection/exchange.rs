@@ -1,8 +1,6 @@
 //! [`Exchange`]: decides which bytes go to the cluster, and what the cluster's messages mean for
 //! the callers. It does no I/O, and outlives sessions.
 
-use std::collections::VecDeque;
-
 use cluster_client::OfferError;
 use cluster_client::numbered::{Answer, Numbered, TooLongAnswer};
 use cluster_client::reports::ReportReceiver;
@@ -12,6 +10,7 @@ use wire::numbered::{
 };
 
 use super::mailbox::WorkerEvent;
+use super::message_queue::MessageQueue;
 use super::{ConnectionError, Received};
 
 /// Time until a message without an answer is sent again.
@@ -27,7 +26,7 @@ const UNRELATED_REPLIES_MAX: u32 = 3;
 pub(super) struct Exchange {
     /// Messages that the connection has accepted from callers. They wait here until they are
     /// offered to the cluster or put into the window of `numbering`.
-    pub(super) unsent: VecDeque<Vec<u8>>,
+    pub(super) unsent: MessageQueue,
     /// Events for the mailbox, in the order in which they occurred.
     pub(super) events: Vec<WorkerEvent>,
     /// `None` unless the connection receives the reports of a service's `Outbox`.
@@ -43,6 +42,7 @@ struct Numbering {
     numbered: Numbered,
     /// See [`Numbered::attach_to`].
     session_id: Option<i64>,
+    allows_batches: bool,
     /// The replies to attachments in this leadership term: first to the session, then to the
     /// farewell.
     attachment_replies: u32,
@@ -62,8 +62,13 @@ struct Handshake {
 }
 
 impl Exchange {
-    pub(super) const fn without_numbers() -> Self {
-        Self { unsent: VecDeque::new(), events: Vec::new(), report_receiver: None, numbering: None }
+    pub(super) fn without_numbers() -> Self {
+        Self {
+            unsent: MessageQueue::default(),
+            events: Vec::new(),
+            report_receiver: None,
+            numbering: None,
+        }
     }
 
     /// `client` must be a random number: it is the name of this client.
@@ -73,6 +78,7 @@ impl Exchange {
             window,
             numbered: Numbered::new(client, window, RESEND_AFTER),
             session_id: None,
+            allows_batches: false,
             attachment_replies: 0,
             submitted: 0,
             number_offset: 0,
@@ -93,7 +99,7 @@ impl Exchange {
 
     /// Marks all unanswered messages to be sent again. Called for each new session and leadership
     /// term, with the session that the client may name to the service.
-    pub(super) fn on_new_leader(&mut self, session_id: Option<i64>) {
+    pub(super) fn on_new_leader(&mut self, session_id: Option<i64>, allows_batches: bool) {
         if let Some(report_receiver) = &mut self.report_receiver {
             report_receiver.on_new_leader();
         }
@@ -101,6 +107,8 @@ impl Exchange {
             (numbering.session_id, numbering.attachment_replies) = (session_id, 0);
             numbering.numbered.on_new_leader();
             numbering.numbered.attach_to(session_id);
+            numbering.allows_batches = allows_batches;
+            numbering.numbered.allow_batches(allows_batches);
         }
     }
 
@@ -144,7 +152,7 @@ impl Exchange {
         if let Some(numbering) = &mut self.numbering {
             work = work.and(numbering.send(&mut self.unsent, now, try_offer));
         } else {
-            while self.unsent.front().is_some_and(|message| try_offer(message)) {
+            while self.unsent.front().is_some_and(&mut try_offer) {
                 self.unsent.pop_front();
                 self.events.push(WorkerEvent::Offered);
                 work.done += 1;
@@ -195,6 +203,11 @@ impl Exchange {
             Answer::Foreign => self.events.push(foreign()),
             Answer::Forgotten { .. } => numbering.continue_under_new_name(&mut self.events),
             Answer::Nothing => {
+                let answer =
+                    AnswerHeader::decode(message).filter(|it| it.0.client == numbering.client);
+                if answer.is_some_and(|(header, _)| header.status == AnswerStatus::Expected) {
+                    self.events.push(WorkerEvent::Refused);
+                }
                 if let Some(TooLongAnswer { number, length, max, .. }) =
                     numbering.numbered.take_too_long_answer()
                 {
@@ -211,7 +224,7 @@ impl Exchange {
 impl Numbering {
     fn send(
         &mut self,
-        unsent: &mut VecDeque<Vec<u8>>,
+        unsent: &mut MessageQueue,
         now: Nanos,
         offer: impl FnMut(&[u8]) -> bool,
     ) -> Work {
@@ -261,6 +274,7 @@ impl Numbering {
         self.client = self.client.wrapping_add(1);
         self.numbered = Numbered::new(self.client, self.window, RESEND_AFTER);
         self.numbered.attach_to(self.session_id);
+        self.numbered.allow_batches(self.allows_batches);
     }
 
     /// Whether `message` is a late refusal of a message that was sent under the previous name.
@@ -300,7 +314,7 @@ mod tests {
         let mut exchange = Exchange::with_numbers(77, 2);
         round_trip(&mut exchange, &mut Deduplication::default());
         assert!(exchange.is_ready());
-        exchange.unsent.extend([b"a".to_vec(), b"b".to_vec(), b"c".to_vec()]);
+        [b"a", b"b", b"c"].into_iter().for_each(|message| exchange.unsent.push_back(message));
         let mut empty_service = Deduplication::default();
         (0..3).for_each(|_| round_trip(&mut exchange, &mut empty_service));
         let expected = [

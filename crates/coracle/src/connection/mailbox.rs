@@ -6,17 +6,21 @@
 //! free slots in the order in which they asked. A message is accepted within one poll of its
 //! future, so dropping a future never leaves half an operation behind.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::mem;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use cluster_client::LogIdentity;
+use runtime::Nanos;
 
+use super::calls::{CallId, Calls};
 use super::inbox::Inbox;
+use super::message_queue::MessageQueue;
 use super::query::QueryTable;
 use super::reports::ReportProgress;
+use super::window::Window;
 use super::{ConnectionError, ConnectionStatus, Received};
 
 /// An event that the worker thread passes to the callers.
@@ -33,6 +37,8 @@ pub(super) enum WorkerEvent {
     Received(Received),
     /// The driver has taken a message without a number.
     Offered,
+    /// The service has asked for messages to be sent again.
+    Refused,
 }
 
 pub(super) struct Mailbox {
@@ -40,8 +46,6 @@ pub(super) struct Mailbox {
     pub(super) queries: QueryTable,
     wake_worker: Box<dyn Fn() + Send + Sync>,
 }
-
-type CallId = u64;
 
 struct State {
     status: ConnectionStatus,
@@ -51,17 +55,20 @@ struct State {
     /// Why the connection has ended.
     ended: Option<ConnectionError>,
     /// Accepted messages that the worker has not taken yet.
-    outgoing: VecDeque<Vec<u8>>,
+    outgoing: MessageQueue,
+    /// Whether the next accepted message has to wake the worker.
+    is_worker_asleep: bool,
     /// The number of accepted messages, which is also the number that `accept` returned last.
     last_number: u64,
     unfinished_messages: usize,
-    free_slots: usize,
-    /// The calls that wait for answers, by the numbers of their messages.
-    requests: BTreeMap<u64, CallId>,
+    window: Window,
+    /// The slots of unfinished messages, and those that were given to waiting calls.
+    used_slots: usize,
+    /// The calls that wait for answers, with the numbers of their messages, in ascending order.
+    requests: VecDeque<(u64, CallId)>,
     inbox: Inbox,
     report_progress: ReportProgress,
-    last_call: CallId,
-    calls: BTreeMap<CallId, CallState>,
+    calls: Calls,
     waiting_for_slot: BTreeSet<CallId>,
     waiting_for_inbox: BTreeSet<CallId>,
     waiting_for_flush: BTreeSet<CallId>,
@@ -69,29 +76,23 @@ struct State {
     wakers_to_call: Vec<Waker>,
 }
 
-#[derive(Default)]
-struct CallState {
-    waker: Option<Waker>,
-    has_slot: bool,
-    answer: Option<Result<Vec<u8>, ConnectionError>>,
-}
-
 impl Mailbox {
-    pub(super) fn new(window: usize, wake_worker: Box<dyn Fn() + Send + Sync>) -> Self {
+    pub(super) fn new(window: Window, wake_worker: Box<dyn Fn() + Send + Sync>) -> Self {
         let state = State {
             status: ConnectionStatus::Closed,
             longest_message: None,
             log_identity: None,
             ended: None,
-            outgoing: VecDeque::new(),
+            outgoing: MessageQueue::default(),
+            is_worker_asleep: false,
             last_number: 0,
             unfinished_messages: 0,
-            free_slots: window,
-            requests: BTreeMap::new(),
+            window,
+            used_slots: 0,
+            requests: VecDeque::new(),
             inbox: Inbox::default(),
             report_progress: ReportProgress::default(),
-            last_call: 0,
-            calls: BTreeMap::new(),
+            calls: Calls::default(),
             waiting_for_slot: BTreeSet::new(),
             waiting_for_inbox: BTreeSet::new(),
             waiting_for_flush: BTreeSet::new(),
@@ -117,13 +118,28 @@ impl Mailbox {
     pub(super) fn synchronize(
         &self,
         events: &mut Vec<WorkerEvent>,
-        unsent: &mut VecDeque<Vec<u8>>,
+        unsent: &mut MessageQueue,
+        now: Nanos,
     ) -> usize {
         self.with_state(|state| {
-            events.drain(..).for_each(|event| state.on_event(event));
+            state.is_worker_asleep = false;
+            state.wakers_to_call.reserve(events.len());
+            events.drain(..).for_each(|event| state.on_event(event, now));
             let count = state.outgoing.len();
-            unsent.append(&mut state.outgoing);
+            if count > 0 {
+                unsent.append(&mut state.outgoing);
+                state.window.on_sent(state.unfinished_messages, now);
+            }
             count
+        })
+    }
+
+    /// For the worker, before it sleeps: false if a message has been accepted meanwhile. While the
+    /// worker is awake, messages cost their callers no system call.
+    pub(super) fn may_sleep(&self) -> bool {
+        self.with_state(|state| {
+            state.is_worker_asleep = state.outgoing.is_empty();
+            state.is_worker_asleep
         })
     }
 
@@ -181,7 +197,7 @@ impl Mailbox {
 }
 
 impl State {
-    fn on_event(&mut self, event: WorkerEvent) {
+    fn on_event(&mut self, event: WorkerEvent, now: Nanos) {
         match event {
             WorkerEvent::Status(status) if self.ended.is_none() => self.status = status,
             WorkerEvent::Status(_) => {}
@@ -190,20 +206,24 @@ impl State {
                 self.longest_message = Some(longest_message);
                 self.wake_all();
             }
-            WorkerEvent::Received(received) => self.on_received(received),
-            WorkerEvent::Offered => self.finish_message(),
+            WorkerEvent::Received(received) => self.on_received(received, now),
+            WorkerEvent::Offered => self.finish_message(now),
+            WorkerEvent::Refused => self.window.on_refused(now),
         }
     }
 
-    fn on_received(&mut self, received: Received) {
+    fn on_received(&mut self, received: Received, now: Nanos) {
+        if let Received::Answer { payload, .. } = &received {
+            self.window.on_length(payload.len());
+        }
         if let Received::Answer { number, .. }
         | Received::Unanswered { number }
         | Received::AnswerTooLong { number, .. } = received
         {
-            self.finish_message();
-            if let Some(id) = self.requests.remove(&number) {
+            self.finish_message(now);
+            if let Some(id) = self.take_request(number) {
                 // If the call was dropped, its answer is discarded.
-                let Some(call) = self.calls.get_mut(&id) else { return };
+                let Some(call) = self.calls.get_mut(id) else { return };
                 call.answer = Some(match received {
                     Received::Answer { payload, .. } => Ok(payload),
                     Received::AnswerTooLong { length, max, .. } => {
@@ -219,22 +239,34 @@ impl State {
         self.wake(|state| &mut state.waiting_for_inbox);
     }
 
-    fn finish_message(&mut self) {
+    /// The call that waits for the answer to this message, which is almost always the oldest.
+    fn take_request(&mut self, number: u64) -> Option<CallId> {
+        let index = match self.requests.front()? {
+            (oldest, _) if *oldest == number => 0,
+            _ => self.requests.binary_search_by_key(&number, |request| request.0).ok()?,
+        };
+        self.requests.remove(index).map(|(_, id)| id)
+    }
+
+    fn finish_message(&mut self, now: Nanos) {
         self.unfinished_messages -= 1;
+        self.window.on_finished(now);
         self.release_slot();
         if self.unfinished_messages == 0 {
             self.wake(|state| &mut state.waiting_for_flush);
         }
     }
 
-    /// Gives a slot to the oldest call that waits for one, or keeps it as free.
+    /// Frees a slot, and gives the free ones to the oldest calls that wait for one.
     fn release_slot(&mut self) {
-        match self.waiting_for_slot.pop_first().and_then(|id| self.calls.get_mut(&id)) {
-            Some(call) => {
-                call.has_slot = true;
-                self.wakers_to_call.extend(call.waker.take());
-            }
-            None => self.free_slots += 1,
+        self.used_slots -= 1;
+        while self.used_slots < self.window.size()
+            && let Some(id) = self.waiting_for_slot.pop_first()
+            && let Some(call) = self.calls.get_mut(id)
+        {
+            call.has_slot = true;
+            self.used_slots += 1;
+            self.wakers_to_call.extend(call.waker.take());
         }
     }
 
@@ -247,14 +279,15 @@ impl State {
         if message.len() > max {
             return Some(Err(ConnectionError::MessageTooLong { length: message.len(), max }));
         }
-        if !mem::take(&mut self.calls.get_mut(&id)?.has_slot) {
-            if self.free_slots == 0 {
+        self.window.on_length(message.len());
+        if !mem::take(&mut self.calls.get_mut(id)?.has_slot) {
+            if self.used_slots >= self.window.size() {
                 self.waiting_for_slot.insert(id);
                 return None;
             }
-            self.free_slots -= 1;
+            self.used_slots += 1;
         }
-        self.outgoing.push_back(message.to_vec());
+        self.outgoing.push_back(message);
         self.unfinished_messages += 1;
         self.last_number += 1;
         Some(Ok(self.last_number))
@@ -263,12 +296,12 @@ impl State {
     /// Wakes the calls in one of the sets of waiting calls, and empties the set.
     fn wake(&mut self, set: impl FnOnce(&mut Self) -> &mut BTreeSet<CallId>) {
         for id in mem::take(set(self)) {
-            self.wakers_to_call.extend(self.calls.get_mut(&id).and_then(|call| call.waker.take()));
+            self.wakers_to_call.extend(self.calls.get_mut(id).and_then(|call| call.waker.take()));
         }
     }
 
     fn wake_all(&mut self) {
-        self.wakers_to_call.extend(self.calls.values_mut().filter_map(|call| call.waker.take()));
+        self.wakers_to_call.extend(self.calls.take_wakers());
     }
 
     /// The result of a call that cannot complete yet: an error if the connection has ended,
@@ -286,11 +319,7 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn new(mailbox: &Arc<Mailbox>) -> Self {
-        let id = mailbox.with_state(|state| {
-            state.last_call += 1;
-            state.calls.insert(state.last_call, CallState::default());
-            state.last_call
-        });
+        let id = mailbox.with_state(|state| state.calls.add());
         Self { mailbox: Arc::clone(mailbox), id }
     }
 
@@ -324,19 +353,17 @@ impl Call {
     }
 
     async fn submit(&self, message: &[u8], is_request: bool) -> Result<u64, ConnectionError> {
-        let mut is_first_outgoing = false;
+        let mut must_wake = false;
         let accepted = self.retry_until(|state| {
             let result = state.accept(self.id, message)?;
             if let (Ok(number), true) = (&result, is_request) {
-                state.requests.insert(*number, self.id);
+                state.requests.push_back((*number, self.id));
             }
-            is_first_outgoing = state.outgoing.len() == 1;
+            must_wake = result.is_ok() && mem::take(&mut state.is_worker_asleep);
             Some(result)
         });
         let number = accepted.await?;
-        // Wakes the worker only for the first queued message, so that a batch costs one system
-        // call.
-        if is_first_outgoing {
+        if must_wake {
             self.mailbox.wake_worker();
         }
         Ok(number)
@@ -346,7 +373,7 @@ impl Call {
         &self,
         context: &Context<'_>,
     ) -> Poll<Result<Vec<u8>, ConnectionError>> {
-        self.poll(context, |state| match &mut state.calls.get_mut(&self.id)?.answer {
+        self.poll(context, |state| match &mut state.calls.get_mut(self.id)?.answer {
             // Takes the answer and stores an error, so that a second wait fails at once.
             Some(answer) => Some(mem::replace(answer, Err(ConnectionError::Closed))),
             None => state.error_if_ended(),
@@ -392,7 +419,7 @@ impl Call {
     ) -> Poll<T> {
         self.mailbox.with_state(|state| {
             let result = attempt(state);
-            if let (None, Some(call)) = (&result, state.calls.get_mut(&self.id)) {
+            if let (None, Some(call)) = (&result, state.calls.get_mut(self.id)) {
                 call.waker = Some(context.waker().clone());
             }
             result.map_or(Poll::Pending, Poll::Ready)
@@ -407,7 +434,7 @@ impl Drop for Call {
             state.waiting_for_slot.remove(&self.id);
             state.waiting_for_inbox.remove(&self.id);
             state.waiting_for_flush.remove(&self.id);
-            let call = state.calls.remove(&self.id);
+            let call = state.calls.remove(self.id);
             if call.as_ref().is_some_and(|call| call.has_slot) {
                 state.release_slot();
             }
@@ -425,16 +452,20 @@ mod tests {
     use super::*;
 
     fn open_mailbox(window: usize) -> Arc<Mailbox> {
-        let mailbox = Arc::new(Mailbox::new(window, Box::new(|| ())));
+        let mailbox = Arc::new(Mailbox::new(Window::new(Some(window)), Box::new(|| ())));
         deliver(&mailbox, WorkerEvent::Open { longest_message: 100 });
         mailbox
     }
 
     /// Delivers an event; returns the messages that were accepted since the previous event.
-    fn deliver(mailbox: &Mailbox, event: WorkerEvent) -> VecDeque<Vec<u8>> {
-        let mut unsent = VecDeque::new();
-        mailbox.synchronize(&mut vec![event], &mut unsent);
-        unsent
+    fn deliver(mailbox: &Mailbox, event: WorkerEvent) -> Vec<Vec<u8>> {
+        let (mut unsent, mut messages) = (MessageQueue::default(), Vec::new());
+        mailbox.synchronize(&mut vec![event], &mut unsent, Nanos(0));
+        while let Some(message) = unsent.front() {
+            messages.push(message.to_vec());
+            unsent.pop_front();
+        }
+        messages
     }
 
     fn answer(number: u64, length: usize) -> WorkerEvent {
@@ -469,7 +500,16 @@ mod tests {
         assert_eq!(poll_once(pin!(Call::new(&mailbox).submit_request(b"1"))), Some(Ok(1)));
         deliver(&mailbox, answer(1, 0));
         assert_eq!(poll_once(pin!(Call::new(&mailbox).receive())), None);
-        mailbox.with_state(|state| assert!(state.calls.is_empty() && state.requests.is_empty()));
+        mailbox.with_state(|state| assert!(state.used_slots == 0 && state.requests.is_empty()));
+    }
+
+    #[test]
+    fn the_worker_does_not_sleep_on_a_message_that_has_not_woken_it() {
+        let mailbox = open_mailbox(4);
+        assert_eq!(poll_once(send(&mailbox, b"1").as_mut()), Some(1));
+        assert!(!mailbox.may_sleep());
+        deliver(&mailbox, WorkerEvent::Refused);
+        assert!(mailbox.may_sleep());
     }
 
     #[test]

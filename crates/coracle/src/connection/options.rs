@@ -9,10 +9,7 @@ use runtime::config::Setting;
 use wire::position::is_term_length;
 
 use super::ConnectionError;
-
-/// Largest value of the option `window`. It equals the default of `DeduplicationLimits::window`,
-/// which limits the number of answers that a service stores for one client.
-const WINDOW_MAX: usize = 4_096;
+use super::window::WINDOW_MAX;
 
 /// Which media driver a connection uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,7 +36,8 @@ pub struct ConnectOptions {
     pub(super) secret: Secret,
     pub(super) connect_timeout: Duration,
     pub(super) timeout: Duration,
-    pub(super) window: usize,
+    /// `None` for an automatic window.
+    pub(super) window: Option<usize>,
     pub(super) base_port: u16,
     pub(super) local_address: Option<String>,
     pub(super) term_length: Option<i32>,
@@ -64,7 +62,7 @@ impl ConnectOptions {
             secret: Secret::default(),
             connect_timeout: Duration::from_secs(10),
             timeout: Duration::from_secs(30),
-            window: 64,
+            window: None,
             base_port: node::settings::BASE_PORT,
             local_address: None,
             term_length: None,
@@ -109,10 +107,11 @@ impl ConnectOptions {
         Self { timeout, ..self }
     }
 
-    /// How many messages may wait for answers: from 1 to 4096, 64 by default. It must not exceed
-    /// `DeduplicationLimits::window` of the service.
+    /// How many messages may wait for answers: from 1 to 4096. It must not exceed
+    /// `DeduplicationLimits::window` of the service. By default the window follows the rate and the
+    /// latency, between 64 and 4096.
     pub fn window(self, window: usize) -> Self {
-        Self { window, ..self }
+        Self { window: Some(window), ..self }
     }
 
     /// The `base_port` of the nodes, for members that are listed without a port; 9000 by default.
@@ -204,8 +203,8 @@ impl ConnectOptions {
     }
 
     pub(super) fn check(&self) -> Result<(), ConnectionError> {
-        if !(1..=WINDOW_MAX).contains(&self.window) {
-            return Err(invalid("window", self.window, &format!("expected 1 to {WINDOW_MAX}")));
+        if let Some(window) = self.window.filter(|it| !(1..=WINDOW_MAX).contains(it)) {
+            return Err(invalid("window", window, &format!("expected 1 to {WINDOW_MAX}")));
         }
         if let Some(length) = self.term_length.filter(|length| !is_term_length(*length)) {
             return Err(invalid("term_length", length, "expected a power of two from 64k to 1g"));

@@ -16,6 +16,7 @@ use std::thread::{self, JoinHandle};
 
 use cluster_client::reports::ReportReceiver;
 use cluster_client::{ClusterClient, EgressEvent, FixedCredentials, SessionError};
+use runtime::idle::IdleAction;
 use runtime::{Nanos, Now, Ports, Work};
 
 use super::blocking::to_nanos;
@@ -25,6 +26,7 @@ use super::mailbox::{Mailbox, WorkerEvent};
 use super::media_driver::MediaDriver;
 use super::members::{LocalEndpoint, Member};
 use super::query::QueryWorker;
+use super::window::{WINDOW_MAX, Window};
 use super::{ConnectOptions, ConnectionError, ConnectionStatus, Received};
 
 /// Time between a failure and the next attempt to open a session.
@@ -57,7 +59,8 @@ impl WorkerThread {
         let cannot_start = |error| ConnectionError::Failed(format!("client cannot start: {error}"));
         let ports = os::ports(None).map_err(cannot_start)?;
         let network = Arc::clone(&ports.network);
-        let mailbox = Arc::new(Mailbox::new(options.window, Box::new(move || network.wake())));
+        let window = Window::new(options.window);
+        let mailbox = Arc::new(Mailbox::new(window, Box::new(move || network.wake())));
         let has_resolved = Arc::new(AtomicBool::new(false));
         let shared = (Arc::clone(&mailbox), Arc::clone(&has_resolved));
         let body = move || {
@@ -166,7 +169,7 @@ impl Worker {
         secret.map_err(|error| ConnectionError::InvalidArgument(error.to_string()))?;
         let mut exchange = if options.is_numbered {
             let client = ports.rng("client name").next_i64();
-            Exchange::with_numbers(client, options.window)
+            Exchange::with_numbers(client, options.window.unwrap_or(WINDOW_MAX))
         } else {
             Exchange::without_numbers()
         };
@@ -198,7 +201,10 @@ impl Worker {
             self.acknowledge_reports(mailbox);
             let work = self.do_work(now).map(|work| work.and(self.serve_queries(mailbox, now)));
             let has_events = !self.exchange.events.is_empty();
-            let taken = mailbox.synchronize(&mut self.exchange.events, &mut self.exchange.unsent);
+            let Exchange { events, unsent, .. } = &mut self.exchange;
+            let taken = mailbox.synchronize(events, unsent, now.mono);
+            // The driver comes first in the next pass, and then finds these messages.
+            let work = if taken > 0 { work.and_then(|_| self.send(now)) } else { work };
             let is_idle = self.leadership_term_id.is_some() && self.exchange.is_idle();
             if has_events || taken > 0 || !is_idle || self.queries.is_busy() {
                 idling.on_busy(now.mono);
@@ -206,7 +212,9 @@ impl Worker {
             result = work.map(|work| {
                 let work = work.and(Work::done(taken));
                 let action = idling.after(work, self.driver.is_embedded(), now.mono);
-                os::thread::perform(action, self.ports.network.as_ref());
+                if !matches!(action, IdleAction::Wait(_)) || mailbox.may_sleep() {
+                    os::thread::perform(action, self.ports.network.as_ref());
+                }
             });
         }
         self.acknowledge_reports(mailbox);
@@ -290,7 +298,7 @@ impl Worker {
         let exchange = &mut self.exchange;
         if self.leadership_term_id != session.leadership_term_id() {
             self.leadership_term_id = session.leadership_term_id();
-            exchange.on_new_leader(session.attachable_session_id());
+            exchange.on_new_leader(session.attachable_session_id(), session.allows_batches());
             exchange.events.extend(session.log_identity().map(WorkerEvent::LogIdentity));
             let status = ConnectionStatus::Connected { session_id, leader_member_id };
             exchange.events.push(WorkerEvent::Status(status));

@@ -155,6 +155,7 @@ impl Search {
         self.try_change(|it| it.plan.has_secret = false);
         self.try_change(|it| it.plan.has_queries = false);
         self.try_change(|it| it.plan.has_reports = false);
+        self.try_change(|it| it.plan.has_batches = false);
         self.try_change(|it| it.plan.has_nat = false);
         self.try_change(|it| it.plan.has_state_hashes = false);
         self.try_change(|it| it.plan.backup = None);

@@ -110,6 +110,8 @@ pub(super) struct Oracle {
     pub(super) reports: BTreeMap<i64, Reports>,
     /// Whether the main service sends reports.
     pub(super) has_reports: bool,
+    /// Whether the services accept batches.
+    pub(super) has_batches: bool,
     /// Whether the main service has a state hash.
     pub(super) has_state_hashes: bool,
     /// The index of a standby's service in `members`.
@@ -159,6 +161,7 @@ impl Oracle {
             queries: Queries::default(),
             reports: BTreeMap::new(),
             has_reports: false,
+            has_batches: false,
             has_state_hashes: false,
             standby: None,
             executed_messages: BTreeMap::new(),

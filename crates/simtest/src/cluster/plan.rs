@@ -294,6 +294,8 @@ pub struct Plan {
     pub(super) has_queries: bool,
     /// Whether the main service sends reports through an `Outbox`.
     pub(super) has_reports: bool,
+    /// Whether the services accept batches of numbered messages.
+    pub(super) has_batches: bool,
     /// Whether the main service has a state hash, which the members compare.
     pub(super) has_state_hashes: bool,
     pub(super) backup: Option<BackupKind>,
@@ -368,6 +370,7 @@ impl Plan {
             has_secret: false,
             has_queries: false,
             has_reports: false,
+            has_batches: false,
             has_nat: false,
             has_state_hashes: false,
             backup: None,
@@ -407,6 +410,7 @@ impl Plan {
         self.has_state_hashes = rng.chance(0.7);
         self.backup = BackupKind::ALL.get(draw_index(rng, 6)).copied();
         self.has_nat = rng.chance(0.3);
+        self.has_batches = rng.chance(0.5);
     }
 
     /// The secret; empty if there is none.

@@ -44,6 +44,10 @@ impl ClusteredService for SecondService {
         }
     }
 
+    fn accepts_batches(&self) -> bool {
+        lock(&self.oracle).has_batches
+    }
+
     fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
         Some(Box::new(Self::new(self.member, Arc::clone(&self.oracle))))
     }

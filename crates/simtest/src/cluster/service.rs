@@ -367,6 +367,10 @@ impl ClusteredService for HashChainService {
         }
     }
 
+    fn accepts_batches(&self) -> bool {
+        lock(&self.oracle).has_batches
+    }
+
     fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
         if lock(&self.oracle).script.lacks_new_instance {
             return None;

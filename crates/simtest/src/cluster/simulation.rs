@@ -92,7 +92,7 @@ fn new_oracle(seed: u64, plan: &Plan) -> Oracle {
     let has_standby = plan.backup == Some(BackupKind::Standby);
     let mut oracle = Oracle::new(seed, plan.members + usize::from(has_standby));
     (oracle.has_reports, oracle.has_state_hashes) = (plan.has_reports, plan.has_state_hashes);
-    oracle.standby = has_standby.then_some(plan.members);
+    (oracle.has_batches, oracle.standby) = (plan.has_batches, has_standby.then_some(plan.members));
     oracle
 }
 

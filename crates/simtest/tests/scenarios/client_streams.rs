@@ -50,6 +50,18 @@ fn a_client_behind_nat_keeps_its_session_through_silence_and_failovers() {
 }
 
 #[test]
+fn clients_may_send_batches_only_if_the_services_accept_them() {
+    let switched_off = "batches yes\noption coracle.cluster.batches false";
+    for (settings, expected) in
+        [("batches yes", true), ("batches no", false), (switched_off, false)]
+    {
+        let mut fixture = cluster(9, 3, settings);
+        fixture.echo(b"hello");
+        assert_eq!(fixture.connect().allows_batches(), expected, "{settings}");
+    }
+}
+
+#[test]
 fn each_member_answers_queries_from_behind_nat() {
     let mut fixture = cluster(2, 3, "nat yes");
     fixture.leader();
