@@ -9,6 +9,7 @@ mod archive;
 mod chart;
 mod cluster;
 mod cpu;
+mod disk;
 mod growth;
 mod ipc;
 mod latency;
@@ -27,7 +28,7 @@ use coracle::runtime::config::Setting as _;
 use coracle::runtime::{Nanos, point};
 
 use crate::{Failure, output};
-use pairs::{BenchConfig, Case};
+use pairs::{BenchConfig, Case, Sides};
 use shape::ClusterShape;
 use side::{AeronRoles, WorkDirectory};
 
@@ -139,7 +140,7 @@ fn parse_option(text: &str) -> Result<(String, String), String> {
 
 fn measure(settings: &Settings, cases: &[Case]) -> Result<(), Failure> {
     let (_directories, config) = prepare(settings)?;
-    run_cases(settings, cases, &config)
+    run_cases(settings, cases, &config, Sides::BOTH)
 }
 
 fn measure_cluster(arguments: &ClusterArguments) -> Result<(), Failure> {
@@ -152,17 +153,25 @@ fn measure_cluster(arguments: &ClusterArguments) -> Result<(), Failure> {
     config.shape = *shape;
     let length_text = length.map(|length| format!(", {length} B")).unwrap_or_default();
     config.title_suffix = format!("{length_text}{shape}");
-    if rates.is_empty() {
-        run_cases(settings, cluster::cases(*length, shape), &config)
-    } else {
-        rates::run(&config, rates, svg.as_deref())
+    if !rates.is_empty() {
+        return rates::run(&config, rates, svg.as_deref());
     }
+    // The defaults allow no other length, and no more services or sessions.
+    if length.is_none() && shape.services == 1 && shape.sessions == 1 {
+        run_cases(settings, &cluster::defaults::CASES, &config, Sides::CORACLE)?;
+    }
+    run_cases(settings, cluster::cases(*length, shape), &config, Sides::BOTH)
 }
 
 /// Runs the cases that the user has selected.
-fn run_cases(settings: &Settings, cases: &[Case], config: &BenchConfig) -> Result<(), Failure> {
+fn run_cases(
+    settings: &Settings,
+    cases: &[Case],
+    config: &BenchConfig,
+    sides: Sides,
+) -> Result<(), Failure> {
     for case in cases.iter().filter(|case| case.title.contains(&settings.only)) {
-        pairs::run(case, config)?;
+        pairs::run(case, config, sides)?;
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! `coracle bench cluster`: members of a cluster that echo what a client sends.
 
+pub(crate) mod defaults;
 mod rolling_restart;
+mod synced;
 
 use coracle::os;
 use coracle::runtime::Nanos;
@@ -19,7 +21,9 @@ use crate::Failure;
 pub(crate) fn cases(length: Option<u32>, shape: &ClusterShape) -> &'static [Case] {
     if length.is_some() {
         &LENGTH_CASES
-    } else if shape.sessions > 1 || shape.sync_level > 0 {
+    } else if shape.sync_level > 0 {
+        &synced::CASES
+    } else if shape.sessions > 1 {
         &CASES[..COLD_START]
     } else if shape.members == 1 {
         &CASES[..FAILOVER]
@@ -120,7 +124,8 @@ const THROUGHPUT_TOPOLOGY: &str = "\
     socket buffers of 2 MiB, terms of 4 MiB (for 1 KiB: 2 MiB) for log, ingress and egress; the \
     slowest follower sets the pace of the log; each side has the settings with which it is \
     fastest: threads of Aeron yield, those of Coracle wait on their sockets and take up to 1,024 \
-    messages in a pass; 4,096 messages are in flight (for 1 KiB: 2,048)";
+    messages in a pass; 4,096 messages are in flight (for 1 KiB: 2,048); with syncs, terms have \
+    8 MiB, and 16,384 messages of 100 B are in flight";
 
 const THROUGHPUT_COLUMNS: &[Column] = &[
     Column { name: "K msgs/s", better: Better::More },

@@ -74,16 +74,17 @@ pub(crate) struct Sides {
 
 impl Sides {
     pub(crate) const BOTH: Self = Self { coracle: true, aeron: true };
+    pub(crate) const CORACLE: Self = Self { coracle: true, aeron: false };
 }
 
 /// Measures a case and prints the result.
 ///
 /// # Errors
 /// A process of Coracle or Aeron fails.
-pub(crate) fn run(case: &Case, config: &BenchConfig) -> Result<(), Failure> {
+pub(crate) fn run(case: &Case, config: &BenchConfig, sides: Sides) -> Result<(), Failure> {
     let Case { title, topology, columns, measure } = case;
     output::print(format_args!("{title}{}\n{topology}\n", config.title_suffix))?;
-    run_pairs(config, Sides::BOTH, columns, measure, |_| "")?;
+    run_pairs(config, sides, columns, measure, |_| "")?;
     Ok(())
 }
 
@@ -248,6 +249,23 @@ impl<'a> Runner<'a> {
         let case_options = options.iter().map(|(name, value)| (*name, value.as_str()));
         self.processes.push(Side::Coracle.start(role, case_options)?);
         Ok(ProcessIndex(self.processes.len() - 1))
+    }
+
+    /// Starts `coracle node` with these flags, and with the user's options for Coracle.
+    ///
+    /// # Errors
+    /// The process cannot be started.
+    pub(crate) fn start_node(&mut self, flags: &Options) -> Result<ProcessIndex, Failure> {
+        let flags = flags.iter().map(|(flag, value)| format!("{flag}={value}"));
+        let overrides = self.config.coracle_options.iter();
+        let overrides = overrides.map(|(name, value)| format!("--property={name}={value}"));
+        self.processes.push(Process::start_node(flags.chain(overrides))?);
+        Ok(ProcessIndex(self.processes.len() - 1))
+    }
+
+    /// Kills all processes of this run.
+    pub(crate) fn kill_all(&mut self) {
+        self.processes.clear();
     }
 
     /// Starts a process in this role, and waits until it prints `READY`.

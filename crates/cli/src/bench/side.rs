@@ -126,12 +126,7 @@ impl Side<'_> {
             }
         };
         command.args(options.map(|(name, value)| format!("{name}={value}")));
-        let name = format!("{} {role}", self.name());
-        let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().map_err(|error| format!("{name}: {error}"))?;
-        let output = child.stdout.take().ok_or("the process has no standard output")?;
-        let input = child.stdin.take();
-        Ok(Process { name, child, _input: input, lines: BufReader::new(output).lines() })
+        Process::spawn(format!("{} {role}", self.name()), command)
     }
 }
 
@@ -146,6 +141,25 @@ pub(crate) struct Process {
 }
 
 impl Process {
+    /// Starts `coracle node`. Its events are not shown.
+    ///
+    /// # Errors
+    /// The process cannot be started.
+    pub(crate) fn start_node(arguments: impl Iterator<Item = String>) -> Result<Self, Failure> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.arg("node").args(arguments).stderr(Stdio::null());
+        coracle::os::process::bind_to_parent(&mut command);
+        Self::spawn("coracle node".to_string(), command)
+    }
+
+    fn spawn(name: String, mut command: Command) -> Result<Self, Failure> {
+        let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().map_err(|error| format!("{name}: {error}"))?;
+        let output = child.stdout.take().ok_or("the process has no standard output")?;
+        let input = child.stdin.take();
+        Ok(Self { name, child, _input: input, lines: BufReader::new(output).lines() })
+    }
+
     /// The process id.
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
