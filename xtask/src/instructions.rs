@@ -14,15 +14,20 @@ use crate::check::{Outcome, Verdict};
 use crate::tidy::root;
 
 /// The code paths that the example can run. `xtask/instructions.toml` describes them.
-const PATHS: [&str; 7] = [
+const PATHS: [&str; 10] = [
     "ipc-offer",
     "ipc-offer-batch",
     "ipc-poll",
     "udp-send",
     "udp-receive",
     "archive-record",
+    "archive-sync",
+    "archive-sync-calls",
     "consensus-commit",
+    "numbered-request",
 ];
+/// A name with this ending counts the system calls of a path instead of its instructions.
+const CALLS: &str = "-calls";
 
 /// The file with the stored figures.
 const FILE: &str = "xtask/instructions.toml";
@@ -83,7 +88,7 @@ fn check(store: bool, names: &[String]) -> Result<Outcome, String> {
     for path in paths {
         let figure = count(&program, path)?;
         let before = stored.get(path).map(|before| format!(", stored: {before:.1}"));
-        println!("{path:<18}{figure:>10.1}{}", before.unwrap_or_default());
+        println!("{path:<20}{figure:>10.1}{}", before.unwrap_or_default());
         counted.insert(path.to_string(), figure);
     }
     if !store {
@@ -146,11 +151,12 @@ fn count(program: &Path, path: &str) -> Result<f64, String> {
     let profile = format!("coracle-callgrind-{}", std::process::id());
     let profile = std::env::temp_dir().join(profile);
     let mut command = Command::new("valgrind");
-    command.args(["--quiet", "--tool=callgrind"]);
+    command.args(["--quiet", "--tool=callgrind", "--collect-systime=yes"]);
     // Counts only within the function `measured` of the example.
     command.args(["--collect-atstart=no", "--toggle-collect=*measured*"]);
     command.arg(format!("--callgrind-out-file={}", profile.display()));
-    let output = command.arg(program).arg(path).stderr(Stdio::inherit()).output();
+    let (name, event) = path.strip_suffix(CALLS).map_or((path, "Ir"), |name| (name, "sysCount"));
+    let output = command.arg(program).arg(name).stderr(Stdio::inherit()).output();
     let counts = std::fs::read_to_string(&profile).unwrap_or_default();
     // There is no file if valgrind has failed.
     let _ = std::fs::remove_file(&profile);
@@ -158,17 +164,19 @@ fn count(program: &Path, path: &str) -> Result<f64, String> {
     if !output.status.success() {
         return Err(format!("{path}: the example `instructions` has failed"));
     }
-    per_message(&counts, &String::from_utf8_lossy(&output.stdout))
-        .ok_or_else(|| format!("{path}: callgrind has counted no instructions"))
+    per_message(&counts, event, &String::from_utf8_lossy(&output.stdout))
+        .ok_or_else(|| format!("{path}: callgrind has counted no {event}"))
 }
 
-/// Divides the instructions in the file of callgrind by the messages that the program has printed.
-fn per_message(counts: &str, output: &str) -> Option<f64> {
-    let number = |text: &str, name: &str| -> Option<u64> {
-        text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
-    };
-    let (instructions, messages) = (number(counts, "totals:")?, number(output, "messages ")?);
-    (instructions > 0 && messages > 0).then(|| instructions as f64 / messages as f64)
+/// Divides the total of an event in the file of callgrind by the messages that the program has
+/// printed.
+fn per_message(counts: &str, event: &str, output: &str) -> Option<f64> {
+    let words =
+        |name| Some(counts.lines().find_map(|it| it.strip_prefix(name))?.split_whitespace());
+    let (_, total) = words("events:")?.zip(words("totals:")?).find(|(name, _)| *name == event)?;
+    let messages = output.lines().find_map(|line| line.strip_prefix("messages "))?;
+    let (total, messages): (u64, u64) = (total.parse().ok()?, messages.trim().parse().ok()?);
+    (total > 0 && messages > 0).then(|| total as f64 / messages as f64)
 }
 
 /// Reads the stored figures.
@@ -243,11 +251,13 @@ mod tests {
     }
 
     #[test]
-    fn instructions_are_divided_by_messages() {
-        let counts = "events: Ir\nsummary: 900\n\nfn=(1) a\n0 600\n\ntotals: 600\n";
-        assert_eq!(per_message(counts, "noise\nmessages 4\n"), Some(150.0));
-        assert_eq!(per_message("totals: 0\n", "messages 4\n"), None);
-        assert_eq!(per_message(counts, ""), None);
+    fn the_total_of_an_event_is_divided_by_messages() {
+        let counts = "events: Ir sysCount sysTime\nsummary: 900 8\ntotals: 1000 8\n";
+        assert_eq!(per_message(counts, "Ir", "messages 8\n"), Some(125.0));
+        assert_eq!(per_message(counts, "sysCount", "messages 8\n"), Some(1.0));
+        assert_eq!(per_message(counts, "Ir", "messages 0\n"), None);
+        assert_eq!(per_message("events: Ir\ntotals: 0\n", "Ir", "messages 8\n"), None);
+        assert_eq!(per_message("", "Ir", "messages 8\n"), None);
     }
 
     #[test]

@@ -20,6 +20,7 @@
 #[path = "../../../crates/consensus/tests/bench/mod.rs"]
 mod bench;
 mod commit;
+mod numbered;
 mod record;
 mod side;
 mod transport;
@@ -28,6 +29,7 @@ use std::hint::black_box;
 
 use coracle::runtime::point;
 
+use record::Durability;
 use transport::Part;
 
 type Failure = Box<dyn std::error::Error>;
@@ -54,7 +56,9 @@ fn main() -> Result<(), Failure> {
         "ipc-poll" => transport::ipc(Part::Poll),
         "udp-send" => transport::udp(Part::Send),
         "udp-receive" => transport::udp(Part::Receive),
-        "archive-record" => record::record(),
+        "archive-record" => record::record(Durability::Unsynced),
+        "archive-sync" => record::record(Durability::Safe),
+        "numbered-request" => numbered::requests(),
         "consensus-commit" => commit::commit(),
         _ => Err(format!("{path}: unknown path").into()),
     }?;

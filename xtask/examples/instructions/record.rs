@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use coracle::archive::checksum::Checksum;
+use coracle::archive::config::SyncLevel;
 use coracle::archive::{self, AllowAll};
 use coracle::archive_client::{self, ArchiveClient, NoCredentials, SourceLocation};
 use coracle::client::{self, Client};
@@ -20,22 +22,39 @@ const STREAM: StreamId = StreamId(7);
 /// Type of the counter that shows how far a stream is recorded.
 const RECORDING_POSITION: CounterTypeId = CounterTypeId(100);
 
-/// Records messages of 1 KiB. Returns their number.
-pub(crate) fn record() -> Result<usize, Failure> {
+/// Real time for a sync. If one takes longer, its end is not counted, and the figure is too low.
+const SYNC_TIME: Nanos = Nanos::from_millis(10);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Durability {
+    /// Many messages of 1 KiB at a time.
+    Unsynced,
+    /// Syncs and checksums as in the profile `safe`, for one message of 100 B at a time.
+    Safe,
+}
+
+/// Returns the number of messages.
+pub(crate) fn record(durability: Durability) -> Result<usize, Failure> {
     let name = format!("coracle-instructions-{}", std::process::id());
     let directory = std::env::temp_dir().join(name);
-    let result = record_in(&directory);
+    let result = record_in(&directory, durability);
     // There is no directory if the archive has not started.
     let _ = std::fs::remove_dir_all(&directory);
     result
 }
 
-fn config(directory: &Path) -> archive::Config {
+fn config(directory: &Path, durability: Durability) -> archive::Config {
     let mut config = archive::Config::default();
     config.storage.directory = PathBuf::from(directory);
     config.storage.segment_file_length = 32 << 20;
     // The default depends on the kernel and the file system.
     config.storage.large_folios = Some(false);
+    if durability == Durability::Safe {
+        let storage = &mut config.storage;
+        (storage.file_sync_level, storage.catalog_file_sync_level) =
+            (SyncLevel::Data, SyncLevel::Data);
+        (storage.record_checksum, storage.guards) = (Some(Checksum::Crc32c), true);
+    }
     config.control.channel_enabled = false;
     config.control.replication_channel = "aeron:udp?endpoint=127.0.0.1:0".to_string();
     config
@@ -47,13 +66,13 @@ fn recorded(client: &Client) -> Option<i64> {
     records.find(|record| record.type_id == RECORDING_POSITION).map(|record| record.value)
 }
 
-fn record_in(directory: &Path) -> Result<usize, Failure> {
+fn record_in(directory: &Path, durability: Durability) -> Result<usize, Failure> {
     let (ports, mut clock) = (os::ports(Some(7))?, Clock::start());
     let mut side = Side::launch("archive", &ports, &mut clock)?;
     let aeron = client::Config { directory: side.directory.clone(), ..Default::default() };
     let authenticator = Box::new(AllowAll);
     let mut archive =
-        archive::launch(config(directory), aeron, authenticator, &ports, clock.now())?;
+        archive::launch(config(directory, durability), aeron, authenticator, &ports, clock.now())?;
     clock.wait("the archive", |now| {
         side.step(now)?;
         let _work = archive.do_work(now)?;
@@ -81,7 +100,14 @@ fn record_in(directory: &Path) -> Result<usize, Failure> {
     let message = [7; 1024];
     let mut offered = 0;
     for _ in 0..ROUNDS {
-        offered += (0..MESSAGES).filter(|_| publication.offer(&message).is_ok()).count();
+        if durability == Durability::Safe {
+            offered += usize::from(publication.offer(&message[..100]).is_ok());
+            let now = clock.advance(Nanos::from_micros(20));
+            let _work = run(true, || archive.do_work(now))?;
+            os::thread::sleep(SYNC_TIME);
+        } else {
+            offered += (0..MESSAGES).filter(|_| publication.offer(&message).is_ok()).count();
+        }
         let now = clock.advance(Nanos::from_micros(20));
         let _work = run(true, || archive.do_work(now))?;
         side.step(now)?;
