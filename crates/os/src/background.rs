@@ -14,7 +14,7 @@ use runtime::event_log::EventLog;
 use runtime::files::{File, Files, Mapping, SyncKind, write_all_at};
 use runtime::network::Network;
 
-use crate::{affinity, event_log};
+use crate::{affinity, event_log, heap};
 
 /// Smallest length of a page in bytes. To load all pages of a mapping, it is enough to access each
 /// block of this length once.
@@ -187,6 +187,7 @@ fn perform(files: &dyn Files, job: Job) -> io::Result<Outcome> {
         }
         Job::Release(mappings) => {
             drop(mappings);
+            heap::trim_after_burst();
             Ok(Outcome::Done)
         }
         Job::Remove(paths) => {

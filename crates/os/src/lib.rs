@@ -23,6 +23,7 @@ mod file_system;
 pub mod files;
 #[cfg(target_os = "linux")]
 mod folios;
+mod heap;
 pub mod interfaces;
 mod mmap;
 pub mod permissions;

@@ -10,6 +10,8 @@ use memmap2::{MmapOptions, MmapRaw};
 use memory::region::Region;
 use runtime::files::{Backing, Mapping};
 
+use crate::heap;
+
 /// Maps a whole file. No process may shorten the file later: accesses beyond its new end would end
 /// this process with SIGBUS.
 pub(crate) fn map(file: &File) -> io::Result<Mapping> {
@@ -44,10 +46,17 @@ fn mapping(mapped: MmapRaw) -> io::Result<Mapping> {
     // 2. `MmapRaw` returns only pointers, never references. Only the region and the `MappedFile`
     //    below own `mapped`.
     let region = unsafe { Region::from_owner(base, mapped.len(), Box::new(Arc::clone(&mapped))) };
+    heap::on_mapped();
     Ok(Mapping::new(region, Arc::new(MappedFile(mapped))))
 }
 
 struct MappedFile(Arc<MmapRaw>);
+
+impl Drop for MappedFile {
+    fn drop(&mut self) {
+        heap::on_unmapped();
+    }
+}
 
 impl Backing for MappedFile {
     fn sync(&self, range: Range<usize>) -> io::Result<()> {
