@@ -146,6 +146,22 @@ impl Persister {
         Ok(if kind.is_internal { Outcome::BackPressured } else { Outcome::Done })
     }
 
+    /// Like [`Persister::perform`], for the record of a term that the sync of the next record makes
+    /// durable: see `Consensus::batched_records`.
+    pub(crate) fn perform_batched(
+        &mut self,
+        now: Now,
+        record: &Persist,
+        recording_id: RecordingId,
+        timestamp: i64,
+    ) -> Result<Outcome, PersistError> {
+        if !self.is_idle() {
+            return self.perform(now, record, recording_id, timestamp);
+        }
+        self.write(now, record, recording_id, timestamp)?;
+        Ok(Outcome::Done)
+    }
+
     /// Writes the id of the log's recording into the terms that were stored before the recording
     /// existed. Call it in each pass, because it writes nothing while another record is being made
     /// durable.

@@ -13,6 +13,7 @@
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use wire::position::Position;
 
@@ -357,6 +358,9 @@ pub(crate) struct ActionQueues {
     persist_done: u64,
     /// The value of `persist_queued` after the last record that is not that of a snapshot.
     consensus_queued: u64,
+    /// Numbers of term records that may become durable together with the record after them, because
+    /// no action depends on them alone.
+    batched: Range<u64>,
 }
 
 impl ActionQueues {
@@ -384,6 +388,23 @@ impl ActionQueues {
             self.consensus_queued = self.persist_queued;
         }
         self.peers.push_back(PeerAction::Persist(record));
+    }
+
+    /// The number that the next queued record gets.
+    pub(crate) const fn next_record(&self) -> u64 {
+        self.persist_queued
+    }
+
+    /// Lets the term records from number `first` on share one sync. No other action must have been
+    /// queued since that record.
+    pub(crate) fn batch_records_from(&mut self, first: u64) {
+        self.batched = first..self.persist_queued.saturating_sub(1);
+    }
+
+    /// How many of the next records need no sync of their own.
+    pub(crate) fn batched_records(&self) -> u64 {
+        let is_batched = self.batched.contains(&self.persist_done);
+        if is_batched { self.batched.end - self.persist_done } else { 0 }
     }
 
     /// Whether a message that waits to be sent needs an [`Introduction`](crate::Introduction). The

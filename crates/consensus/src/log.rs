@@ -125,6 +125,14 @@ impl Consensus {
         self.handle(now, Input::Consumed(position));
     }
 
+    /// How many of the next records to persist may count as done once they are written. They are
+    /// records of terms, and the sync of the record after them makes them durable.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn batched_records(&self) -> u64 {
+        self.ctx.out.batched_records()
+    }
+
     /// Where the current replay of this member's recording ends; `None` if there is no replay.
     #[must_use]
     pub fn log_end(&self) -> Option<Position> {

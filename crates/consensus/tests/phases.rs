@@ -189,6 +189,43 @@ fn f2_an_older_term_is_recorded_before_its_data_is_copied() {
     assert_eq!(bench.archive(), [copy]);
 }
 
+/// Five older terms with entries, an empty one, and the leader's.
+const MANY_TERMS: [(i64, i64); 6] = [(0, 0), (1, 64), (2, 128), (4, 192), (5, 256), (6, 320)];
+
+/// Answers each request of an empty member twice, and returns the ends of the copies that begin.
+fn list_terms(bench: &mut Bench) -> Vec<i64> {
+    let mut request = Some(bench.core.terms().last().0);
+    while let Some(log_term) = request {
+        let answer = || new_leadership_term(&MANY_TERMS, 6, log_term);
+        let actions = [bench.receive(answer()), bench.receive(answer())].concat();
+        request = canvassed(&actions).last().map(|&(term, _)| term);
+    }
+    let stop = |action: ArchiveAction| match action {
+        ArchiveAction::Replicate { stop, .. } => Some(stop.0),
+        _ => None,
+    };
+    bench.archive().into_iter().filter_map(stop).collect()
+}
+
+#[test]
+fn f2_one_copy_covers_all_older_terms() {
+    let mut bench = Bench::of_three(&[], 0, -1);
+    assert_eq!(list_terms(&mut bench), [320]);
+    assert_eq!(bench.core.terms().records(), records(&MANY_TERMS[..5]));
+}
+
+#[test]
+fn p3_terms_that_a_copy_did_not_reach_are_dropped() {
+    let mut bench = Bench::of_three(&[], 0, -1);
+    list_terms(&mut bench);
+    let end = Position(160);
+    bench.on_archive(ArchiveInput::Replicated { position: end });
+    bench.on_archive(ArchiveInput::LogLeft { recorded: end });
+    let actions = bench.peers();
+    assert!(actions.contains(&PeerAction::Persist(Persist::DropTerms { from: term(3) })));
+    assert_eq!(canvassed(&actions).last(), Some(&(2, 160)));
+}
+
 #[test]
 fn a_copy_that_ended_too_early_is_continued_after_a_pause() {
     let theirs = [(0, 0), (1, 64), (2, 128)];

@@ -221,7 +221,11 @@ impl Node {
             pair[0].term < pair[1].term && pair[0].base <= pair[1].base
         };
         let end = log.len() as i64 * ENTRY;
-        if !terms.windows(2).all(is_rising) || terms.iter().any(|record| record.base.0 > end) {
+        // A member records all terms of a copy before it begins that copy.
+        let is_copying =
+            self.core.election_state() == consensus::ElectionState::FollowerLogReplication;
+        let is_beyond_end = !is_copying && terms.iter().any(|record| record.base.0 > end);
+        if !terms.windows(2).all(is_rising) || is_beyond_end {
             return Some(format!(
                 "the term records {terms:?} do not fit a log of {} entries",
                 log.len()

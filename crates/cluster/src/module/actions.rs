@@ -8,6 +8,7 @@ use runtime::{Halt, Now};
 use super::{CLIENT_REFUSED, Module, event_log, failed};
 use crate::authentication::Verdict;
 use crate::log_archive::RequestToCore;
+use crate::persist::Persister;
 use crate::services::codec::LogSource;
 use crate::snapshot::{self, Provenance};
 
@@ -33,13 +34,17 @@ impl Module {
         // `consensus::Introduction`.
         let introduction = core.due_introduction();
         let introduction = introduction.as_ref();
+        let mut batched = core.batched_records();
         let done = core.drain_peers(|action| match action {
             // The directory must name the log before it has a part of that log.
             PeerAction::Persist(_) if identity.store.is_writing() => Outcome::BackPressured,
             PeerAction::Persist(record) => {
-                match persister.perform(now, record, recording_id, timestamp) {
+                let perform =
+                    if batched > 0 { Persister::perform_batched } else { Persister::perform };
+                match perform(persister, now, record, recording_id, timestamp) {
                     Ok(outcome) => {
                         if outcome == Outcome::Done {
+                            batched = batched.saturating_sub(1);
                             events.log_all(|| event_log::persisted(record));
                         }
                         outcome

@@ -7,6 +7,8 @@
 //! followed leader, and have reached the base of the leader's term (F4). The base is the log
 //! position at which the term begins.
 
+use alloc::boxed::Box;
+
 use wire::position::Position;
 use wire::time::Nanos;
 
@@ -18,20 +20,23 @@ use crate::context::Context;
 use crate::control::ModuleState;
 use crate::id::{LeadershipTermId, MemberId};
 use crate::input::{ArchiveInput, Input};
-use crate::leadership::VerifiedLeader;
 use crate::loss;
-use crate::message::{AppendPosition, CatchupPosition, NewLeadershipTerm, PeerMessage};
+use crate::message::{AppendPosition, CatchupPosition, PeerMessage};
 use crate::progress::ProgressRule;
 use crate::waits::{Pace, Wait, is_due, is_heartbeat_due};
 
 mod adoption;
 mod fingerprint;
+mod older_terms;
 mod silence;
 
 pub(crate) use adoption::adopt;
+use older_terms::OlderTerms;
 
 #[derive(Clone, Debug)]
 enum Step {
+    /// FOLLOWER_LOG_REPLICATION: asks the leader for the terms that the next copy will cover.
+    Listing(Box<OlderTerms>),
     /// FOLLOWER_LOG_REPLICATION: copies the leader's log up to `stop`. `record_after` is `None`
     /// except in tests that switch off F2. In those tests it contains the copied term and its base.
     /// The term record is then written after the copy instead of before it.
@@ -102,7 +107,7 @@ fn request_catchup(ctx: &mut Context, leader: MemberId, term: LeadershipTermId) 
 impl Follower {
     pub(crate) fn state(&self) -> ElectionState {
         match &self.step {
-            Step::Replication { .. } => ElectionState::FollowerLogReplication,
+            Step::Listing(_) | Step::Replication { .. } => ElectionState::FollowerLogReplication,
             Step::Replay(_) => ElectionState::FollowerReplay,
             Step::Catchup { join: Join::Subscribing, .. } => ElectionState::FollowerCatchupInit,
             Step::Catchup { join: Join::Joined, .. } => ElectionState::FollowerCatchup,
@@ -146,34 +151,6 @@ impl Follower {
         if is_commit_usable { ctx.leadership.commit_position } else { ctx.log.position }
     }
 
-    /// Records an older term that the leader named (F2). If this member's term table agreed with
-    /// the leader's, it still does afterwards. Returns false if the record contradicts the table:
-    /// this member has then halted.
-    fn record(&self, ctx: &mut Context, term: LeadershipTermId, base: Position) -> bool {
-        let verified = VerifiedLeader { leader: self.leader, term: self.term, log_term: term };
-        let was_verified = ctx.leadership.verified.is_some();
-        let recorded = ctx.record_term(term, base);
-        ctx.leadership.verified = (recorded && was_verified).then_some(verified);
-        recorded
-    }
-
-    fn replicate(
-        mut self,
-        ctx: &mut Context,
-        message: &NewLeadershipTerm,
-        stop: Position,
-        record_after: Option<(LeadershipTermId, Position)>,
-    ) -> Election {
-        ctx.counters.replications += 1;
-        ctx.out.archive(ArchiveAction::Replicate {
-            from_member: self.leader,
-            leader_recording_id: message.leader_recording_id,
-            stop,
-        });
-        self.step = Step::Replication { stop, record_after };
-        Election::Follower(self)
-    }
-
     pub(crate) fn handle(mut self, ctx: &mut Context, input: &Input<'_>) -> Election {
         match input {
             Input::Peer(message) => {
@@ -202,6 +179,7 @@ impl Follower {
                 if self.is_from_leader(m.leader_member_id, m.leadership_term_id) {
                     self.on_leader_message(ctx, m.commit_position.unwrap_or(Position(0)));
                     self.leader_position = self.leader_position.max(m.log_position);
+                    self.on_named_term(ctx, m);
                     return false;
                 }
                 self.on_other_leader(ctx, m.leader_member_id, m.leadership_term_id)
@@ -372,6 +350,9 @@ impl Follower {
             }
             return restart(ctx);
         }
+        if matches!(&self.step, Step::Listing(terms) if terms.is_complete) {
+            return self.copy_listed_terms(ctx);
+        }
         self.report(ctx);
         let is_committed = ctx.log.committed() > self.base || !ctx.config.rules.settle_by_commit;
         if !self.is_settled && is_committed {
@@ -380,7 +361,7 @@ impl Follower {
         }
         loss::end_if_recovered(ctx, self.term, matches!(self.step, Step::Following));
         match self.step {
-            Step::Replication { .. } => {
+            Step::Listing(_) | Step::Replication { .. } => {
                 if self.last_progress + timeout <= now {
                     ctx.on_failed_copy(self.term);
                     restart(ctx)
@@ -521,7 +502,7 @@ impl Follower {
     ///
     /// While this member copies a part of the log, the leader's term may still be missing from
     /// recording.log, so the member must not report an append position (F3). It sends its canvass
-    /// position instead, and only as a heartbeat.
+    /// position instead, or its request for the next term, and only as a heartbeat.
     fn report(&mut self, ctx: &mut Context) {
         let (now, interval) = (ctx.mono(), ctx.wait(Wait::HeartbeatInterval));
         // The leader ends a catch-up when the report reaches the end of its log. A service of Aeron
@@ -539,6 +520,9 @@ impl Follower {
             return;
         }
         self.last_report = Some((recorded, now));
+        if let Step::Listing(terms) = &self.step {
+            return ctx.send_probe(self.leader, terms.last());
+        }
         let message = if self.is_copying() && ctx.config.rules.f3_term_before_append_position {
             ctx.canvass_position()
         } else {
@@ -553,6 +537,6 @@ impl Follower {
     }
 
     fn is_copying(&self) -> bool {
-        matches!(self.step, Step::Replication { .. })
+        matches!(self.step, Step::Listing(_) | Step::Replication { .. })
     }
 }

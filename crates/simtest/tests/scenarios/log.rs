@@ -1,8 +1,8 @@
 //! Scenarios of the log, of disks and of catch-up. Test names begin with the ids that
 //! docs/simulation.md lists: `s_26` is S-26.
 
-use coracle_simtest::cluster::FaultKind;
 use coracle_simtest::cluster::fixture::Fixture;
+use coracle_simtest::cluster::{Failure, FaultKind};
 
 use crate::TestResult;
 
@@ -61,6 +61,47 @@ fn s_30_a_follower_that_missed_several_terms_gets_them_in_order() -> TestResult 
     fixture.start(away);
     let outcome = fixture.finish()?;
     assert!(outcome.totals.replications > 0);
+    Ok(())
+}
+
+/// A cluster of five that went through several terms with entries while one member was down, and
+/// that member.
+fn after_missed_terms(seed: u64) -> Result<(Fixture, usize), Failure> {
+    let mut fixture = Fixture::new(seed, 5)?;
+    let away = fixture.leader()?;
+    fixture.kill(away);
+    for _ in 0..6 {
+        let leader = fixture.leader()?;
+        fixture.await_answers(10)?;
+        fixture.stop(leader);
+        fixture.run(1_000)?;
+        fixture.start(leader);
+        fixture.run(1_000)?;
+    }
+    Ok((fixture, away))
+}
+
+#[test]
+fn s_30_missed_terms_arrive_in_one_copy() -> TestResult {
+    let (mut fixture, away) = after_missed_terms(30)?;
+    assert!(fixture.terms() >= 7, "{} terms", fixture.terms());
+    fixture.start(away);
+    // A member that has led may lack the end of its term, so others may have copied too.
+    let copies = fixture.finish()?.totals.replications;
+    assert!((1..=2).contains(&copies), "{copies} copies");
+    Ok(())
+}
+
+#[test]
+fn s_30_a_member_that_loses_power_while_it_copies_terms_recovers() -> TestResult {
+    let (mut fixture, away) = after_missed_terms(31)?;
+    for step in 0..25 {
+        fixture.start(away);
+        fixture.run(10 + 12 * step)?;
+        fixture.cut_power(away);
+        fixture.run(20)?;
+    }
+    fixture.finish()?;
     Ok(())
 }
 

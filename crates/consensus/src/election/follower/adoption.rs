@@ -1,20 +1,26 @@
 //! The first step of a new follower: it copies a part of the log that it lacks, or replays its own
 //! recording.
 
+use alloc::boxed::Box;
+use core::mem;
+
 use wire::position::Position;
 
-use super::{Follower, Step};
+use super::{Follower, OlderTerms, Step};
+use crate::action::ArchiveAction;
 use crate::context::Context;
 use crate::election::{Election, canvass};
+use crate::id::{LeadershipTermId, RecordingId};
+use crate::leadership::VerifiedLeader;
 use crate::message::NewLeadershipTerm;
 use crate::waits::Pace;
 
 /// Follows a leader whose term table agrees with that of this member. A term table lists the
 /// leadership terms of a log, each with its base: the log position at which the term begins.
 ///
-/// If this member lacks older terms, it copies them one at a time. It stores the record of a term
-/// before it copies the data of that term (rule F2 in docs/election.md). After each copy the member
-/// enters the canvass again, where the leader names the next term.
+/// If this member lacks older terms, it copies them: see [`OlderTerms`]. It stores the record of a
+/// term before it copies the data of that term (rule F2 in docs/election.md). After each copy the
+/// member enters the canvass again, where the leader names the next term.
 pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election {
     let (leader, term, now) = (message.leader_member_id, message.leadership_term_id, ctx.mono());
     ctx.leadership.follow(leader, term);
@@ -36,6 +42,7 @@ pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election 
         step: Step::Replay(None),
     };
     let (log_term, recorded) = ctx.own_log();
+    let source = message.leader_recording_id;
     if log_term < term {
         // The next term in the leader's log after `log_term`. The canvass has checked that the
         // message names it.
@@ -44,9 +51,19 @@ pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election 
         else {
             return canvass::enter(ctx);
         };
+        // After a failed copy, one term is tried. Otherwise each further failure would write and
+        // drop the records of all terms.
+        let may_list = ctx.history.failed_copies.is_none() && ctx.config.rules.f2_term_before_data;
+        let terms = OlderTerms::new(message).filter(|terms| recorded < base || !terms.is_complete);
+        if let Some(terms) = terms.filter(|_| may_list) {
+            return Election::Follower(Follower {
+                step: Step::Listing(Box::new(terms)),
+                ..follower
+            });
+        }
         if recorded < base {
             // The end of this member's newest term is missing.
-            return follower.replicate(ctx, message, base, None);
+            return follower.replicate(ctx, source, base, None);
         }
         if next < term {
             // The next term is older than the leader's own, and is copied first. `record_after` is
@@ -58,7 +75,7 @@ pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election 
                 return Election::Halted;
             }
             if recorded < end {
-                return follower.replicate(ctx, message, end, record_after);
+                return follower.replicate(ctx, source, end, record_after);
             }
             if record_after.is_some() && !follower.record(ctx, next, base) {
                 return Election::Halted;
@@ -83,7 +100,62 @@ pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election 
     // After a loss of log data, this member first copies the part that it had committed or applied.
     let protected_position = ctx.log.protected_position();
     if recorded < protected_position {
-        return follower.replicate(ctx, message, protected_position, None);
+        return follower.replicate(ctx, source, protected_position, None);
     }
     Election::Follower(follower)
+}
+
+impl Follower {
+    /// Records an older term that the leader named (F2). If this member's term table agreed with
+    /// the leader's, it still does afterwards. Returns false if the record contradicts the table:
+    /// this member has then halted.
+    pub(super) fn record(&self, ctx: &mut Context, term: LeadershipTermId, base: Position) -> bool {
+        let verified = VerifiedLeader { leader: self.leader, term: self.term, log_term: term };
+        let was_verified = ctx.leadership.verified.is_some();
+        let recorded = ctx.record_term(term, base);
+        ctx.leadership.verified = (recorded && was_verified).then_some(verified);
+        recorded
+    }
+
+    fn replicate(
+        mut self,
+        ctx: &mut Context,
+        leader_recording_id: RecordingId,
+        stop: Position,
+        record_after: Option<(LeadershipTermId, Position)>,
+    ) -> Election {
+        ctx.counters.replications += 1;
+        let from_member = self.leader;
+        ctx.out.archive(ArchiveAction::Replicate { from_member, leader_recording_id, stop });
+        self.step = Step::Replication { stop, record_after };
+        Election::Follower(self)
+    }
+
+    /// Handles a message of the leader that may name the next of the listed terms.
+    pub(super) fn on_named_term(&mut self, ctx: &mut Context, message: &NewLeadershipTerm) {
+        if let Step::Listing(terms) = &mut self.step
+            && canvass::is_consistent(ctx, message)
+            && terms.on_answer(message)
+        {
+            // The next report asks for the following term.
+            (self.last_progress, self.last_report) = (ctx.mono(), None);
+        }
+    }
+
+    /// Records the listed terms, then copies their data.
+    pub(super) fn copy_listed_terms(mut self, ctx: &mut Context) -> Election {
+        let Step::Listing(terms) = mem::replace(&mut self.step, Step::Replay(None)) else {
+            return canvass::enter(ctx);
+        };
+        let first = ctx.out.next_record();
+        if !terms.records.iter().all(|record| self.record(ctx, record.term, record.base)) {
+            return Election::Halted;
+        }
+        ctx.out.batch_records_from(first);
+        if ctx.log.recorded >= terms.end {
+            return canvass::enter(ctx);
+        }
+        self.last_progress = ctx.mono();
+        self.replicate(ctx, terms.leader_recording_id, terms.end, None)
+    }
 }

@@ -54,6 +54,10 @@ impl Follower {
                 writer.word(join.code());
             }
             Step::Following => writer.word(5),
+            Step::Listing(terms) => {
+                writer.word(6);
+                terms.fingerprint(writer);
+            }
         }
     }
 }
