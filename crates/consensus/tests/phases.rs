@@ -194,11 +194,11 @@ const MANY_TERMS: [(i64, i64); 6] = [(0, 0), (1, 64), (2, 128), (4, 192), (5, 25
 
 /// Answers each request of an empty member twice, and returns the ends of the copies that begin.
 fn list_terms(bench: &mut Bench) -> Vec<i64> {
-    let mut request = Some(bench.core.terms().last().0);
-    while let Some(log_term) = request {
+    let mut requests = std::collections::VecDeque::from([-1]);
+    while let Some(log_term) = requests.pop_front() {
         let answer = || new_leadership_term(&MANY_TERMS, 6, log_term);
         let actions = [bench.receive(answer()), bench.receive(answer())].concat();
-        request = canvassed(&actions).last().map(|&(term, _)| term);
+        requests.extend(canvassed(&actions).iter().map(|&(term, _)| term));
     }
     let stop = |action: ArchiveAction| match action {
         ArchiveAction::Replicate { stop, .. } => Some(stop.0),

@@ -502,7 +502,7 @@ impl Follower {
     ///
     /// While this member copies a part of the log, the leader's term may still be missing from
     /// recording.log, so the member must not report an append position (F3). It sends its canvass
-    /// position instead, or its request for the next term, and only as a heartbeat.
+    /// position instead, or its requests for terms, and only as a heartbeat.
     fn report(&mut self, ctx: &mut Context) {
         let (now, interval) = (ctx.mono(), ctx.wait(Wait::HeartbeatInterval));
         // The leader ends a catch-up when the report reaches the end of its log. A service of Aeron
@@ -520,8 +520,9 @@ impl Follower {
             return;
         }
         self.last_report = Some((recorded, now));
-        if let Step::Listing(terms) = &self.step {
-            return ctx.send_probe(self.leader, terms.last());
+        if let Step::Listing(terms) = &mut self.step {
+            terms.requests(self.term, true).for_each(|term| ctx.send_probe(self.leader, term));
+            return;
         }
         let message = if self.is_copying() && ctx.config.rules.f3_term_before_append_position {
             ctx.canvass_position()

@@ -137,8 +137,8 @@ impl Follower {
             && canvass::is_consistent(ctx, message)
             && terms.on_answer(message)
         {
-            // The next report asks for the following term.
-            (self.last_progress, self.last_report) = (ctx.mono(), None);
+            self.last_progress = ctx.mono();
+            terms.requests(self.term, false).for_each(|term| ctx.send_probe(self.leader, term));
         }
     }
 
