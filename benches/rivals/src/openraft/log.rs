@@ -18,8 +18,8 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use serde::Serialize;
 
-use crate::echo::Types;
-use crate::network::encode;
+use super::echo::Types;
+use super::network::encode;
 
 /// A change of the log, as the file contains it.
 #[derive(Serialize)]

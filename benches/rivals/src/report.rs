@@ -1,6 +1,6 @@
 //! The columns and rows of the results, as `coracle bench cluster` prints them.
 //!
-//! A pair is one run of Coracle and one run of openraft, directly after each other.
+//! A pair is one run of Coracle and one run of a rival, directly after each other.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -47,11 +47,11 @@ fn row(name: &str, values: &[f64]) -> String {
     text
 }
 
-/// The row of a run of openraft, with the load on the machine.
-pub(crate) fn run(pair: usize, values: &[f64], usage: Usage) -> String {
+/// The row of a run of a rival, with the load on the machine.
+pub(crate) fn run(rival: &str, pair: usize, values: &[f64], usage: Usage) -> String {
     let Usage { own, others, stolen } = usage;
     let mark = if usage.is_quiet() { "" } else { "  noisy" };
-    let row = row(&format!("{pair:>3} openraft"), values);
+    let row = row(&format!("{pair:>3} {rival}"), values);
     format!("{row}   {own:>10.2}{others:>8.2}{stolen:>8.2}{mark}\n")
 }
 
@@ -64,20 +64,25 @@ pub(crate) fn coracle_values(line: &str, columns: &[&str]) -> Option<Vec<f64>> {
     (values.len() == columns.len()).then_some(values)
 }
 
-/// The medians of the runs of Coracle, of the runs of openraft, and of the ratios of each pair. A
+/// The medians of the runs of Coracle, of the runs of a rival, and of the ratios of each pair. A
 /// ratio above 1 means that Coracle is better. Each run has one value for each column. `coracle` is
 /// empty if Coracle was not measured.
-pub(crate) fn summary(columns: &[&str], coracle: &[Vec<f64>], openraft: &[Vec<f64>]) -> String {
-    let ratio = |(column, (coracle, openraft)): (&&str, (&f64, &f64))| match *column {
-        RATE => coracle / openraft,
-        _ => openraft / coracle,
+pub(crate) fn summary(
+    columns: &[&str],
+    coracle: &[Vec<f64>],
+    (name, rival): (&str, &[Vec<f64>]),
+) -> String {
+    let ratio = |(column, (coracle, rival)): (&&str, (&f64, &f64))| match *column {
+        RATE => coracle / rival,
+        _ => rival / coracle,
     };
-    let ratios = coracle.iter().zip(openraft).map(|(coracle, openraft)| {
-        columns.iter().zip(coracle.iter().zip(openraft)).map(ratio).collect()
-    });
+    let ratios = coracle
+        .iter()
+        .zip(rival)
+        .map(|(coracle, rival)| columns.iter().zip(coracle.iter().zip(rival)).map(ratio).collect());
     let ratios: Vec<Vec<f64>> = ratios.collect();
-    let mut text = format!("median of all pairs ({})\n", openraft.len());
-    for (name, runs) in [("Coracle", coracle), ("openraft", openraft), ("ratio", &ratios[..])] {
+    let mut text = format!("median of all pairs ({})\n", rival.len());
+    for (name, runs) in [("Coracle", coracle), (name, rival), ("ratio", &ratios[..])] {
         if !runs.is_empty() {
             let medians: Vec<f64> = (0..columns.len()).map(|at| median(runs, at)).collect();
             text += &row(&format!("    {name}"), &medians);
@@ -120,10 +125,10 @@ mod tests {
     #[test]
     fn a_ratio_above_one_means_that_coracle_is_better() {
         let coracle = [vec![200.0, 10.0, 1.0, 1.0], vec![300.0, 10.0, 1.0, 1.0]];
-        let openraft = [vec![100.0, 30.0, 1.0, 1.0], vec![100.0, 10.0, 1.0, 1.0]];
-        let text = summary(THROUGHPUT, &coracle, &openraft);
+        let rival = [vec![100.0, 30.0, 1.0, 1.0], vec![100.0, 10.0, 1.0, 1.0]];
+        let text = summary(THROUGHPUT, &coracle, ("etcd", &rival));
         let ratios: Vec<&str> = text.lines().last().unwrap().split_whitespace().collect();
         assert_eq!(ratios, ["ratio", "2.50", "2.00", "1.00", "1.00"]);
-        assert_eq!(summary(THROUGHPUT, &[], &openraft).lines().count(), 2);
+        assert_eq!(summary(THROUGHPUT, &[], ("etcd", &rival)).lines().count(), 2);
     }
 }

@@ -1,57 +1,62 @@
-//! Starts the members of openraft, and the benchmark of Coracle.
+//! Starts the members of a rival, and the benchmark of Coracle.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
+use crate::load::Connection;
 use crate::{Case, Failure, Settings, report};
 
 /// Number of members, as in `coracle bench cluster`.
-const MEMBERS: usize = 3;
+pub(crate) const MEMBERS: usize = 3;
+/// How long a cluster may take to elect a leader.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The processes of a cluster. Dropping this ends them and removes their logs.
 pub(crate) struct Members {
     processes: Vec<Child>,
-    addresses: Vec<String>,
     directory: PathBuf,
 }
 
 impl Members {
-    /// Starts a cluster and waits until it has a leader.
+    /// Creates the directory of a cluster that has no members yet.
     ///
     /// # Errors
-    /// A member cannot start, or no leader is elected.
-    pub(crate) fn start(settings: &Settings) -> Result<Self, Failure> {
-        let directory = settings.disk.join(format!("openraft-bench-{}", std::process::id()));
+    /// The directory cannot be created.
+    pub(crate) fn new(settings: &Settings) -> Result<Self, Failure> {
+        let directory = settings.disk.join(format!("rival-bench-{}", std::process::id()));
         std::fs::create_dir_all(&directory)?;
-        let mut members = Self { processes: Vec::new(), addresses: free_addresses()?, directory };
-        for id in 0..MEMBERS {
-            let mut command = Command::new(std::env::current_exe()?);
-            command.arg("member").args(["--id", &id.to_string()]);
-            command.args(["--addresses", &members.addresses.join(",")]);
-            command.arg("--log").arg(members.directory.join(format!("log{id}")));
-            command.args(["--threads", &settings.threads.to_string()]);
-            command.args(["--idle", settings.idle.name()]);
-            if settings.sync {
-                command.arg("--sync");
-            }
-            // The member ends when its standard input is closed.
-            let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-            let output = process.stdout.take();
-            members.processes.push(process);
-            let mut line = String::new();
-            BufReader::new(output.ok_or("a member has no output")?).read_line(&mut line)?;
-            if line.trim_end() != "READY" {
-                return Err(format!("member {id} of openraft has not started").into());
-            }
-        }
-        Ok(members)
+        Ok(Self { processes: Vec::new(), directory })
     }
 
-    /// The address of the leader: the last member, which has formed the cluster.
-    pub(crate) fn leader(&self) -> &str {
-        &self.addresses[MEMBERS - 1]
+    /// Where a member stores its log.
+    pub(crate) fn path(&self, id: usize) -> PathBuf {
+        self.directory.join(format!("member{id}"))
+    }
+
+    /// Starts a member.
+    ///
+    /// # Errors
+    /// Its program cannot be started.
+    pub(crate) fn start(&mut self, mut command: Command) -> Result<(), Failure> {
+        let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let program = command.get_program().display();
+        self.processes.push(process.map_err(|error| format!("{program}: {error}"))?);
+        Ok(())
+    }
+
+    /// Starts a member, and waits until it prints `READY`.
+    ///
+    /// # Errors
+    /// The member cannot start.
+    pub(crate) fn start_and_wait(&mut self, command: Command) -> Result<(), Failure> {
+        self.start(command)?;
+        let output = self.processes.last_mut().and_then(|process| process.stdout.as_mut());
+        let mut line = String::new();
+        BufReader::new(output.ok_or("a member has no output")?).read_line(&mut line)?;
+        if line.trim_end() == "READY" { Ok(()) } else { Err("a member has not started".into()) }
     }
 
     /// The process ids.
@@ -83,10 +88,41 @@ impl Drop for Members {
     }
 }
 
+/// Makes a member end with its standard input. The benchmark writes nothing to this input, which
+/// ends when the benchmark ends, even if the benchmark is killed.
+pub(crate) fn end_with_benchmark() {
+    std::thread::spawn(|| {
+        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        std::process::exit(0);
+    });
+}
+
+/// Repeats `attempt` until it succeeds, for at most [`START_TIMEOUT`].
+pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    loop {
+        match attempt() {
+            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(20)),
+            result => return result,
+        }
+    }
+}
+
+/// Tries the members in turn. `connect` gets the id of one, and fails unless that one leads.
+pub(crate) fn find_leader(
+    connect: impl Fn(usize) -> Result<Box<dyn Connection>, Failure>,
+) -> Result<Box<dyn Connection>, Failure> {
+    let mut id = 0;
+    retry(|| {
+        id = (id + 1) % MEMBERS;
+        connect(id).map_err(|cause| format!("no leader: member {id}: {cause}").into())
+    })
+}
+
 /// Addresses with ports that no other program uses at this moment.
-fn free_addresses() -> Result<Vec<String>, Failure> {
+pub(crate) fn free_addresses(count: usize) -> Result<Vec<String>, Failure> {
     let listeners: Vec<TcpListener> =
-        (0..MEMBERS).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
+        (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
     let addresses = listeners.iter().map(TcpListener::local_addr);
     let addresses = addresses.map(|address| address.map(|it| it.to_string()));
     Ok(addresses.collect::<Result<_, _>>()?)

@@ -21,7 +21,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
-use crate::echo::Types;
+use super::echo::Types;
 
 /// The first byte of a connection from another member.
 pub(crate) const FROM_MEMBER: u8 = 1;
@@ -41,7 +41,7 @@ pub(crate) fn codec() -> LengthDelimitedCodec {
 pub(crate) enum Request {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<Types>),
-    /// A snapshot has no other data: see [`crate::echo::Echo`].
+    /// A snapshot has no other data: see [`super::echo::Echo`].
     Snapshot(VoteOf<Types>, SnapshotMetaOf<Types>),
 }
 

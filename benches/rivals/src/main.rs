@@ -1,23 +1,22 @@
-//! Layer 8 of ARCHITECTURE.md: measures a cluster of openraft, a Raft library, and one of Coracle
-//! for comparison.
+//! Layer 8 of ARCHITECTURE.md: measures a cluster of openraft, ultima_cluster or etcd, and one of
+//! Coracle for comparison.
 //!
 //! The measurements have the same messages, columns and options as `coracle bench cluster`. They
-//! are described in docs/performance.md, "Measure beside openraft". Each member is a process, as
+//! are described in docs/performance.md, "Measure beside other rivals". Each member is a process, as
 //! with Coracle. This process is the client.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::disallowed_methods)] // A benchmark reads the clock and starts threads.
 
-mod client;
 // The load on the machine is measured as in `coracle bench`.
 #[path = "../../../crates/cli/src/bench/cpu.rs"]
 mod cpu;
-mod echo;
-mod log;
-mod member;
-mod network;
+mod etcd;
+mod load;
+mod openraft;
 mod processes;
 mod report;
+mod ultima;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -25,13 +24,13 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use client::Client;
 use cpu::Sample;
+use load::Load;
 use processes::{Members, measure_coracle};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Measure a cluster of openraft, and one of Coracle for comparison.
+/// Measure a cluster of a rival, and one of Coracle for comparison.
 #[derive(Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
@@ -43,13 +42,22 @@ struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Role {
-    /// A member of the cluster; started by this program itself.
+    /// A member of openraft; started by this program itself.
     #[command(hide = true)]
-    Member(member::Options),
+    OpenraftMember(openraft::member::Options),
+    /// A member of ultima_cluster; started by this program itself.
+    #[command(hide = true)]
+    UltimaMember(ultima::Options),
 }
 
 #[derive(clap::Args)]
 struct Settings {
+    /// What to measure. ultima_cluster and etcd need --sync.
+    #[arg(long, value_enum, default_value_t = Rival::Openraft)]
+    rival: Rival,
+    /// The program of etcd.
+    #[arg(long, value_name = "PROGRAM", default_value = "etcd")]
+    etcd: PathBuf,
     /// Measure Coracle too, with this program, as built by `cargo build --release`.
     #[arg(long, value_name = "PROGRAM")]
     coracle: Option<PathBuf>,
@@ -78,11 +86,28 @@ struct Settings {
     /// What a member of openraft does without work.
     #[arg(long, value_enum, default_value_t = Idle::Wait)]
     idle: Idle,
-    /// Messages in flight in the throughput measurements of openraft: 4,096 of 100 B, 2,048 of
+    /// Messages in flight in the throughput measurements of the rival: 4,096 of 100 B, 2,048 of
     /// 1 KiB if this is not given.
     #[arg(long, value_name = "NUMBER")]
     #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=65_536))]
     in_flight: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Rival {
+    Openraft,
+    Ultima,
+    Etcd,
+}
+
+impl Rival {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Openraft => "openraft",
+            Self::Ultima => "ultima_cluster",
+            Self::Etcd => "etcd",
+        }
+    }
 }
 
 /// What the threads of a member do without work.
@@ -129,7 +154,8 @@ impl Case {
 fn main() -> ExitCode {
     let Arguments { role, settings } = Arguments::parse();
     let result = match role {
-        Some(Role::Member(options)) => member::run(&options),
+        Some(Role::OpenraftMember(options)) => openraft::member::run(&options),
+        Some(Role::UltimaMember(options)) => ultima::run_member(&options),
         None => measure(&settings),
     };
     match result {
@@ -143,45 +169,54 @@ fn main() -> ExitCode {
 
 /// Measures both sides in pairs. The first side alternates, as in `coracle bench`.
 fn measure(settings: &Settings) -> Result<(), Failure> {
+    let name = settings.rival.name();
+    if settings.rival != Rival::Openraft && !settings.sync {
+        return Err(format!("{name} always syncs: give --sync").into());
+    }
     for case in CASES.iter().filter(|case| case.title.contains(&settings.only)) {
         let sync = if settings.sync { ", with syncs" } else { "" };
         println!("{}, 3 members{sync}", case.title);
         print!("{}", report::head(case.columns()));
-        let (mut coracle, mut openraft) = (Vec::new(), Vec::new());
+        let (mut coracle, mut rival) = (Vec::new(), Vec::new());
         for pair in 1..=settings.pairs.max(1) {
             for is_coracle in [pair % 2 == 1, pair % 2 == 0] {
                 if !is_coracle {
-                    openraft.push(measure_openraft(case, settings, pair)?);
+                    rival.push(measure_rival(case, settings, pair)?);
                 } else if let Some(program) = &settings.coracle {
                     coracle.push(measure_coracle(program, case, settings, pair)?);
                 }
             }
         }
-        println!("{}", report::summary(case.columns(), &coracle, &openraft));
+        println!("{}", report::summary(case.columns(), &coracle, (name, &rival)));
     }
     Ok(())
 }
 
-/// Starts a cluster of openraft and measures it. Prints the row of this run, and returns its
+/// Starts a cluster of the rival and measures it. Prints the row of this run, and returns its
 /// values.
-fn measure_openraft(case: &Case, settings: &Settings, pair: usize) -> Result<Vec<f64>, Failure> {
-    let members = Members::start(settings)?;
+fn measure_rival(case: &Case, settings: &Settings, pair: usize) -> Result<Vec<f64>, Failure> {
+    let mut members = Members::new(settings)?;
     let is_round_trip = case.in_flight == 1;
     let in_flight = settings.in_flight.filter(|_| !is_round_trip).unwrap_or(case.in_flight);
-    let mut client = Client::connect(members.leader(), case.length, in_flight)?;
+    let connection = match settings.rival {
+        Rival::Openraft => openraft::start(&mut members, settings, case.length),
+        Rival::Ultima => ultima::start(&mut members, case.length, in_flight),
+        Rival::Etcd => etcd::start(&mut members, settings, case.length),
+    };
+    let mut load = Load::new(connection?, in_flight);
     let sample = || Sample::take(members.ids().chain([std::process::id()]));
     // Includes the warm-up, because a sample between the two runs would delay messages in flight.
     let before = sample()?;
-    client.run(Duration::from_secs(settings.warm_up.into()))?;
-    let span = client.run(Duration::from_secs(settings.seconds.max(1).into()))?;
+    load.run(Duration::from_secs(settings.warm_up.into()))?;
+    let (span, mut latencies) = load.run(Duration::from_secs(settings.seconds.max(1).into()))?;
     let usage = sample()?.since(before);
     let node_mib = members.largest_mib()?;
-    let latencies = client.into_latencies();
+    latencies.sort_unstable();
     let values = if is_round_trip {
         report::latencies(&latencies)
     } else {
         report::throughput(&latencies, span, node_mib)
     };
-    print!("{}", report::run(pair, &values, usage));
+    print!("{}", report::run(settings.rival.name(), pair, &values, usage));
     Ok(values)
 }

@@ -18,10 +18,10 @@ use tokio::runtime::Builder;
 use tokio::sync::mpsc;
 use tokio_util::codec::{Framed, FramedRead, FramedWrite};
 
-use crate::echo::{Echo, Message, Types};
-use crate::log::Log;
-use crate::network::{FROM_CLIENT, FROM_MEMBER, Peers, Reply, Request, codec, decode, encode};
-use crate::{Failure, Idle};
+use super::echo::{Echo, Message, Types};
+use super::log::Log;
+use super::network::{FROM_CLIENT, FROM_MEMBER, Peers, Reply, Request, codec, decode, encode};
+use crate::{Failure, Idle, processes};
 
 /// Maximum number of client messages that are passed to openraft in one batch.
 const BATCH_MAX: usize = 4096;
@@ -58,12 +58,7 @@ pub(crate) struct Options {
 /// # Errors
 /// The log cannot be created, the address is in use, or no leader is elected.
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
-    std::thread::spawn(|| {
-        // The benchmark writes nothing to this input. The input ends when the benchmark ends, even
-        // if the benchmark is killed.
-        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        std::process::exit(0);
-    });
+    processes::end_with_benchmark();
     let mut runtime = match options.threads {
         1 => Builder::new_current_thread(),
         _ => Builder::new_multi_thread(),
