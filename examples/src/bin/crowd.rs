@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use coracle::{ClusterConnection, ConnectionError};
 
-/// The default window of a connection.
+/// Most messages of a connection without an answer.
 const WINDOW: usize = 64;
 const MESSAGE: [u8; 100] = [b'.'; 100];
 const USAGE: &str = "usage: crowd MEMBERS busy|idle|short CONNECTIONS NUMBER";
