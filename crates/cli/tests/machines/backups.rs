@@ -34,6 +34,8 @@ impl Machines {
     fn restored_echoes(&mut self, number: u8) -> i64 {
         self.start(number, &[number], "");
         self.echo(number);
+        // The gauge may follow the answer by a pass. The service has made one after a snapshot.
+        assert_eq!(self.run(&format!("snapshot node{number}")).0, Some(0));
         let count = self.echoes(number).unwrap() - 1;
         self.kill(number);
         count
