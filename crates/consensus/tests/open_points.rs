@@ -55,11 +55,13 @@ fn follow(bench: &mut Bench, file: &mut RecordingLog, table: &[(i64, i64)], led_
     // More rounds than any of these tests needs to compare, truncate and copy the terms.
     for _ in 0..12 {
         let log_term = bench.core.terms().last().0;
-        let mut actions = bench.receive(new_leadership_term(table, led_term, log_term));
+        let actions = bench.receive(new_leadership_term(table, led_term, log_term));
         file.apply(&actions);
-        while let Some(&(probe, _)) = canvassed(&actions).last() {
-            actions = bench.receive(new_leadership_term(table, led_term, probe));
+        let mut probes = std::collections::VecDeque::from(canvassed(&actions));
+        while let Some((probe, _)) = probes.pop_front() {
+            let actions = bench.receive(new_leadership_term(table, led_term, probe));
             file.apply(&actions);
+            probes.extend(canvassed(&actions));
         }
         for action in bench.archive() {
             match action {

@@ -356,6 +356,9 @@ impl MemberChecker {
                 lock(&self.oracle).fail(violation);
             }
         }
+        if view.is_election_closed() && !last.is_election_closed() && !view.has_halted {
+            self.check_terms_within(member, view.append);
+        }
         if view.has_joined && !last.has_joined {
             self.check_installed_term(member, view.term);
         }
@@ -407,6 +410,14 @@ impl MemberChecker {
             lock(&self.oracle).fail(violation);
         } else if view.commit > last.commit {
             self.check_commit(member, view.term, last.commit, view.commit);
+        }
+    }
+
+    /// Checks that a member has no term beyond its log when its election closes (I-17).
+    fn check_terms_within(&self, member: usize, append: i64) {
+        let terms = records::check_terms_within(self.members[member].disk.ports(), append);
+        if let Some(violation) = terms.err().filter(|_| !self.is_corrupt(member)) {
+            lock(&self.oracle).fail(format!("I-17: member {member}: {violation}"));
         }
     }
 

@@ -47,6 +47,7 @@ pub(super) struct CoreView {
     /// Whether the member has read its log and its snapshot, and its services have started.
     pub(super) is_recovered: bool,
     pub(super) is_in_snapshot: bool,
+    pub(super) has_halted: bool,
     pub(super) election: ElectionState,
     /// Id of the leadership term in which the member follows or leads, or did so last; -1 if there
     /// was none.
@@ -73,6 +74,7 @@ impl Default for CoreView {
             is_leading: false,
             is_recovered: false,
             is_in_snapshot: false,
+            has_halted: false,
             election: ElectionState::Init,
             term: -1,
             commit: 0,
@@ -106,10 +108,20 @@ fn observer(
         if core.transfer_count() > 0 {
             lock(&oracle).observe_transfers(member, core);
         }
+        // Only a member that copies the log, or has not closed it yet, has terms beyond its end.
+        let state = core.election_state();
+        let may_be_ahead =
+            matches!(state, ElectionState::Init | ElectionState::FollowerLogReplication);
+        let base = core.terms().records().last().map_or(0, |record| record.base.0);
+        if base > core.append_position().0 && !may_be_ahead && core.halted().is_none() {
+            let violation = format!("I-17: member {member} is in {state:?} with a term at {base}");
+            lock(&oracle).fail(violation);
+        }
         *lock(&view) = CoreView {
             is_leading: core.is_leading(),
             is_recovered: core.module_state() != ModuleState::Init,
             is_in_snapshot: core.module_state() == ModuleState::Snapshot,
+            has_halted: core.halted().is_some(),
             election: core.election_state(),
             term: core.leadership_term_id().0,
             commit: core.commit_position().0,

@@ -38,8 +38,8 @@ struct CatalogEntry {
 }
 
 /// Checks the catalog (I-17): recording ids are unique, no stream has two active recordings, and
-/// every recording that `recording.log` names exists. The recording of the log must not end before
-/// the base position of any leadership term, and the recordings of snapshots must have stopped.
+/// every recording that `recording.log` names exists. The recordings of snapshots must have
+/// stopped.
 pub(super) fn check_catalog(ports: &Ports) -> Result<(), String> {
     let Some(bytes) = read_file(ports, &Path::new(ARCHIVE_DIRECTORY).join(catalog::FILE_NAME))
     else {
@@ -78,16 +78,20 @@ fn check_entries(bytes: &[u8], recordings: &BTreeMap<i64, CatalogEntry>) -> Resu
         let Some(recording) = recordings.get(&entry.recording_id).filter(|it| it.is_valid) else {
             return Err(format!("the catalog has no recording for {entry:?}"));
         };
-        let is_term = entry.kind == EntryKind::Term;
-        let stop_min = if is_term { entry.term_base_log_position } else { 0 };
-        let is_long_enough = recording.stop.is_none_or(|stop| stop >= stop_min);
-        if !is_long_enough || !is_term && recording.stop.is_none() {
-            return Err(format!(
-                "the recording of {entry:?} is too short or active: {recording:?}"
-            ));
+        if entry.kind != EntryKind::Term && recording.stop.is_none() {
+            return Err(format!("the recording of {entry:?} is active: {recording:?}"));
         }
     }
     Ok(())
+}
+
+/// Checks that no term in `recording.log` begins beyond `end`, the end of the log (I-17). During a
+/// copy of the log such terms exist, and until the member has dropped them after a failed one.
+pub(super) fn check_terms_within(ports: &Ports, end: i64) -> Result<(), String> {
+    let bytes = recording_log(ports);
+    let is_beyond = |it: &Entry<'_>| it.kind == EntryKind::Term && it.term_base_log_position > end;
+    let beyond = valid_entries(&bytes).find(is_beyond);
+    beyond.map_or(Ok(()), |term| Err(format!("{term:?} begins beyond the end of the log, {end}")))
 }
 
 /// The valid entries of `recording.log` in `bytes`.

@@ -67,7 +67,7 @@ fn s_30_a_follower_that_missed_several_terms_gets_them_in_order() -> TestResult 
 /// A cluster of five that went through several terms with entries while one member was down, and
 /// that member.
 fn after_missed_terms(seed: u64) -> Result<(Fixture, usize), Failure> {
-    let mut fixture = Fixture::new(seed, 5)?;
+    let mut fixture = Fixture::with_settings(seed, 5, "sync all")?;
     let away = fixture.leader()?;
     fixture.kill(away);
     for _ in 0..6 {
