@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use runtime::crowding::Crowding;
 use runtime::idle::{Idle, IdleAction, IdleStrategy};
 use runtime::invoker::Invoker;
 use runtime::network::Network;
@@ -98,7 +99,7 @@ pub fn run(
     stop: &AtomicBool,
 ) -> Halt {
     let mut invoker = Invoker::new(agent);
-    let mut idle = Idle::new(strategy);
+    let (mut idle, mut crowding) = (Idle::new(strategy), Crowding::default());
     let mut clock = PassClock::default();
     let mut has_started = false;
     // On a busy machine, `stop` may be set before this thread gets CPU time. The first pass takes
@@ -113,9 +114,13 @@ pub fn run(
         if let Some(halt) = invoker.halted() {
             return halt.clone();
         }
+        let is_crowded = crowding.is_crowded(now.mono);
+        if is_crowded {
+            idle.skip_yields();
+        }
         if work.done == 0 && invoker.clients() == Some(0) {
             let due = work.next_deadline.min(now.mono + IDLE_TIME_MAX);
-            idle_until_due(&mut idle, due, network, || {
+            idle_until_due(&mut idle, &mut crowding, due, network, || {
                 invoker.is_called() || stop.load(Ordering::Acquire)
             });
             continue;
@@ -128,10 +133,14 @@ pub fn run(
             // A thread without clients also yields after it has worked for some time. A thread with
             // clients does not: a client that polls in a loop would get the core and keep it,
             // although that client only waits for this thread.
-            IdleAction::Continue if invoker.clients() == Some(0) && idle.needs_pause(now.mono) => {
-                let began = now_mono();
-                perform(IdleAction::Yield, network);
-                idle.paused(now_mono() - began);
+            IdleAction::Continue
+                if !is_crowded && invoker.clients() == Some(0) && idle.needs_pause(now.mono) =>
+            {
+                idle.paused(timed_yield(&mut crowding));
+                IdleAction::Continue
+            }
+            IdleAction::Yield if matches!(strategy, IdleStrategy::Wait { .. }) => {
+                timed_yield(&mut crowding);
                 IdleAction::Continue
             }
             action => action,
@@ -142,15 +151,31 @@ pub fn run(
     Halt::Terminated
 }
 
+/// Yields, and returns how long the thread has waited for its core.
+fn timed_yield(crowding: &mut Crowding) -> Nanos {
+    let began = now_mono();
+    thread::yield_now();
+    let ended = now_mono();
+    crowding.on_yield(began, ended);
+    ended - began
+}
+
 /// Idles until there may be work for an agent without clients, or until `due`. Clients are the
 /// programs that use a driver through shared memory. Until a new client sends a request, such an
 /// agent gets work only from sockets, finished background jobs and deadlines.
 ///
 /// The agent is not polled meanwhile: on few cores, that would take CPU time and cache lines from
 /// busy threads.
-fn idle_until_due(idle: &mut Idle, due: Nanos, network: &dyn Network, must_end: impl Fn() -> bool) {
-    let mut left = due - now_mono();
+fn idle_until_due(
+    idle: &mut Idle,
+    crowding: &mut Crowding,
+    due: Nanos,
+    network: &dyn Network,
+    must_end: impl Fn() -> bool,
+) {
+    let mut now = now_mono();
     loop {
+        let left = due - now;
         let action = match idle.after(0, left.max(Nanos(0))) {
             // Sockets and finished jobs end the wait, so its length depends only on the deadline
             // and on how soon a new client must be noticed.
@@ -158,13 +183,16 @@ fn idle_until_due(idle: &mut Idle, due: Nanos, network: &dyn Network, must_end: 
             action => action,
         };
         perform(action, network);
-        let left_before = left;
-        left = due - now_mono();
-        if matches!(action, IdleAction::Wait(_)) {
-            let waited = left_before - left;
-            idle.woke(waited);
+        let began = std::mem::replace(&mut now, now_mono());
+        match action {
+            IdleAction::Wait(_) => idle.woke(now - began),
+            IdleAction::Yield => crowding.on_yield(began, now),
+            _ => {}
         }
-        if network.has_news() || left <= Nanos(0) || must_end() {
+        if crowding.is_crowded(now) {
+            idle.skip_yields();
+        }
+        if network.has_news() || now >= due || must_end() {
             return;
         }
     }
@@ -275,7 +303,13 @@ mod tests {
     fn idling_ends_after_a_finished_job_or_a_deadline_or_a_request() {
         let network = OsNetwork::new().unwrap();
         let idle = |strategy, due, must_end| {
-            idle_until_due(&mut Idle::new(strategy), due, &network, || must_end);
+            idle_until_due(
+                &mut Idle::new(strategy),
+                &mut Crowding::default(),
+                due,
+                &network,
+                || must_end,
+            );
         };
         let later = now_mono() + Nanos::from_secs(3_600);
         for strategy in [IdleStrategy::Yield, IdleStrategy::WAIT] {

@@ -247,6 +247,12 @@ impl Idle {
         self.yields_per_pass = if is_short { YIELDS_PER_PASS } else { self.yields_per_pass / 2 };
     }
 
+    /// Makes [`IdleStrategy::Wait`] sleep after the next pass without work.
+    #[doc(hidden)]
+    pub const fn skip_yields(&mut self) {
+        self.yields_left = 0;
+    }
+
     /// Whether to yield after a pass with work. `took` returns how long the pass took. It is called
     /// only if the strategy needs this time.
     pub fn yields_after_work(&self, took: impl FnOnce() -> Nanos) -> bool {

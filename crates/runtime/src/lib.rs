@@ -12,6 +12,8 @@ pub mod active_clock;
 pub mod agent;
 pub mod background;
 pub mod config;
+#[doc(hidden)]
+pub mod crowding;
 pub mod directory_owner;
 pub mod duty_cycle;
 #[doc(hidden)]

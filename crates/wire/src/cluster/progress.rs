@@ -104,7 +104,10 @@ impl StallCause {
     pub const fn advice(self) -> &'static str {
         match self {
             Self::None => "nothing needs to be done",
-            Self::Recording => "check the disk or volume of its archive and cluster directory",
+            Self::Recording => {
+                "check the disk or volume of its archive and cluster directory, and that the \
+                 member gets CPU time"
+            }
             Self::Replication | Self::Reception => {
                 "check that the log, catch-up and archive ports are open between the members, and \
                  the MTU of the path with `coracle doctor`"
