@@ -13,6 +13,7 @@ pub(crate) mod image;
 pub(crate) mod images;
 pub(crate) mod loss;
 pub(crate) mod loss_generator;
+mod nak_backoff;
 pub(crate) mod report;
 
 use std::sync::Arc;

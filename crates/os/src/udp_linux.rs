@@ -263,6 +263,13 @@ impl Socket for BatchSocket {
         }
     }
 
+    fn grow_receive_buffer(&mut self, length: usize) {
+        // Linux shortens the request to its limit, and reports twice the usable length.
+        if self.socket.recv_buffer_size().is_ok_and(|present| present / 2 < length) {
+            let _ = self.socket.set_recv_buffer_size(length);
+        }
+    }
+
     fn set_dormant(&mut self, is_dormant: bool) -> bool {
         let socket = self.socket.as_raw_fd();
         self.watch.iter_mut().for_each(|watch| watch.set_dormant(socket, is_dormant));

@@ -152,6 +152,20 @@ fn buffer_lengths_are_as_requested_in_usable_bytes() {
 }
 
 #[test]
+fn a_receive_buffer_grows_for_a_burst_and_never_shrinks() {
+    let network = OsNetwork::new().unwrap();
+    let options = SocketOptions { receive_buffer_length: 4_096, ..SocketOptions::at(loopback(0)) };
+    let mut receiver = network.bind(&options).unwrap();
+    receiver.grow_receive_buffer(128 << 10);
+    receiver.grow_receive_buffer(4_096);
+    let (mut sender, to) = (network.bind(&options).unwrap(), Some(receiver.local_address()));
+    for _ in 0..50 {
+        sender.send(&[Outgoing { to, datagrams: &[&[7; 1_000]] }]).unwrap();
+    }
+    assert_eq!(receive(&network, receiver.as_mut(), 50).len(), 50);
+}
+
+#[test]
 fn default_buffer_lengths_are_those_of_the_kernel() {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();
     let lengths = OsNetwork::new().unwrap().default_buffer_lengths().unwrap();

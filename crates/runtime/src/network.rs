@@ -238,6 +238,12 @@ pub trait Socket: Send {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    /// Enlarges the receive buffer to `length` bytes, as far as the host allows.
+    #[doc(hidden)]
+    fn grow_receive_buffer(&mut self, length: usize) {
+        let _ = length;
+    }
+
     /// Sets whether the socket is dormant: its datagrams then end no [`Network::wait`] and are no
     /// news, so that they may stay unread for a while. Returns false if the socket cannot do that.
     fn set_dormant(&mut self, is_dormant: bool) -> bool {

@@ -30,6 +30,9 @@ use crate::system::SystemCounters;
 use crate::time_stamps::TimeStamps;
 use relaying::Relaying;
 
+/// A socket that clients share gets this many bytes of receive buffer for each, up to the maximum.
+const CLIENT_BUFFER_SHARE: usize = 64 << 10;
+const CLIENT_BUFFER_MAX: usize = 8 << 20;
 /// Interval at which setups are requested from a `control=` address.
 const SETUP_REQUEST_INTERVAL: Nanos = Nanos::from_secs(1);
 /// After this time without a datagram, the host name in `control=` is resolved again.
@@ -178,6 +181,10 @@ impl ReceiveEndpoint {
         image.connections().set_transport_count(self.transports.len());
         let shape = image.shared.shape;
         self.dispatcher.set_active(shape.stream.0, shape.session.0);
+        if image.is_client_stream() {
+            let length = ((self.images.len() + 1) * CLIENT_BUFFER_SHARE).min(CLIENT_BUFFER_MAX);
+            self.transports.iter_mut().for_each(|it| it.socket.grow_receive_buffer(length));
+        }
         self.images.insert(image);
     }
 

@@ -20,6 +20,7 @@ use wire::position::{Position, SessionId};
 use super::congestion::{Congestion, RebuildOutcome};
 use super::connections::{Connections, Origin};
 use super::loss::LossDetector;
+use super::nak_backoff::NakBackoff;
 use super::report::LossReporter;
 use crate::messages::ImageChange;
 use crate::shared::{ImageShared, ImageState, valid_position};
@@ -77,6 +78,7 @@ pub(crate) struct ReceiverImage {
     connections: Connections,
     congestion: Congestion,
     loss: LossDetector,
+    nak_backoff: NakBackoff,
     reporter: LossReporter,
     status: StatusPlan,
     state: ImageState,
@@ -134,6 +136,7 @@ impl ReceiverImage {
             connections,
             congestion,
             loss,
+            nak_backoff: NakBackoff::default(),
             reporter,
             status: StatusPlan {
                 sent_position: join_position,
@@ -458,6 +461,11 @@ impl ReceiverImage {
         done
     }
 
+    /// Whether the stream is one between Coracle's client of a cluster and a member.
+    pub(super) const fn is_client_stream(&self) -> bool {
+        self.settings.may_be_quiet
+    }
+
     fn on_loss(&mut self, gap: Gap, feedback: &mut dyn Feedback, now: Nanos) {
         let shape = self.shared.shape;
         if !self.settings.is_reliable {
@@ -466,6 +474,9 @@ impl ReceiverImage {
             }
             return;
         }
+        let (gap, earliest) =
+            if self.is_client_stream() { self.nak_backoff.on_due(gap, now) } else { (gap, now) };
+        self.loss.postpone(earliest);
         let nak = Nak {
             session_id: shape.session,
             stream_id: shape.stream,

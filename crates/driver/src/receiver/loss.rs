@@ -54,6 +54,11 @@ impl LossDetector {
         GapStatus { due: Some(gap), is_new }
     }
 
+    /// The gap does not become due again before `earliest`.
+    pub(super) fn postpone(&mut self, earliest: Nanos) {
+        self.active.iter_mut().for_each(|(_, deadline)| *deadline = earliest.max(*deadline));
+    }
+
     /// When the delay of the gap is over; `Nanos::MAX` if there is no gap.
     pub(crate) fn next_deadline(&self) -> Nanos {
         self.active.map_or(Nanos::MAX, |(_, deadline)| deadline)
