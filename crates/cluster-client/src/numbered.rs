@@ -55,6 +55,8 @@ pub struct Numbered {
     /// Ordinal of the last message that was sent again because it was overdue. Behind it, each
     /// message was sent no earlier than the one before.
     last_overdue: i64,
+    /// No message is overdue before this time.
+    resends_from: Nanos,
     /// Buffer for a batch; `None` unless the services accept batches.
     batch: Option<Vec<u8>>,
 }
@@ -165,6 +167,7 @@ impl Numbered {
             is_attached: false,
             free_buffers: Vec::new(),
             last_overdue: 0,
+            resends_from: Nanos(i64::MIN),
             batch: None,
         }
     }

@@ -17,6 +17,7 @@
 //! [`Session::do_work`] returns an error, and the caller drops the session.
 
 mod inquiry;
+mod patience;
 mod pause;
 
 use client::{
@@ -286,7 +287,7 @@ impl Session {
                 let state = if self.is_pause_requested { State::Paused } else { State::Connected };
                 self.state = state(Box::new(publication));
             }
-            self.inquiry.iter_mut().for_each(|inquiry| inquiry.reset());
+            self.inquiry.iter_mut().for_each(|inquiry| inquiry.on_message(now));
             self.next_keep_alive = now.mono + self.keep_alive_interval;
             return Ok(Work::done(done).due(self.next_keep_alive));
         }
@@ -311,6 +312,8 @@ impl Session {
                 1
             }
             Err(error) => {
+                // A deadline in the past would keep the caller's thread from sleeping.
+                self.next_keep_alive = now.mono + Nanos(self.keep_alive_interval.0 / 20);
                 self.on_offer_error(&error);
                 0
             }
@@ -518,7 +521,7 @@ impl Session {
         match &mut self.inquiry {
             _ if done == 0 => self.drained_at = now.mono,
             Some(inquiry) => {
-                inquiry.reset();
+                inquiry.on_message(now);
                 self.has_offered = false;
             }
             None => {}
@@ -577,10 +580,10 @@ fn session_header(id: i64, leadership_term_id: i64) -> Header {
     header.to_bytes()
 }
 
-/// Keep-alives are sent at multiples of a twentieth of their interval on the wall clock. Those of
+/// Keep-alives are sent at multiples of a tenth of their interval on the wall clock. Those of
 /// many idle clients then arrive in groups, each of which wakes the leader once.
 fn next_keep_alive(interval: Nanos, now: Now) -> Nanos {
-    now.mono + interval - Nanos(now.epoch.0.rem_euclid((interval.0 / 20).max(1)))
+    now.mono + interval - Nanos(now.epoch.0.rem_euclid((interval.0 / 10).max(1)))
 }
 
 fn encode_keep_alive(leadership_term_id: i64, cluster_session_id: i64) -> [u8; 24] {

@@ -20,6 +20,7 @@ mod message_queue;
 mod options;
 mod query;
 mod reports;
+mod resends;
 mod window;
 mod worker;
 

@@ -524,3 +524,12 @@ fn a_client_reaches_a_new_leader_whose_announced_name_it_cannot_resolve() {
     send(&mut fixture, &mut client, b"hello");
     assert_eq!(fixture.members[0].received, [b"hello"]);
 }
+
+#[test]
+fn a_client_may_sleep_while_its_keep_alive_meets_back_pressure() {
+    let (fixture, mut client) = session_at_coracle(17);
+    while client.offer(&[0; 1_000]).is_ok() {}
+    let now = Now { mono: fixture.now().mono + Nanos::from_secs(2), ..fixture.now() };
+    assert!(client.do_work(now).unwrap().next_deadline > now.mono);
+    assert_eq!(client.offer(b""), Err(OfferError::BackPressured));
+}

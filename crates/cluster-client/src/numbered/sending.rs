@@ -19,6 +19,12 @@ impl Numbered {
         self.batch = allows_batches.then(Vec::new);
     }
 
+    /// No message counts as overdue before `earliest`.
+    #[doc(hidden)]
+    pub const fn postpone_resends(&mut self, earliest: Nanos) {
+        self.resends_from = earliest;
+    }
+
     /// Calls `send` with each message that is due, in order, until `send` returns false. Returns
     /// how many messages were sent.
     ///
@@ -118,7 +124,8 @@ impl Numbered {
         let sent = self.entries.iter().take(self.sent_count).filter(|entry| !entry.answered);
         let mut deadlines = sent.map(|entry| entry.sent_at + self.resend_after);
         let is_in_order = self.last_overdue < self.window_start;
-        if is_in_order { deadlines.next() } else { deadlines.min() }.unwrap_or(Nanos::MAX)
+        let first = if is_in_order { deadlines.next() } else { deadlines.min() };
+        first.map_or(Nanos::MAX, |first| first.max(self.resends_from))
     }
 }
 

@@ -5,21 +5,20 @@
 //! service that is slow or has nothing to answer. Followers count the redirects with which they
 //! answer, so a leader that clients cannot reach learns that it has to give way.
 
+use std::fmt::Display;
+
 use client::Handle;
 use runtime::{Nanos, Now, Work};
 use wire::position::TERM_LENGTH_MIN;
 use wire::uri::{ChannelUri, key};
 
+use super::patience::{PATIENCE_MIN, Patience};
 use super::{Session, State};
 use crate::config::Config;
 use crate::connect::{Connect, Context, Progress, Refusal};
 use crate::credentials::FixedCredentials;
 use crate::endpoints::MemberEndpoint;
 
-/// How long the leader may be silent before the client asks. The time doubles whenever the leader
-/// turns out to be reachable, until a message of a service arrives.
-const PATIENCE_MIN: Nanos = Nanos::from_millis(700);
-const PATIENCE_MAX: Nanos = Nanos::from_secs(30);
 /// Answers use the egress stream id plus this offset, so that they do not depend on the session's
 /// image, which may be lost.
 const RESPONSE_STREAM_OFFSET: i32 = 2_000;
@@ -27,7 +26,7 @@ const RESPONSE_STREAM_OFFSET: i32 = 2_000;
 /// The inquiries of one session.
 pub(super) struct Inquiry {
     config: Config,
-    patience: Nanos,
+    patience: Patience,
     phase: Phase,
 }
 
@@ -70,30 +69,35 @@ impl Inquiry {
     /// `session` has the options of the session.
     pub(super) fn new(session: &Config) -> Self {
         // Short terms take little memory, of which a sick member may have none to spare.
-        let shorten = |channel: &String| match ChannelUri::parse(channel) {
-            Ok(uri) => uri.with(key::TERM_LENGTH, TERM_LENGTH_MIN).to_string(),
-            Err(_) => channel.clone(),
-        };
+        let shorten = |channel| with_parameter(channel, key::TERM_LENGTH, TERM_LENGTH_MIN);
+        // All clients ask at once, while the members need their time for the election.
+        let ingress_channel = with_parameter(&session.ingress_channel, key::SETUP_BACKOFF, true);
         let config = Config {
-            ingress_channel: shorten(&session.ingress_channel),
+            ingress_channel: shorten(&ingress_channel),
             egress_channel: shorten(&session.egress_channel),
             egress_stream_id: session.egress_stream_id.wrapping_add(RESPONSE_STREAM_OFFSET),
             ..session.clone()
         };
-        Self { config, patience: PATIENCE_MIN, phase: Phase::Idle }
+        Self { config, patience: Patience::NEW, phase: Phase::Idle }
     }
 
-    /// Called when the client has heard from a leader, or has just lost its leader.
-    #[inline]
+    /// Called when the client has just lost its leader.
     pub(super) fn reset(&mut self) {
-        (self.phase, self.patience) = (Phase::Idle, PATIENCE_MIN);
+        (self.phase, self.patience) = (Phase::Idle, Patience::NEW);
+    }
+
+    /// Called when the client has heard from a leader.
+    #[inline]
+    pub(super) fn on_message(&mut self, now: Now) {
+        self.phase = Phase::Idle;
+        self.patience.on_message(now.mono);
     }
 
     /// Called when the client expects to hear from a leader.
     #[inline]
     fn expect_message(&mut self, now: Now) {
         if matches!(self.phase, Phase::Idle) {
-            self.phase = Phase::Due(now.mono + self.patience);
+            self.phase = Phase::Due(self.patience.expect_message(now.mono));
         }
     }
 
@@ -125,10 +129,14 @@ impl Inquiry {
             }
             Ok(Progress::Refused(refusal)) => {
                 self.phase = Phase::Idle;
-                self.patience = (self.patience + self.patience).min(PATIENCE_MAX);
+                self.patience.on_needless_inquiry();
                 (Work::done(1), Some(refusal))
             }
             Ok(Progress::Open(_)) | Err(_) => (Work::done(1), None),
         }
     }
+}
+
+fn with_parameter(channel: &str, key: &str, value: impl Display) -> String {
+    ChannelUri::parse(channel).map_or_else(|_| channel.into(), |it| it.with(key, value).to_string())
 }

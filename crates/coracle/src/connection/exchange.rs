@@ -11,12 +11,13 @@ use wire::numbered::{
 
 use super::mailbox::WorkerEvent;
 use super::message_queue::MessageQueue;
+use super::resends::{RESEND_AFTER, Resends};
 use super::{ConnectionError, Received};
 
-/// Time until a message without an answer is sent again.
-const RESEND_AFTER: Nanos = Nanos::from_secs(1);
-/// Time until a message is offered again after back pressure.
+/// Time until a message is offered again after back pressure. It grows to a quarter of the time
+/// that the back pressure has lasted, so that waiting clients leave the cores to the members.
 const BACK_PRESSURE_INTERVAL: Nanos = Nanos::from_millis(1);
+const BACK_PRESSURE_INTERVAL_MAX: Nanos = Nanos::from_millis(100);
 /// Before it sends numbered messages, the client asks the service to open an epoch (`OpenEpoch`).
 /// If this many of these requests get an unrelated reply, the client concludes that the
 /// service does not use numbered messages. One such reply is no proof: the service may greet each
@@ -33,6 +34,8 @@ pub(super) struct Exchange {
     pub(super) report_receiver: Option<ReportReceiver>,
     /// `None` if messages are sent without numbers.
     numbering: Option<Numbering>,
+    /// Since when all offers are refused.
+    refused_since: Option<Nanos>,
 }
 
 struct Numbering {
@@ -40,6 +43,7 @@ struct Numbering {
     client: i64,
     window: usize,
     numbered: Numbered,
+    resends: Resends,
     /// See [`Numbered::attach_to`].
     session_id: Option<i64>,
     allows_batches: bool,
@@ -68,6 +72,7 @@ impl Exchange {
             events: Vec::new(),
             report_receiver: None,
             numbering: None,
+            refused_since: None,
         }
     }
 
@@ -77,6 +82,7 @@ impl Exchange {
             client,
             window,
             numbered: Numbered::new(client, window, RESEND_AFTER),
+            resends: Resends::NEW,
             session_id: None,
             allows_batches: false,
             attachment_replies: 0,
@@ -105,6 +111,7 @@ impl Exchange {
         }
         if let Some(numbering) = &mut self.numbering {
             (numbering.session_id, numbering.attachment_replies) = (session_id, 0);
+            numbering.resends = Resends::NEW;
             numbering.numbered.on_new_leader();
             numbering.numbered.attach_to(session_id);
             numbering.allows_batches = allows_batches;
@@ -120,12 +127,6 @@ impl Exchange {
     /// Whether the service has executed the [farewell](Exchange::farewell).
     pub(super) fn has_left(&self) -> bool {
         self.numbering.as_ref().is_none_or(|it| it.attachment_replies >= 2)
-    }
-
-    /// Whether no message waits to be sent or answered.
-    pub(super) fn is_idle(&self) -> bool {
-        self.unsent.is_empty()
-            && self.numbering.as_ref().is_none_or(|it| it.numbered.waiting() == 0)
     }
 
     /// Offers the messages that are due, until `offer` refuses one.
@@ -158,12 +159,18 @@ impl Exchange {
                 work.done += 1;
             }
         }
+        self.refused_since.take_if(|_| refusal.is_none() || work.done > 0);
         match refusal {
             None => Ok(work),
             Some(error @ OfferError::MessageTooLong { .. }) => {
                 Err(ConnectionError::Failed(format!("the cluster has lowered its limit: {error}")))
             }
-            Some(_) => Ok(Work::done(work.done).due(now + BACK_PRESSURE_INTERVAL)),
+            Some(_) => {
+                let lasted = now - *self.refused_since.get_or_insert(now);
+                let interval =
+                    Nanos(lasted.0 / 4).clamp(BACK_PRESSURE_INTERVAL, BACK_PRESSURE_INTERVAL_MAX);
+                Ok(Work::done(work.done).due(now + interval))
+            }
         }
     }
 
@@ -232,7 +239,13 @@ impl Numbering {
             unsent.pop_front();
             self.submitted += 1;
         }
+        let answered = self.submitted - self.numbered.waiting() as u64;
+        self.numbered.postpone_resends(self.resends.earliest(answered, now));
+        let is_overdue = self.numbered.next_deadline() <= now;
         let sent = self.numbered.poll_send(now, offer);
+        if is_overdue && self.handshake.is_none() && self.numbered.next_deadline() > now {
+            self.resends.on_resent(now);
+        }
         if let Some(handshake) = &mut self.handshake {
             handshake.awaits_reply |= sent > 0;
         }
@@ -342,5 +355,42 @@ mod tests {
         let refusal = AnswerHeader { client: 77, number: 1, status: AnswerStatus::Forgotten };
         assert_eq!(exchange.on_message(0, &refusal.encode()), Ok(()));
         assert!(exchange.is_ready());
+    }
+
+    #[test]
+    fn offers_become_rare_while_back_pressure_lasts_and_frequent_once_one_is_taken() {
+        let (mut exchange, mut now, mut passes) = (Exchange::without_numbers(), Nanos(0), 0);
+        (0..2).for_each(|_| exchange.unsent.push_back(b"message"));
+        while now < Nanos::from_secs(10) {
+            now = exchange.send(now, |_| Err(OfferError::BackPressured)).unwrap().next_deadline;
+            passes += 1;
+        }
+        assert!((100..130).contains(&passes), "{passes}");
+        let mut results = [Ok(()), Err(OfferError::BackPressured)].into_iter();
+        let work = exchange.send(now, |_| results.next().unwrap()).unwrap();
+        assert_eq!((work.done, work.next_deadline), (1, now + BACK_PRESSURE_INTERVAL));
+    }
+
+    #[test]
+    fn messages_are_repeated_only_once_answers_have_stopped_and_then_more_and_more_rarely() {
+        let (mut exchange, mut service) = (Exchange::with_numbers(77, 8), Deduplication::default());
+        round_trip(&mut exchange, &mut service);
+        (0..5).for_each(|_| exchange.unsent.push_back(b"message"));
+        let (mut messages, mut times) = (Vec::new(), Vec::new());
+        for tick in 0..28 {
+            // The first four messages are answered half a second apart.
+            if (1..=4).contains(&tick) {
+                let message: Vec<u8> = messages.remove(0);
+                let Admission::Execute { header, .. } = service.admit(&message) else { panic!() };
+                exchange.on_message(0, service.answer(header, b"")).unwrap();
+            }
+            let sent = exchange.send(Nanos::from_millis(500 * tick), |message| {
+                messages.push(message.to_vec());
+                times.push(500 * tick);
+                Ok(())
+            });
+            assert!(sent.is_ok());
+        }
+        assert_eq!(times, [0, 0, 0, 0, 0, 3_000, 5_000, 9_000, 13_000]);
     }
 }

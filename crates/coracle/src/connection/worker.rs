@@ -205,8 +205,7 @@ impl Worker {
             let taken = mailbox.synchronize(events, unsent, now.mono);
             // The driver comes first in the next pass, and then finds these messages.
             let work = if taken > 0 { work.and_then(|_| self.send(now)) } else { work };
-            let is_idle = self.leadership_term_id.is_some() && self.exchange.is_idle();
-            if has_events || taken > 0 || !is_idle || self.queries.is_busy() {
+            if has_events || taken > 0 || self.queries.is_busy() {
                 idling.on_busy(now.mono);
             }
             result = work.map(|work| {
