@@ -291,6 +291,7 @@ impl Conductor {
         self.must_update_all.store(true, Ordering::Relaxed);
         self.end_cool_downs(now);
         self.check_images(now.mono);
+        self.relay.on_timer(now.mono);
         let usable = self.check_space();
         self.check_elastic_logs(usable, now.mono);
         self.unblock_stuck_command(now);

@@ -25,6 +25,8 @@ use runtime::random::Rng;
 
 /// A greeting counts for this long. Greeters repeat theirs several times meanwhile.
 const GREETING_LIFETIME: Nanos = Nanos::from_secs(30);
+/// Time between two searches for greetings that count no longer.
+const EXPIRY_INTERVAL: Nanos = Nanos::from_secs(5);
 /// Maximum number of greetings that are remembered. Beyond it, the older half is forgotten.
 const GREETINGS_MAX: usize = 32_768;
 /// Maximum number of bytes that wait for the receiver agent.
@@ -89,11 +91,19 @@ impl Relay {
             return Some(expected);
         }
         let mut state = self.state();
-        if now >= state.next_expiry || state.routes.len() >= GREETINGS_MAX {
+        if state.routes.len() >= GREETINGS_MAX {
             state.expire(now);
         }
         state.routes.insert(number, (route, now));
         None
+    }
+
+    /// Forgets the greeters that have gone.
+    pub(crate) fn on_timer(&self, now: Nanos) {
+        let mut state = self.state();
+        if now >= state.next_expiry {
+            state.expire(now);
+        }
     }
 
     /// A status message, NAK or error frame has arrived at a receive socket.
@@ -135,7 +145,7 @@ impl Relay {
 
 impl State {
     fn expire(&mut self, now: Nanos) {
-        self.next_expiry = now + GREETING_LIFETIME;
+        self.next_expiry = now + EXPIRY_INTERVAL;
         self.routes.retain(|_, (_, heard_at)| now - *heard_at < GREETING_LIFETIME);
         if self.routes.len() >= GREETINGS_MAX / 2 {
             let mut times: Vec<Nanos> = self.routes.values().map(|(_, at)| *at).collect();
@@ -175,7 +185,8 @@ mod tests {
         (0..40_000).for_each(|number| greet(&relay, number, Nanos(number)));
         let is_known = |number| relay.state().routes.contains_key(&number);
         assert!(relay.state().routes.len() <= GREETINGS_MAX && !is_known(0) && is_known(39_999));
-        greet(&relay, 5, Nanos::from_secs(61));
+        greet(&relay, 5, Nanos::from_secs(20));
+        relay.on_timer(Nanos::from_secs(31));
         assert_eq!(relay.state().routes.len(), 1);
     }
 }

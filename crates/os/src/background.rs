@@ -91,11 +91,16 @@ impl OsBackground {
         let unpin = affinity::unpinner();
         thread::Builder::new().name("background".to_owned()).spawn(move || {
             unpin();
-            for (ticket, job) in jobs {
+            let mut trimmer = heap::Trimmer::default();
+            while let Some((ticket, job)) = trimmer.next_job(&jobs) {
+                let is_release = matches!(job, Job::Release(_));
                 let outcome = perform(files.as_ref(), job).unwrap_or_else(Outcome::Failed);
                 // Sending fails if the queue was dropped. The thread still does its remaining jobs.
                 let _ = outcomes.send((ticket, outcome));
                 network.iter().for_each(|network| network.wake());
+                if is_release {
+                    trimmer.on_released();
+                }
             }
         })?;
         Ok(job_sender)
@@ -187,7 +192,6 @@ fn perform(files: &dyn Files, job: Job) -> io::Result<Outcome> {
         }
         Job::Release(mappings) => {
             drop(mappings);
-            heap::trim_after_burst();
             Ok(Outcome::Done)
         }
         Job::Remove(paths) => {

@@ -5,9 +5,13 @@
 //! was with the most streams.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
 
 /// The heap is trimmed only after at least this many mappings have ended.
 const ENDED_MIN: usize = 128;
+/// Some state outlives its stream, such as the greeting of a client by 35 s.
+const SECOND_TRIM_DELAY: Duration = Duration::from_secs(40);
 
 static LIVE: AtomicUsize = AtomicUsize::new(0);
 /// The highest value of `LIVE` since the last trim.
@@ -21,12 +25,33 @@ pub(crate) fn on_unmapped() {
     LIVE.fetch_sub(1, Ordering::Relaxed);
 }
 
-/// Trims the heap if most mappings have ended. Blocks, so it is for helper threads.
-pub(crate) fn trim_after_burst() {
-    let live = LIVE.load(Ordering::Relaxed);
-    if is_burst_over(PEAK.load(Ordering::Relaxed), live) {
-        PEAK.store(live, Ordering::Relaxed);
-        trim();
+/// Trims the heap for a helper thread, because a trim blocks.
+#[derive(Default)]
+pub(crate) struct Trimmer {
+    second_trim_at: Option<Instant>,
+}
+
+impl Trimmer {
+    /// Trims the heap if most mappings have ended.
+    pub(crate) fn on_released(&mut self) {
+        let live = LIVE.load(Ordering::Relaxed);
+        if is_burst_over(PEAK.load(Ordering::Relaxed), live) {
+            PEAK.store(live, Ordering::Relaxed);
+            trim();
+            self.second_trim_at = Some(Instant::now() + SECOND_TRIM_DELAY);
+        }
+    }
+
+    /// Waits for the thread's next job, and trims meanwhile if that is due. `None` after the last.
+    pub(crate) fn next_job<T>(&mut self, jobs: &Receiver<T>) -> Option<T> {
+        if let Some(due) = self.second_trim_at {
+            match jobs.recv_timeout(due.saturating_duration_since(Instant::now())) {
+                Err(RecvTimeoutError::Timeout) => trim(),
+                result => return result.ok(),
+            }
+            self.second_trim_at = None;
+        }
+        jobs.recv().ok()
     }
 }
 
