@@ -11,7 +11,7 @@ use os::files::OsFiles;
 use runtime::Now;
 use runtime::files::Files as _;
 use wire::cluster::progress;
-use wire::counters::{CounterTypeId, SystemCounter};
+use wire::counters::{CounterId, CounterTypeId, SystemCounter};
 
 use super::backup;
 use super::counters::{Counters, key_i64};
@@ -44,6 +44,8 @@ pub struct Observer {
     driver: Option<(Arc<DriverDirectory>, u64)>,
     peers: Peers,
     history: History,
+    /// The counters of the last sample that [`Observer::member_state_values`] reads.
+    state_counters: Vec<CounterId>,
 }
 
 /// Each client has counters of these types, and a [`Status`] needs none of them.
@@ -67,6 +69,15 @@ pub(super) struct Sample {
     pub(super) counters: Counters,
 }
 
+/// A search in each check would read the counters of all sessions ten times a second.
+fn state_counters(counters: &Counters) -> Vec<CounterId> {
+    let gauges =
+        [Gauge::ModuleState, Gauge::ElectionState, Gauge::ElectionCount, Gauge::SnapshotCount];
+    let others = [cluster::transfer::COUNT_TYPE, progress::STALL_CAUSE_TYPE];
+    let types = [&gauges.map(Gauge::type_id)[..], &others].concat();
+    counters.0.iter().filter(|it| types.contains(&it.type_id)).map(|it| it.id).collect()
+}
+
 impl Observer {
     /// Observes the directories of `place`.
     #[must_use]
@@ -77,6 +88,7 @@ impl Observer {
             driver: None,
             peers: Peers::default(),
             history: History::default(),
+            state_counters: Vec::new(),
         }
     }
 
@@ -122,6 +134,7 @@ impl Observer {
         let time_ms = now.epoch_millis();
         let mut status = Status { time_ms, driver, archive, member, backup, ..Status::default() };
         judge(&mut status, problems.into_iter().next(), &self.history);
+        self.state_counters = state_counters(&counters);
         Sample { status, counters }
     }
 
@@ -129,14 +142,8 @@ impl Observer {
     /// is much cheaper than [`Observer::status`], and makes no system call.
     pub(super) fn member_state_values(&self) -> Vec<i64> {
         let Some((driver, _)) = &self.driver else { return Vec::new() };
-        let gauges =
-            [Gauge::ModuleState, Gauge::ElectionState, Gauge::ElectionCount, Gauge::SnapshotCount];
-        let others = [cluster::transfer::COUNT_TYPE, progress::STALL_CAUSE_TYPE];
-        let types = [&gauges.map(Gauge::type_id)[..], &others].concat();
         let counters = driver.counters();
-        let ids =
-            counters.ids().filter(|&id| counters.type_id(id).is_some_and(|it| types.contains(&it)));
-        ids.filter_map(|id| Some(counters.reader(id).ok()?.get())).collect()
+        self.state_counters.iter().filter_map(|&id| Some(counters.reader(id).ok()?.get())).collect()
     }
 
     /// Whether `path` is the directory of a node or a backup: both have the subdirectory `archive`.

@@ -13,7 +13,7 @@ use super::quiet::QUIET_HEARTBEAT_INTERVAL;
 use crate::messages::EndpointId;
 
 /// Turns that are due within this time are taken together, which saves wake-ups of the thread.
-const TURN_SLACK: Nanos = Nanos::from_millis(50);
+const TURN_SLACK: Nanos = Nanos::from_millis(150);
 
 struct Sleeper {
     sleep: Sleep,
