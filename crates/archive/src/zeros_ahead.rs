@@ -32,7 +32,7 @@ pub(crate) enum ZerosAhead {
     /// For large folios, in an archive without syncs. Shorter blocks are usual while the archive is
     /// not busy, and low latency then matters more than CPU time.
     LongBlocks,
-    /// For syncs. A sync of long blocks takes longer for the zeros than it saves for metadata.
+    /// For syncs. Blocks of a unit or more always reach a new one, so zeros would save nothing.
     ShortBlocks,
 }
 
@@ -51,7 +51,7 @@ impl ZerosAhead {
         let is_wanted = match self {
             Self::Never => false,
             Self::LongBlocks => block.end - block.start >= PAGE,
-            Self::ShortBlocks => block.end - block.start < 2 * PAGE,
+            Self::ShortBlocks => block.end - block.start < UNIT,
         };
         (is_wanted && block.contains(&unit)).then_some(unit)
     }
@@ -86,6 +86,7 @@ mod tests {
     fn syncs_need_zeros_for_short_blocks_and_folios_for_long_ones() {
         let units = |end| [Never, LongBlocks, ShortBlocks].map(|zeros| zeros.new_unit(0..end));
         assert_eq!(units(1_024), [None, None, Some(0)]);
-        assert_eq!(units(20_000), [None, Some(0), None]);
+        assert_eq!(units(20_000), [None, Some(0), Some(0)]);
+        assert_eq!(units(70_000), [None, Some(UNIT), None]);
     }
 }
