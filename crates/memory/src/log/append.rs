@@ -40,6 +40,15 @@ pub enum AppendError {
 pub trait Reserved: FnMut(i32, i32) -> i64 {}
 impl<F: FnMut(i32, i32) -> i64> Reserved for F {}
 
+/// Fetches the cache lines of a later short frame. The atomic addition of each append waits for the
+/// stores of the last one, so without this each frame waits for memory.
+#[inline(always)]
+fn prefetch_ahead(term: &AtomicBuffer, offset: i32) {
+    for distance in [768, 832, 896, 960] {
+        term.prefetch(offset.cast_unsigned() as usize + distance);
+    }
+}
+
 impl LogBuffer {
     /// Appends a message that is in several parts; returns the position after it.
     ///
@@ -64,6 +73,7 @@ impl LogBuffer {
         let mut header =
             self.stream().header(FrameType::DATA, flags::UNFRAGMENTED, term_id, offset);
         header.reserved_value = reserved(offset, frame_length);
+        prefetch_ahead(term, offset);
         frame::write_parts(term, header, parts, frame_length);
         Ok(self.position_of(term_id, offset + framed_length))
     }
