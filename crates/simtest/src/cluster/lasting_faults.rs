@@ -200,6 +200,11 @@ impl SimulationRun {
             FaultKind::NoMemory => self.add_host_fault(member, HostFault::FullMemory),
             FaultKind::HungService => self.slow_service(member, FOREVER),
             FaultKind::SlowService => self.slow_service(member, millis(&[100, 500, 2_000])),
+            FaultKind::Starved => {
+                let period = millis(&[100, 300]);
+                lock(&self.oracle).service_times.slice_periods.insert(member, period);
+                describe_time(period)
+            }
             FaultKind::OtherState => {
                 let faults = &mut lock(&self.oracle).service_faults;
                 faults.had_other_state |= faults.other_states.insert(member);
@@ -392,6 +397,7 @@ impl SimulationRun {
             }
         }
         oracle.service_times.per_event.clear();
+        oracle.service_times.slice_periods.clear();
         oracle.service_times.long_step = None;
         self.lasting = LastingFaults::default();
         self.liveness.end();

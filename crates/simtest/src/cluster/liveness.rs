@@ -18,8 +18,8 @@ use crate::lock;
 
 /// Longest time that a message may wait for its answer.
 const WAIT_MAX: Nanos = Nanos::from_secs(5);
-/// The same if a service is sick, or a disk is slow. Members are more patient with a service: see
-/// docs/progress.md.
+/// The same if a service is sick, or a disk or core is slow. Members are more patient with a
+/// service: see docs/progress.md.
 const PATIENT_WAIT_MAX: Nanos = Nanos::from_secs(10);
 /// Is added if a sick leader takes a snapshot during the wait. Members are as patient with a
 /// snapshot as with a service, and a slow service that was just within the limit starts afresh.
@@ -62,8 +62,8 @@ pub(super) struct Liveness {
 
 impl Liveness {
     pub(super) fn on_sick_member(&mut self, kind: FaultKind, description: String) {
-        use FaultKind::{HungService, SlowIo, SlowService, SlowSync};
-        let is_patient = matches!(kind, HungService | SlowService | SlowSync | SlowIo);
+        use FaultKind::{HungService, SlowIo, SlowService, SlowSync, Starved};
+        let is_patient = matches!(kind, HungService | SlowService | SlowSync | SlowIo | Starved);
         let wait_max = if is_patient { PATIENT_WAIT_MAX } else { WAIT_MAX };
         (self.wait_max, self.majority_since) = (self.wait_max.max(wait_max), None);
         self.in_service_since = None;

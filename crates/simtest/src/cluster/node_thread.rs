@@ -14,6 +14,8 @@ use crate::lock;
 
 /// The longest time until the relief thread of a real node notices a busy service.
 const RELIEF_DELAY: Nanos = Nanos::from_millis(120);
+/// How long a starved member runs at a time.
+const TIME_SLICE: Nanos = Nanos::from_millis(3);
 
 /// How long the main services of the members take. All times are those of the world.
 #[derive(Debug, Default)]
@@ -22,6 +24,8 @@ pub(super) struct ServiceTimes {
     pub(super) per_event: BTreeMap<usize, Nanos>,
     /// The number of an event that takes long on all members, and how long it takes.
     pub(super) long_step: Option<(u64, Nanos)>,
+    /// By starved member: the time in which its threads get one time slice.
+    pub(super) slice_periods: BTreeMap<usize, Nanos>,
     /// By member: when the service returns.
     busy_until: BTreeMap<usize, Nanos>,
 }
@@ -63,6 +67,13 @@ impl NodeThread {
         Self { relief: node.relief(), node, relief_at: None, member, oracle }
     }
 
+    /// For how much longer the threads wait for a core; `None` if they have one.
+    fn time_without_core(&self, now: Now) -> Option<Nanos> {
+        let period = *lock(&self.oracle).service_times.slice_periods.get(&self.member)?;
+        let elapsed = Nanos(now.mono.0.rem_euclid(period.0));
+        (elapsed >= TIME_SLICE).then(|| period - elapsed)
+    }
+
     /// For how much longer the service is busy; `None` if it has returned.
     fn busy_time(&self) -> Option<Nanos> {
         let oracle = lock(&self.oracle);
@@ -81,6 +92,9 @@ impl Agent for NodeThread {
     }
 
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
+        if let Some(wait) = self.time_without_core(now) {
+            return Ok(Work::NONE.due(now.mono + wait));
+        }
         let Some(busy_time) = self.busy_time() else {
             self.relief_at = None;
             return self.node.do_work(now);

@@ -182,6 +182,8 @@ named! {
         LongStep: "long-step",
         /// The syncs of all members are equally slow.
         AllSyncsSlow: "all-syncs-slow",
+        /// A member gets a core for only 3 ms of every 100 or 300 ms.
+        Starved: "starved",
     }
 }
 
@@ -231,6 +233,7 @@ impl FaultKind {
         Self::OtherState,
         Self::LongStep,
         Self::AllSyncsSlow,
+        Self::Starved,
     ];
 
     /// Whether a seed can be made to have this kind: see [`Scenario::draw_with`].
