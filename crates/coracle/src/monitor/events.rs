@@ -70,6 +70,9 @@ impl Event {
     }
 }
 
+/// How long the event of a snapshot waits for its position, in milliseconds.
+const SNAPSHOT_RECORD_WAIT_MS: i64 = 1_500;
+
 /// The level, name and text of an event.
 type Change = (Level, &'static str, String);
 
@@ -99,6 +102,8 @@ struct MemberHistory {
     /// How many clients over the session limit were reported, and the time of the last report.
     reported_over_limit: Option<(i64, i64)>,
     stalls: StallReporter,
+    /// Since when a snapshot is counted, but not in the recording log.
+    unrecorded_since_ms: Option<i64>,
 }
 
 impl EventDetector {
@@ -152,6 +157,7 @@ fn describe_running(status: &Status) -> String {
 
 impl MemberHistory {
     fn advance(&mut self, current: &ConsensusStatus, now_ms: i64, changes: &mut Vec<Change>) {
+        let current = &self.without_unrecorded_snapshot(current, now_ms);
         let previous = self.previous.replace(current.clone());
         self.find_election_changes(previous.as_ref(), current, now_ms, changes);
         self.find_leader_changes(current, changes);
@@ -160,6 +166,27 @@ impl MemberHistory {
             maintenance::find_changes(previous, current, changes);
         }
         self.find_refused_clients(current, now_ms, changes);
+    }
+
+    /// A member may count a snapshot before it has written the record with its position. An event
+    /// at that moment would name the snapshot before.
+    fn without_unrecorded_snapshot(
+        &mut self,
+        current: &ConsensusStatus,
+        now_ms: i64,
+    ) -> ConsensusStatus {
+        let mut status = current.clone();
+        let since_ms = self.unrecorded_since_ms.take().unwrap_or(now_ms);
+        if let Some(previous) = &self.previous
+            && current.snapshot_count > previous.snapshot_count
+            && current.snapshot_position == previous.snapshot_position
+            && (now_ms - since_ms).abs() < SNAPSHOT_RECORD_WAIT_MS
+        {
+            self.unrecorded_since_ms = Some(since_ms);
+            status.snapshot_count = previous.snapshot_count;
+            status.follower_snapshot_count = previous.follower_snapshot_count;
+        }
+        status
     }
 
     fn find_refused_clients(
@@ -365,7 +392,10 @@ mod tests {
     #[test]
     fn snapshots_suspensions_and_silent_followers_are_reported_once() {
         let mut fixture = Fixture::new();
-        assert_eq!(fixture.after(1, |it| it.snapshot_count += 1), "SNAPSHOT");
+        assert_eq!(fixture.after(1, |it| it.snapshot_count += 1), "");
+        assert_eq!(fixture.after(1, |it| it.snapshot_position = Some(32)), "SNAPSHOT");
+        assert_eq!(fixture.after(1, |it| it.snapshot_count += 1), "");
+        assert_eq!(fixture.after(SNAPSHOT_RECORD_WAIT_MS, |_| {}), "SNAPSHOT");
         assert_eq!(
             fixture.after(1, |it| it.failed_snapshot_position = Some(64)),
             "SNAPSHOT_FAILED"
