@@ -19,7 +19,6 @@ data:
     ]
     snapshot_log_length = "1g"
     keep_snapshots = 3
-    secret_file = "/etc/coracle-secret/secret"
 
     [properties]
     "coracle.monitor.address" = "0.0.0.0:9880"
@@ -101,7 +100,11 @@ spec:
         - name: node
           # Replace this by the name of the image in your registry.
           image: coracle:0.1.0
-          args: [node, --config, /etc/coracle/member.toml, --member-id, $(MEMBER_ID)]
+          args:
+            - node
+            - --config=/etc/coracle/member.toml
+            - --member-id=$(MEMBER_ID)
+            - --key-file=/etc/coracle-keys/member-$(MEMBER_ID).key
           env:
             - name: MEMBER_ID
               valueFrom:
@@ -127,13 +130,13 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: configuration, mountPath: /etc/coracle}
-            - {name: secret, mountPath: /etc/coracle-secret}
+            - {name: keys, mountPath: /etc/coracle-keys}
             - {name: shared-memory, mountPath: /dev/shm}
       volumes:
         - name: configuration
           configMap: {name: member}
-        - name: secret
-          secret: {secretName: member, defaultMode: 0440}
+        - name: keys
+          secret: {secretName: member-keys, defaultMode: 0440}
         - name: shared-memory
           emptyDir: {medium: Memory, sizeLimit: 512Mi}
   volumeClaimTemplates:

@@ -94,3 +94,23 @@ tests:
           - labels: >-
               {alertname="CoracleOutboxFilling", alertstate="firing", cluster_id="0", service_id="0", severity="warning"}
             value: 6 # the evaluations of one minute
+  - name: keys raise alerts a month before they expire, and refusals only if they go on
+    interval: 1m
+    input_series:
+      - series: coracle_encryption_shortest_validity_seconds{instance="29 days"}
+        values: 2505600x10
+      - series: coracle_encryption_shortest_validity_seconds{instance="31 days"}
+        values: 2678400x10
+      - series: coracle_encryption_key_file_invalid{instance="cut"}
+        values: 1x10
+      - series: coracle_encryption_refused_revoked_total{instance="once"}
+        values: 0 5x9
+      - series: coracle_encryption_refused_revoked_total{instance="always"}
+        values: 0+5x10
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="CoracleKeyExpiring", instance="29 days"}', value: 1}
+          - {labels: '{alertname="CoracleKeyFileInvalid", instance="cut"}', value: 1}
+          - {labels: '{alertname="CoraclePeersRefused", instance="always"}', value: 1}

@@ -129,6 +129,29 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A recipient of reports of cluster {{ $labels.cluster_id }} does not keep up"
+      - alert: CoracleKeyExpiring
+        expr: coracle_encryption_shortest_validity_seconds < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A key of {{ $labels.instance }} or of a peer expires in {{ $value | humanizeDuration }}"
+      - alert: CoracleKeyFileInvalid
+        expr: coracle_encryption_key_file_invalid == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its key file"
+      - alert: CoraclePeersRefused
+        expr: >-
+          rate(coracle_encryption_refused_clear_text_total[2m]) > 0
+          or rate(coracle_encryption_refused_foreign_key_total[2m]) > 0
+          or rate(coracle_encryption_refused_expired_total[2m]) > 0
+          or rate(coracle_encryption_refused_revoked_total[2m]) > 0
+          or rate(coracle_encryption_refused_role_total[2m]) > 0
+          or rate(coracle_member_unauthorised_messages_total[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing a peer"
       - alert: CoraclePacketLoss
         expr: rate(coracle_driver_sent_naks_total[5m]) > 10
         for: 10m

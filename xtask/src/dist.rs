@@ -20,7 +20,7 @@ pub(crate) fn run(root: &Path, maintainer: &str) -> Result<Vec<PathBuf>, String>
     build.args(["build", "--release", "--locked", "--package", "coracle-cli"]);
     build.args(["--target", &target, "--target-dir", "target"]);
     execute(&mut build).map_err(|cause| {
-        format!("{cause}; if the target is missing, run `rustup target add {target}`")
+        format!("{cause}; this needs musl-gcc, and `rustup target add {target}`")
     })?;
 
     let program = root.join("target").join(&target).join("release/coracle");

@@ -7,7 +7,8 @@
 //! A full pass is a duty cycle in which the archive handles requests and control sessions. In the
 //! cycles between full passes, it only records and replays.
 
-use archive_client::secret::{Access, Admission, SECRET_CHALLENGE, Secret};
+use archive_client::secret::{Access, Admission, SECRET_CHALLENGE, Secret, TRUSTED_PRINCIPAL};
+use runtime::identity::{Identity, Role};
 use wire::archive::request::{
     ArchiveIdRequest, BoundedReplayRequest, FindLastMatchingRecordingRequest, KeepAliveRequest,
     ListRecordingRequest, ListRecordingSubscriptionsRequest, ListRecordingsForUriRequest,
@@ -36,6 +37,12 @@ const READ_REQUESTS: [u16; 15] = [
     StopReplayRequest::TEMPLATE_ID,
 ];
 
+/// Whether a key of this role may make a request, if the authenticator agrees. A client gets this
+/// far only if the control channel names it in `peer`.
+pub(crate) fn role_permits(role: Role, template_id: u16) -> bool {
+    matches!(role, Role::Member | Role::Operator) || READ_REQUESTS.contains(&template_id)
+}
+
 /// The authenticator's decision about a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -63,6 +70,19 @@ pub trait Authenticator: Send {
     fn on_connect(&mut self, session_id: i64, credentials: &[u8], now: Now) -> Verdict {
         let _ = (session_id, credentials, now);
         Verdict::Accepted { principal: Vec::new() }
+    }
+
+    /// Replaces [`Authenticator::on_connect`] for a client that has proved a key, and by default
+    /// calls it. The role of the key limits the requests in any case.
+    fn on_connect_with_key(
+        &mut self,
+        session_id: i64,
+        key: &Identity,
+        credentials: &[u8],
+        now: Now,
+    ) -> Verdict {
+        let _ = key;
+        self.on_connect(session_id, credentials, now)
     }
 
     /// Called when a client responds to its challenge. Each client gets only one challenge, so
@@ -121,6 +141,10 @@ impl SharedSecret {
 }
 
 impl Authenticator for SharedSecret {
+    fn on_connect_with_key(&mut self, _: i64, _: &Identity, _: &[u8], _: Now) -> Verdict {
+        Verdict::Accepted { principal: TRUSTED_PRINCIPAL.to_vec() }
+    }
+
     fn on_connect(&mut self, _session_id: i64, credentials: &[u8], _now: Now) -> Verdict {
         self.decide(credentials, false)
     }

@@ -32,6 +32,7 @@ const KEPT_KEYS: &[&str] = &[
     "response-endpoint",
     "response-correlation-id",
     "stream-id",
+    "peer",
 ];
 
 /// The parameters in `KEPT_KEYS`, and those that an archive sets for its own publications.
@@ -67,6 +68,7 @@ const ALL_KEYS: &[&str] = &[
     "response-endpoint",
     "response-correlation-id",
     "stream-id",
+    "peer",
 ];
 
 /// Parses the channel in a request. Bytes that are not UTF-8 are replaced.

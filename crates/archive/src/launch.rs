@@ -168,7 +168,8 @@ impl Archive {
         let mut pending = VecDeque::from([local]);
         if control.channel_enabled {
             let stream_id = StreamId(control.stream_id);
-            pending.push_back(client.add_subscription(&control.channel, stream_id));
+            let channel = client.open_to("member,backup,operator", &control.channel);
+            pending.push_back(client.add_subscription(&channel, stream_id));
         }
         pending
     }

@@ -10,6 +10,7 @@ mod stalls;
 
 use client::Handle;
 use runtime::agent::Work;
+use runtime::identity::{Identity, is_confined_to};
 use wire::time::{Nanos, Now};
 
 use crate::control::refusal::Refusal;
@@ -76,8 +77,12 @@ impl Replayer {
     }
 
     /// Stops the replay with this id, if there is one.
-    pub(crate) fn stop(&mut self, replay_session_id: i64) {
-        self.stop_where(|replay| replay.replay_session_id() == Some(replay_session_id));
+    /// With an `owner`, stops only a replay that goes to this key.
+    pub(crate) fn stop(&mut self, replay_session_id: i64, owner: Option<&Identity>) {
+        self.stop_where(|replay| {
+            replay.replay_session_id() == Some(replay_session_id)
+                && (owner.is_none() || is_confined_to(replay.channel(), owner))
+        });
     }
 
     /// Stops the replays of a recording; with `None`, those of all recordings.

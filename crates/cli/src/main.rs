@@ -31,6 +31,8 @@ enum Command {
     Demo(showcase::demo::Arguments),
     /// Create a project with a service, its simulation tests, a client and three members.
     New(develop::new::Arguments),
+    /// Make, renew and revoke the keys with which a cluster encrypts.
+    Keys(control::keys::Arguments),
     /// Run a media driver until SIGINT or SIGTERM.
     Driver(run::driver::Arguments),
     /// Run an archive until SIGINT or SIGTERM. It needs a running driver.
@@ -45,16 +47,18 @@ enum Command {
     Standby(Box<run::node::StandbyArguments>),
     /// Print the state of a member, an archive or a driver: role, leader, positions and errors.
     Describe(inspect::describe::Arguments),
-    /// Ask the leader to take a snapshot. Run this on the leader's host.
+    /// Ask the leader to take a snapshot, on its host or with --key-file.
     Snapshot(control::SnapshotArguments),
-    /// Ask the leader to stop taking messages from clients. Run this on the leader's host.
+    /// Ask the leader to stop taking messages from clients, on its host or with --key-file.
     Suspend(control::Arguments),
-    /// Ask the leader to resume a suspended cluster. Run this on the leader's host.
+    /// Ask the leader to resume a suspended cluster, on its host or with --key-file.
     Resume(control::Arguments),
-    /// Ask the leader to take a snapshot and end the cluster. Run this on the leader's host.
+    /// Ask the leader to take a snapshot and end the cluster, on its host or with --key-file.
     Shutdown(control::Arguments),
-    /// Ask the leader to end the cluster without a snapshot. Run this on the leader's host.
+    /// Ask the leader to end the cluster without a snapshot, on its host or with --key-file.
     Abort(control::Arguments),
+    /// Ask the leader to hand over to a follower, without losing a message.
+    TransferLeadership(control::cluster_commands::transfer::Arguments),
     /// Recover a cluster from one member's log after a majority of members was lost for good.
     KeepLog(repair::keep_log::Arguments),
     /// Inspect or repair the files of a cluster member, and control its cluster.
@@ -113,6 +117,12 @@ fn main() -> ExitCode {
     let result = match command {
         Command::Demo(arguments) => showcase::demo::run(&arguments),
         Command::New(arguments) => develop::new::run(&arguments),
+        Command::Keys(arguments) => control::keys::run(&arguments),
+        Command::TransferLeadership(arguments) => {
+            terminal::output::Report::print(false, |report| {
+                control::cluster_commands::transfer::run(&arguments, report)
+            })
+        }
         Command::Driver(arguments) => run::driver::run(&arguments),
         Command::Archive(arguments) => run::archive::run(&arguments),
         Command::ArchivingDriver(arguments) => run::archiving_driver::run(&arguments),

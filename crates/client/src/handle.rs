@@ -209,6 +209,23 @@ impl Handle {
         self.shared.cnc.counters()
     }
 
+    /// Whether the driver encrypts with a key, so that its peers have roles. Searches the counters.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_key(&self) -> bool {
+        let (all, row) = (self.counters(), wire::counters::table::encryption::KEY_VALIDITY);
+        all.ids().any(|id| all.type_id(id) == Some(row.type_id))
+    }
+
+    /// Opens a channel to these roles, unless it names its peers, or the driver has no key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn open_to(&self, roles: &str, channel: &str) -> String {
+        use wire::uri::{ChannelUri, key::PEER};
+        let uri = ChannelUri::parse(channel).ok().filter(|it| !it.has(PEER) && self.has_key());
+        uri.map_or_else(|| channel.to_string(), |uri| uri.with(PEER, roles).to_string())
+    }
+
     /// Adds a publication that several threads may share. If the driver already has one for the
     /// same channel and stream, both share one log.
     pub fn add_publication(&self, channel: &str, stream_id: StreamId) -> Pending<Publication> {

@@ -6,6 +6,7 @@ use memory::counters::{Counter, CounterReader};
 use memory::log::LogBuffer;
 use memory::log::elastic::Sleep;
 use memory::log::read::{Progress, ReadAction};
+use runtime::identity::Identity;
 use runtime::point::{Point, should_inject};
 use wire::control::CorrelationId;
 use wire::counters::CounterId;
@@ -47,6 +48,7 @@ pub(crate) struct ImageSetup {
     pub(crate) session_id: SessionId,
     pub(crate) stream_id: StreamId,
     pub(crate) source_identity: String,
+    pub(crate) sender: Option<Identity>,
     pub(crate) read_mode: ReadMode,
     pub(crate) closed: ClosedFlag,
     pub(crate) handle: Handle,
@@ -382,6 +384,12 @@ impl Image {
     #[must_use]
     pub fn source_identity(&self) -> &str {
         &self.setup.source_identity
+    }
+
+    /// The key of the publisher's driver; `None` unless the stream is encrypted with keys.
+    #[must_use]
+    pub const fn sender(&self) -> Option<&Identity> {
+        self.setup.sender.as_ref()
     }
 
     /// The counter that holds the position of this image.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
 
+use runtime::identity::Identity;
 use runtime::{Nanos, Now};
 use wire::control::{
     AvailableImage, Command, CorrelationId, ErrorCode, Event, PublicationError, PublicationReady,
@@ -411,6 +412,7 @@ impl Registry {
             session_id: image.session_id,
             stream_id: image.stream_id,
             source_identity: image.source_identity.clone(),
+            sender: Identity::of_source(&image.source_identity),
             closed: closed.clone(),
             handle: self.handle.clone(),
         };

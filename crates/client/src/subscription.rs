@@ -82,7 +82,7 @@ impl Subscription {
     ///
     /// The position of each image is stored after its fragments have been handled.
     pub fn poll(&mut self, limit: usize, mut on_fragment: impl FnMut(Fragment<'_>)) -> usize {
-        self.poll_in_turn(limit, |image, limit| image.poll(limit, &mut on_fragment))
+        self.poll_images(limit, |image, limit| image.poll(limit, &mut on_fragment))
     }
 
     /// Like [`Subscription::poll`], with a handler that returns how to continue; see [`Action`].
@@ -91,7 +91,7 @@ impl Subscription {
         limit: usize,
         mut on_fragment: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        self.poll_in_turn(limit, |image, limit| image.controlled_poll(limit, &mut on_fragment))
+        self.poll_images(limit, |image, limit| image.controlled_poll(limit, &mut on_fragment))
     }
 
     /// Passes one block of each image to the handler: see [`Image::block_poll`]. Returns the total
@@ -104,7 +104,8 @@ impl Subscription {
     /// Calls `poll` for one image after the other until `limit` fragments were read. The second
     /// argument of `poll` is the number of fragments that it may still read.
     #[inline]
-    fn poll_in_turn(
+    #[doc(hidden)]
+    pub fn poll_images(
         &mut self,
         limit: usize,
         mut poll: impl FnMut(&mut Image, usize) -> usize,

@@ -32,6 +32,8 @@ mod ingress;
 mod ingress_claim;
 mod kept_session;
 pub mod numbered;
+#[doc(hidden)]
+pub mod operator;
 mod query;
 pub mod reports;
 mod session;

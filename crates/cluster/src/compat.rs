@@ -5,6 +5,7 @@ pub use crate::features::replacement::has_replaced;
 #[doc(hidden)]
 pub use crate::features::{
     FEATURE_COUNTERS, backup_server as backups, disk_space as storage, identity,
+    operators::OperatorDesk,
 };
 #[doc(hidden)]
 pub use crate::files::{

@@ -107,6 +107,8 @@ pub use blocking::cluster_session::{ClusterSession, ClusterSessionError};
 pub use blocking::wait::Wait;
 #[doc(inline)]
 pub use connection::{ClusterConnection, ConnectOptions, ConnectionError};
+#[doc(inline)]
+pub use driver::config::Encryption;
 pub use run::client_thread::{Client, ClientStartError};
 pub use run::driver_threads::{Driver, DriverStartError};
 #[cfg(feature = "testkit")]
@@ -130,7 +132,7 @@ pub use {
 #[doc(hidden)]
 pub use {archive, archive_client, cluster, cluster_service, consensus, node};
 #[doc(hidden)]
-pub use {client, cluster_client, driver, inspect::directory, memory, os, runtime, wire};
+pub use {client, cluster_client, driver, inspect::directory, memory, os, runtime, security, wire};
 
 #[cfg(feature = "node")]
 #[allow(deprecated)] // For programs that use the earlier name.

@@ -54,16 +54,17 @@ pub(crate) fn code<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     names.map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 
-fn sections() -> [Vec<&'static CounterRow>; 5] {
+fn sections() -> [Vec<&'static CounterRow>; 6] {
     let features = cluster::FEATURE_COUNTERS.iter().flat_map(|(_, rows)| rows.to_vec()).collect();
-    let [archive, member, service, backup] = [
+    let [archive, member, service, backup, encryption] = [
         table::archive::COUNTERS,
         table::member::COUNTERS,
         table::service::COUNTERS,
         table::backup::COUNTERS,
+        table::encryption::COUNTERS,
     ]
     .map(Vec::from);
-    [archive, member, features, service, backup]
+    [archive, member, features, service, backup, encryption]
 }
 
 #[test]

@@ -8,6 +8,7 @@ pub(crate) mod udp;
 use std::str::FromStr;
 
 use runtime::Nanos;
+use runtime::identity::Audience;
 use wire::position::{StreamId, align_frame, is_term_length};
 use wire::uri::{ChannelUri, TimestampOffset, key};
 
@@ -101,6 +102,7 @@ pub(crate) struct PublicationParameters {
     pub(crate) response_correlation_id: Option<i64>,
     pub(crate) reserved_by: Option<i64>,
     pub(crate) greet: Option<i64>,
+    pub(crate) audience: Option<Result<Audience, String>>,
     pub(crate) has_setup_backoff: bool,
 }
 
@@ -116,6 +118,7 @@ pub(crate) struct SubscriptionParameters {
     pub(crate) congestion: Option<CongestionName>,
     pub(crate) nak_delay: Option<Nanos>,
     pub(crate) greet: Option<i64>,
+    pub(crate) audience: Option<Result<Audience, String>>,
 }
 
 /// Parameters of UDP channels, not yet resolved.
@@ -229,6 +232,13 @@ impl<'a> Channel<'a> {
         self.value_or_channel_error("stream-id", &rule, is_requested).map(|_| ())
     }
 
+    /// The value of `peer`. A driver without keys ignores it, so only one with keys refuses an
+    /// invalid one.
+    fn audience(&self) -> Option<Result<Audience, String>> {
+        let text = self.get(key::PEER)?;
+        Some(runtime::config::Setting::parse(text).map_err(|rule| format!("peer={text}: {rule}")))
+    }
+
     pub(crate) fn common(&self) -> Result<CommonParameters, Refusal> {
         let (channel_tag, entity_tag) = self.tags()?;
         Ok(CommonParameters {
@@ -312,6 +322,7 @@ impl<'a> Channel<'a> {
             response_correlation_id: self.response_correlation_id()?,
             reserved_by: self.number(key::RESERVED_BY)?,
             greet: self.number(key::GREET)?,
+            audience: self.audience(),
             has_setup_backoff: self
                 .boolean(key::SETUP_BACKOFF)
                 .unwrap_or_else(|| self.has(key::REPLY_TO)),
@@ -375,6 +386,7 @@ impl<'a> Channel<'a> {
             congestion: self.congestion()?,
             nak_delay: self.value_or_channel_error("nak-delay", DURATION, duration)?,
             greet: self.number(key::GREET)?,
+            audience: self.audience(),
         })
     }
 

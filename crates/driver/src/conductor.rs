@@ -53,6 +53,7 @@ use wire::counters::SystemCounter;
 use wire::ring::to_driver::HEARTBEAT_CLOSED;
 
 use crate::config::Config;
+use crate::encryption::keeper::KeyKeeper;
 use crate::messages::{ConductorEvent, EndpointId, ReceiverCommand, SenderCommand};
 use crate::ports::PortPool;
 use crate::queue::{Inbox, Outbox};
@@ -106,6 +107,7 @@ pub(crate) struct ConductorContext {
     pub(crate) to_receiver: Outbox<ReceiverCommand>,
     pub(crate) inbox: Inbox<ConductorEvent>,
     pub(crate) rng: Rng,
+    pub(crate) keys: Option<KeyKeeper>,
     pub(crate) lock: Box<dyn FileLock>,
 }
 
@@ -130,6 +132,8 @@ pub(crate) struct Conductor {
     rng: Rng,
     /// Lock of the driver's directory, held until the driver ends.
     _lock: Box<dyn FileLock>,
+    /// `None` unless the driver encrypts.
+    keys: Option<KeyKeeper>,
     current_command: CurrentCommand,
     deferred_commands: DeferredCommands,
     /// Addresses of the host names that were looked up for the current command; `None` for those
@@ -222,6 +226,7 @@ impl Conductor {
             inbox: context.inbox,
             rng,
             _lock: context.lock,
+            keys: context.keys,
             current_command: CurrentCommand::default(),
             resolved_hosts: BTreeMap::new(),
             deferred_commands: DeferredCommands::default(),
@@ -292,6 +297,7 @@ impl Conductor {
         self.end_cool_downs(now);
         self.check_images(now.mono);
         self.relay.on_timer(now.mono);
+        self.keys.iter_mut().for_each(|keys| keys.on_timer(&mut self.proxy, now));
         let usable = self.check_space();
         self.check_elastic_logs(usable, now.mono);
         self.unblock_stuck_command(now);
@@ -391,6 +397,7 @@ impl Agent for Conductor {
         self.to_sender.flush();
         self.to_receiver.flush();
         let mut done = self.poll_timer(now)? + self.poll_background(now) + self.poll_lookups(now);
+        self.keys.iter_mut().for_each(|keys| keys.poll(&mut self.proxy, now.mono));
         let (events, requests) = self.poll_inbox(now);
         done += requests;
         for _ in 0..BATCH {

@@ -5,6 +5,7 @@
 //! term lengths and combinations of options.
 
 mod congestion_name;
+mod encryption;
 mod interceptors;
 mod port_range;
 mod resolver;
@@ -23,6 +24,7 @@ use wire::position::is_term_length;
 use crate::channel::{MTU_MAX, MTU_MIN};
 pub use crate::ports::AddressList;
 pub use congestion_name::CongestionName;
+pub use encryption::{Encryption, EncryptionConfig, HostList};
 pub use interceptors::{
     FixedLoss, Interceptor, InterceptorConfig, InterceptorList, MultiGapLoss, RandomLoss,
 };
@@ -61,6 +63,8 @@ pub struct Config {
     pub resolver: ResolverConfig,
     /// Artificial loss.
     pub interceptors: InterceptorConfig,
+    /// Keys and secrets.
+    pub encryption: EncryptionConfig,
 }
 
 /// Whether a rule holds, and the fields of the [`ConfigError`] if it does not.
@@ -112,7 +116,7 @@ groups! {
     directory: DirectoryConfig, buffers: BufferConfig, terms: TermConfig, timeouts: TimeoutConfig,
     untethered: UntetheredConfig, sockets: SocketConfig, flow: FlowConfig, loss: LossConfig,
     subscriptions: SubscriptionConfig, agents: AgentConfig, threads: ThreadConfig,
-    resolver: ResolverConfig, interceptors: InterceptorConfig,
+    resolver: ResolverConfig, interceptors: InterceptorConfig, encryption: EncryptionConfig,
 }
 
 impl Config {
@@ -183,6 +187,7 @@ impl Config {
             ),
         ];
         let rules = rules.into_iter().chain(self.terms.rules()).chain(self.resolver.rules());
+        let rules = rules.chain(self.encryption.rules());
         let mut rules = rules.chain(self.interceptors.rules()).chain(self.range_rules());
         let violated = rules.find(|(holds, ..)| !holds);
         violated

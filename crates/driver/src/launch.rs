@@ -28,7 +28,8 @@ use crate::conductor::counter_space::CounterSpace;
 use crate::conductor::logs::Logs;
 use crate::conductor::proxy::ClientProxy;
 use crate::conductor::{Conductor, ConductorContext};
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, EncryptionConfig};
+use crate::encryption::keeper::KeyKeeper;
 use crate::queue::queue;
 use crate::receiver::Receiver;
 use crate::relay::Relay;
@@ -115,6 +116,7 @@ impl DriverAgents {
 /// there is too little space, `cnc.dat` is removed again.
 pub fn launch(config: Config, ports: &Ports, now: Now) -> Result<DriverAgents, LaunchError> {
     config.check()?;
+    let keys = KeyKeeper::load(&config.encryption, ports, now)?;
     let lock = directory::prepare(&config, ports, now)?;
     let header = cnc::Header {
         lengths: cnc::BufferLengths {
@@ -148,10 +150,21 @@ pub fn launch(config: Config, ports: &Ports, now: Now) -> Result<DriverAgents, L
     let loss = create_reserved(ports, &loss_path, loss_length, [whole_report]);
     let loss = loss.inspect_err(|_| remove_cnc_file(ports, &path))?;
     let loss_report = LossReport::new(AtomicBuffer::new(Arc::clone(loss.region())));
-    let agents = create_agents(config, ports, (&cnc_buffer, &sections), loss_report, lock, now)?;
+    let agents =
+        create_agents(config, ports, (&cnc_buffer, &sections), loss_report, (lock, keys), now)?;
     // Release: a client that reads the version sees everything that was written before.
     cnc_buffer.store_i32_release(cnc::VERSION_OFFSET, cnc::VERSION.0);
     Ok(agents)
+}
+
+/// Reads the keys and secrets as [`launch()`] does. Returns the key that the driver would use.
+#[doc(hidden)]
+pub fn check_keys(
+    config: &EncryptionConfig,
+    ports: &Ports,
+    now: Now,
+) -> Result<Option<security::IssuedKey>, LaunchError> {
+    Ok(KeyKeeper::load(config, ports, now)?.and_then(KeyKeeper::into_key))
 }
 
 /// Creates and maps a file, and reserves space for the given parts.
@@ -195,7 +208,7 @@ fn create_agents(
     ports: &Ports,
     (cnc_buffer, sections): (&AtomicBuffer, &Sections),
     loss_report: LossReport,
-    lock: directory::Lock,
+    (lock, mut keys): (directory::Lock, Option<KeyKeeper>),
     now: Now,
 ) -> Result<DriverAgents, LaunchError> {
     let section = |section: cnc::Section| cnc_buffer.slice(section.offset, section.length);
@@ -216,22 +229,26 @@ fn create_agents(
     // Takes correlation id 0, so that no command gets it: answers to invalid commands carry 0.
     let _zero = commands.producer().next_correlation_id();
     commands.set_heartbeat_ms(now.epoch_millis());
-    let proxy = ClientProxy::new(
+    let mut proxy = ClientProxy::new(
         Transmitter::new(section(sections.to_clients))?,
         (counters, space),
         system.clone(),
         ErrorLog::new(section(sections.error_log)),
         ports.event_log(),
     );
+    let added = keys.as_mut().map(|keys| keys.add_counters(&mut proxy)).transpose();
+    added.map_err(|it| LaunchError::Io { path, error: io::Error::other(it.text) })?;
     let (to_sender, sender_inbox) = queue(SystemCounter::SenderProxyFails, &system);
     let (to_receiver, receiver_inbox) = queue(SystemCounter::ReceiverProxyFails, &system);
     let (sender_events, inbox) = queue(SystemCounter::ConductorProxyFails, &system);
     let receiver_events = sender_events.another_outbox();
-    let sender = Sender::new(&config, sender_inbox, sender_events, system.clone());
+    let mut sender = Sender::new(&config, sender_inbox, sender_events, system.clone());
     let receiver_queues = (receiver_inbox, receiver_events);
     let relay = Arc::new(Relay::new(ports.rng("driver relay")));
-    let receiver =
+    let mut receiver =
         Receiver::new(&config, receiver_queues, loss_report, Arc::clone(&relay), system.clone());
+    sender.encryption = keys.as_ref().map(|keys| Arc::clone(&keys.shared));
+    receiver.encryption.clone_from(&sender.encryption);
     let files = Arc::clone(&ports.files);
     let logs = Logs::new(Arc::clone(&files), ports.background(), &config.directory, system);
     let conductor = Conductor::new(ConductorContext {
@@ -247,6 +264,7 @@ fn create_agents(
         inbox,
         rng: ports.rng("driver conductor"),
         lock,
+        keys,
         config,
     });
     Ok(DriverAgents {

@@ -14,6 +14,7 @@ mod channel;
 mod conductor;
 pub mod config;
 mod driver_names;
+mod encryption;
 pub mod launch;
 mod messages;
 mod poll_limit;

@@ -4,6 +4,7 @@
 
 use std::net::SocketAddr;
 
+use runtime::identity::Identity;
 use wire::frame::Setup;
 use wire::position::{SessionId, StreamId};
 
@@ -65,6 +66,8 @@ pub(crate) enum ReceiverCommand {
     AddImage(EndpointId, Box<ReceiverImage>),
     /// No image will be created for the most recent setup frame of this session.
     RefuseSetup { endpoint: EndpointId, stream: StreamId, session: SessionId },
+    /// Tell this source that its key may not send this stream.
+    Deny { endpoint: EndpointId, transport: i64, source: SocketAddr, stream: StreamId },
     /// Change one image.
     Image { endpoint: EndpointId, correlation_id: i64, change: ImageChange },
     /// End the cool-down, in which the receiver ignores a session whose image has timed out. Data
@@ -112,6 +115,7 @@ pub(crate) enum ConductorEvent {
         control: Option<SocketAddr>,
         source: SocketAddr,
         setup: Setup,
+        sender: Option<Identity>,
     },
     /// The sender has released a publication.
     PublicationReleased { registration_id: i64 },

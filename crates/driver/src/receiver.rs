@@ -24,6 +24,7 @@ use runtime::{Agent, Halt, Nanos, Now, Work};
 use wire::counters::SystemCounter;
 
 use crate::config::Config;
+use crate::encryption;
 use crate::messages::{ConductorEvent, EndpointId, ReceiverCommand};
 use crate::queue::{Inbox, Outbox};
 use crate::relay::{Parcels, Relay};
@@ -46,6 +47,7 @@ pub(crate) struct Receiver {
     /// Empty between passes. It is a field only so that its memory is reused.
     parcels: Parcels,
     system: SystemCounters,
+    pub(crate) encryption: Option<Arc<encryption::Shared>>,
     stall_tracker: StallTracker,
     /// Earliest time at which an endpoint has to act without new input, as last computed.
     deadline: Nanos,
@@ -76,6 +78,7 @@ impl Receiver {
             deadline: Nanos(0),
             is_deadline_stale: true,
             was_idle: false,
+            encryption: None,
         }
     }
 
@@ -103,15 +106,17 @@ impl Receiver {
     #[cold]
     fn send_parcels(&mut self) {
         let mut rest = &self.parcels.bytes[..];
-        let runs = self.parcels.list.chunk_by(|one, next| one.0 == next.0);
+        let runs = self.parcels.list.chunk_by(|one, next| (one.0, &one.2) == (next.0, &next.2));
         for run in runs.flat_map(|run| run.chunks(RELAY_BATCH)) {
             let mut datagrams = [&[][..]; RELAY_BATCH];
-            for (datagram, (_, length)) in datagrams.iter_mut().zip(run) {
+            for (datagram, (_, length, _)) in datagrams.iter_mut().zip(run) {
                 (*datagram, rest) = rest.split_at(*length);
             }
             // While the socket is closed, as during an election, the datagrams are lost.
-            let _is_sent =
-                self.endpoints.iter_mut().any(|it| it.relay(run[0].0, &datagrams[..run.len()]));
+            let _is_sent = self
+                .endpoints
+                .iter_mut()
+                .any(|it| it.relay(run[0].0, run[0].2.as_ref(), &datagrams[..run.len()]));
         }
         self.parcels.list.clear();
         self.parcels.bytes.clear();
@@ -128,7 +133,10 @@ impl Receiver {
         use ReceiverCommand as Command;
         let now = time.mono;
         match command {
-            Command::AddEndpoint(endpoint) => self.endpoints.push(*endpoint),
+            Command::AddEndpoint(mut endpoint) => {
+                endpoint.is_sealed = self.encryption.is_some();
+                self.endpoints.push(*endpoint);
+            }
             Command::RemoveEndpoint(id) => {
                 if let Some(index) = self.endpoints.iter().position(|endpoint| endpoint.id() == id)
                 {
@@ -159,6 +167,9 @@ impl Receiver {
             }
             Command::RefuseSetup { endpoint, stream, session } => {
                 self.with_endpoint(endpoint, |e| e.refuse_setup(stream.0, session.0));
+            }
+            Command::Deny { endpoint, transport, source, stream } => {
+                self.with_endpoint(endpoint, |e| e.deny(transport, source, stream.0));
             }
             Command::Image { endpoint: id, correlation_id, change } => {
                 let events = &mut self.events;
@@ -200,6 +211,7 @@ impl Agent for Receiver {
             now,
         );
         let (time, now) = (now, now.mono);
+        self.encryption.iter().for_each(|shared| shared.advance(now));
         self.events.flush();
         let mut done = self.poll_commands(time);
         if self.relay.take_outgoing(&mut self.parcels) {

@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use runtime::Nanos;
+use runtime::identity::{Audience, Identity};
 use runtime::random::Rng;
 
 /// A greeting counts for this long. Greeters repeat theirs several times meanwhile.
@@ -44,8 +45,8 @@ pub(crate) struct Route {
 /// Datagrams for the receiver agent to send.
 #[derive(Default)]
 pub(crate) struct Parcels {
-    /// The route and the length of each datagram in `bytes`.
-    pub(crate) list: Vec<(Route, usize)>,
+    /// The route, the length and the audience of each datagram in `bytes`.
+    pub(crate) list: Vec<(Route, usize, Option<Audience>)>,
     pub(crate) bytes: Vec<u8>,
 }
 
@@ -63,8 +64,11 @@ struct State {
     next_expiry: Nanos,
     outgoing: Parcels,
     /// Frames of receivers, by their source and by the id of the send endpoint that waits for them.
-    feedback: BTreeMap<(SocketAddr, u64), Vec<Vec<u8>>>,
+    feedback: BTreeMap<(SocketAddr, u64), Vec<Feedback>>,
 }
+
+/// A frame, and the key of its sender.
+type Feedback = (Vec<u8>, Option<Identity>);
 
 impl Relay {
     pub(crate) fn new(mut rng: Rng) -> Self {
@@ -107,11 +111,11 @@ impl Relay {
     }
 
     /// A status message, NAK or error frame has arrived at a receive socket.
-    pub(crate) fn on_feedback(&self, source: SocketAddr, frame: &[u8]) {
+    pub(crate) fn on_feedback(&self, source: SocketAddr, frame: &[u8], sender: Option<&Identity>) {
         let mut state = self.state();
         let waiting = state.feedback.range_mut((source, 0)..=(source, u64::MAX));
         let with_room = waiting.filter(|(_, frames)| frames.len() < FEEDBACK_MAX);
-        with_room.for_each(|(_, frames)| frames.push(frame.to_vec()));
+        with_room.for_each(|(_, frames)| frames.push((frame.to_vec(), sender.cloned())));
     }
 
     /// Exchanges the empty `parcels` for those that wait. Returns whether there are any.
@@ -128,14 +132,19 @@ impl Relay {
     }
 
     /// Returns how many of the datagrams have found room.
-    fn send(&self, state: &mut State, route: Route, datagrams: &[&[u8]]) -> usize {
+    fn send(
+        &self,
+        state: &mut State,
+        (route, audience): (Route, Option<&Audience>),
+        datagrams: &[&[u8]],
+    ) -> usize {
         let Parcels { list, bytes } = &mut state.outgoing;
         let before = list.len();
         for datagram in datagrams {
             if bytes.len() + datagram.len() > OUTGOING_MAX {
                 break;
             }
-            list.push((route, datagram.len()));
+            list.push((route, datagram.len(), audience.cloned()));
             bytes.extend_from_slice(datagram);
         }
         self.has_outgoing.store(true, Ordering::Relaxed);

@@ -14,12 +14,15 @@ pub(crate) mod retransmit;
 mod setups;
 mod sleepers;
 
+use std::sync::Arc;
+
 use runtime::duty_cycle::StallTracker;
 use runtime::point::{Point, should_inject};
 use runtime::{Agent, Halt, Nanos, Now, Work};
 use wire::counters::SystemCounter;
 
 use crate::config::Config;
+use crate::encryption;
 use crate::messages::{ConductorEvent, EndpointId, SenderCommand};
 use crate::queue::{Inbox, Outbox};
 use crate::receiver::loss_generator::LossGenerators;
@@ -44,6 +47,7 @@ pub(crate) struct Sender {
     /// Artificial loss of datagrams from receivers; `None` if it is not configured.
     loss: Option<LossGenerators>,
     system: SystemCounters,
+    pub(crate) encryption: Option<Arc<encryption::Shared>>,
     stall_tracker: StallTracker,
     /// Number of passes with data after which the sender polls for status messages.
     poll_ratio: u32,
@@ -89,6 +93,7 @@ impl Sender {
             deadline: Nanos(0),
             is_deadline_stale: true,
             was_idle: false,
+            encryption: None,
         }
     }
 
@@ -256,6 +261,7 @@ impl Agent for Sender {
             now,
         );
         let (time, now) = (now, now.mono);
+        self.encryption.iter().for_each(|shared| shared.advance(now));
         self.events.flush();
         let mut done = self.poll_commands(now) + self.sleepers.listen(&mut self.endpoints);
         if self.sleepers.next_deadline() <= now {

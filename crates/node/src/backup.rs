@@ -127,6 +127,7 @@ pub(crate) fn launch_parts(
     now: Now,
 ) -> Result<(Box<dyn Agent>, archive::Archive, ClusterBackup), BackupLaunchError> {
     check_is_unused(&backup.directory, ports)?;
+    config.check_key(false, ports, now)?;
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, backup_client) = (client("archive"), client("backup"));
     let mut driver = driver::launch(config.driver, ports, now)?.together();

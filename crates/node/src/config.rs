@@ -9,6 +9,9 @@ use cluster::config::{CLOCK, Clock};
 use cluster::storage::StorageLimit;
 use runtime::config::{OptionRow, Setting as _, SettingError};
 use runtime::event_log::EventOptions;
+use runtime::identity::Role;
+use runtime::{Now, Ports};
+use security::IssuedKey;
 use wire::bytes::SemanticVersion;
 use wire::position::StreamId;
 
@@ -232,16 +235,49 @@ impl Config {
     /// See [`Secret::read`].
     pub fn read_secrets(&mut self, read: ReadFile<'_>) -> io::Result<()> {
         let is_shared = self.archive.access.secret == self.cluster_access.secret;
+        let encryption = &mut self.driver.encryption;
+        let encrypts_with_it = self.archive.access.secret == encryption.secret;
         self.archive.access.secret.read(read)?;
+        if encrypts_with_it {
+            encryption.secret.clone_from(&self.archive.access.secret);
+        }
         if is_shared {
             // The file may be a pipe, which can be read only once.
             self.cluster_access.secret.clone_from(&self.archive.access.secret);
         }
         self.cluster_access.secret.read(read)?;
+        encryption.second_secret.read(read)?;
+        self.archive.access.secret.accept_too(&encryption.second_secret);
+        self.cluster_access.secret.accept_too(&encryption.second_secret);
         // Copies only the secret. `copy_shared_options` would overwrite other options that the
         // program may have changed.
         self.copy_secret();
         Ok(())
+    }
+
+    /// Reads the node's key, and checks that it is that of this member. A backup or a standby, for
+    /// which `is_member` is false, may have the key of a backup or of any member.
+    #[doc(hidden)]
+    pub fn check_key(
+        &self,
+        is_member: bool,
+        ports: &Ports,
+        now: Now,
+    ) -> Result<Option<IssuedKey>, driver::LaunchError> {
+        let Some(key) = driver::launch::check_keys(&self.driver.encryption, ports, now)? else {
+            return Ok(None);
+        };
+        let (identity, id) = (&key.identity, self.cluster.member.member_id);
+        let expected = match identity.role() {
+            _ if is_member && identity.member_id() != Some(id) => format!("that of member-{id}"),
+            Role::Member | Role::Backup => return Ok(Some(key)),
+            _ => "the role backup".to_string(),
+        };
+        let error = io::Error::other(format!("it has the key of {identity}, expected {expected}"));
+        Err(driver::LaunchError::Io {
+            path: self.driver.encryption.key_file.clone().unwrap_or_default(),
+            error,
+        })
     }
 
     /// Copies the secret of the archive to the parts that are its clients.

@@ -126,6 +126,7 @@ pub fn launch(
     if given != configured || service_count < given {
         return Err(LaunchError::Services { given, configured: configured.min(service_count) });
     }
+    config.check_key(true, ports, now)?;
     let termination_timeout = config.cluster.timeouts.termination_timeout;
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, module_client) = (client("archive"), client("consensus module"));

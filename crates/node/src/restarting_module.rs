@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use cluster::ConsensusModule;
 use cluster::authentication::{Authenticator, MemberAccess, Verdict};
 use consensus::{ClusterSessionId, Consensus};
+use runtime::identity::Identity;
 use runtime::{Agent, Halt, Now, Ports, Work};
 
 /// Launches the consensus module of a node, with the same options each time.
@@ -55,6 +56,16 @@ impl Authenticator for SharedAuthenticator {
 
     fn on_connect(&mut self, session: ClusterSessionId, credentials: &[u8], now: Now) -> Verdict {
         self.lock().on_connect(session, credentials, now)
+    }
+
+    fn on_connect_with_key(
+        &mut self,
+        session: ClusterSessionId,
+        key: &Identity,
+        credentials: &[u8],
+        now: Now,
+    ) -> Verdict {
+        self.lock().on_connect_with_key(session, key, credentials, now)
     }
 
     fn on_challenge_response(

@@ -70,12 +70,17 @@ impl Workers for OsWorkers {
     }
 }
 
+enum Queued {
+    Job(Ticket, Job),
+    Task(Box<dyn FnOnce() + Send>),
+}
+
 struct OsBackground {
     files: Arc<dyn Files>,
     network: Option<Arc<dyn Network>>,
     /// Sends jobs to the helper thread. `None` before the first job. When the sender is dropped,
     /// the thread does the remaining jobs and ends.
-    jobs: Option<Sender<(Ticket, Job)>>,
+    jobs: Option<Sender<Queued>>,
     outcome_sender: Sender<(Ticket, Outcome)>,
     outcomes: Receiver<(Ticket, Outcome)>,
     next_ticket: u64,
@@ -84,7 +89,7 @@ struct OsBackground {
 }
 
 impl OsBackground {
-    fn start_thread(&self) -> io::Result<Sender<(Ticket, Job)>> {
+    fn start_thread(&self) -> io::Result<Sender<Queued>> {
         let (job_sender, jobs) = channel();
         let (files, outcomes) = (Arc::clone(&self.files), self.outcome_sender.clone());
         let network = self.network.clone();
@@ -92,7 +97,14 @@ impl OsBackground {
         thread::Builder::new().name("background".to_owned()).spawn(move || {
             unpin();
             let mut trimmer = heap::Trimmer::default();
-            while let Some((ticket, job)) = trimmer.next_job(&jobs) {
+            while let Some(queued) = trimmer.next_job(&jobs) {
+                let (ticket, job) = match queued {
+                    Queued::Job(ticket, job) => (ticket, job),
+                    Queued::Task(task) => {
+                        task();
+                        continue;
+                    }
+                };
                 let is_release = matches!(job, Job::Release(_));
                 let outcome = perform(files.as_ref(), job).unwrap_or_else(Outcome::Failed);
                 // Sending fails if the queue was dropped. The thread still does its remaining jobs.
@@ -106,11 +118,11 @@ impl OsBackground {
         Ok(job_sender)
     }
 
-    fn send_job(&mut self, ticket: Ticket, job: Job) -> io::Result<()> {
+    fn send_job(&mut self, job: Queued) -> io::Result<()> {
         if self.jobs.is_none() {
             self.jobs = Some(self.start_thread()?);
         }
-        let sent = self.jobs.as_ref().map(|jobs| jobs.send((ticket, job)));
+        let sent = self.jobs.as_ref().map(|jobs| jobs.send(job));
         match sent {
             Some(Ok(())) => Ok(()),
             _ => Err(io::Error::other("the background thread has panicked")),
@@ -119,11 +131,15 @@ impl OsBackground {
 }
 
 impl Background for OsBackground {
+    fn run(&mut self, task: Box<dyn FnOnce() + Send>) {
+        let _ = self.send_job(Queued::Task(task));
+    }
+
     fn submit(&mut self, job: Job) -> Ticket {
         let ticket = Ticket(self.next_ticket);
         self.next_ticket += 1;
         self.unpolled_count += 1;
-        if let Err(error) = self.send_job(ticket, job) {
+        if let Err(error) = self.send_job(Queued::Job(ticket, job)) {
             // `self` holds the receiver of the outcomes, so sending an outcome cannot fail.
             let _ = self.outcome_sender.send((ticket, Outcome::Failed(error)));
         }

@@ -64,6 +64,10 @@ fn create_new(path: &Path) -> io::Result<fs::File> {
 }
 
 impl Files for OsFiles {
+    fn read_start(&self, path: &Path, length_max: u64) -> io::Result<Vec<u8>> {
+        crate::read_only::read(path, length_max)
+    }
+
     fn io_time(&self) -> runtime::Nanos {
         crate::clock::now_mono()
     }

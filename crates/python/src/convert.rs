@@ -20,6 +20,7 @@ pub(crate) fn to_options(arguments: Option<&Bound<'_, PyDict>>) -> PyResult<Conn
             "connect_timeout" => options.connect_timeout(to_duration(&name, value.extract()?)?),
             "timeout" => options.timeout(to_duration(&name, value.extract()?)?),
             "secret_file" => options.secret_file(value.extract::<PathBuf>()?),
+            "key_file" => options.key_file(value.extract::<PathBuf>()?),
             "secret" => match value.cast::<PyBytes>() {
                 Ok(bytes) => options.secret(bytes.as_bytes()),
                 Err(_) => options.secret(value.extract::<String>()?),

@@ -135,6 +135,13 @@ pub trait Background: Send {
 
     /// Passes the outcomes of finished jobs to `on`, oldest first, each once. Returns how many.
     fn poll(&mut self, on: &mut dyn FnMut(Ticket, Outcome)) -> usize;
+
+    /// Runs a task that may block, and that delivers its result itself. By default, as in a
+    /// simulation, it runs at once. If no thread can be started, it is dropped.
+    #[doc(hidden)]
+    fn run(&mut self, task: Box<dyn FnOnce() + Send>) {
+        task();
+    }
 }
 
 /// Creates queues for background jobs, and the event log, whose lines a background thread writes.

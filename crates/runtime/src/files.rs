@@ -40,6 +40,12 @@ pub trait Files: Send + Sync {
     /// `NotFound`, or any other I/O error.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
+    /// The first `length_max` bytes of a file, which may be read-only.
+    #[doc(hidden)]
+    fn read_start(&self, path: &Path, length_max: u64) -> io::Result<Vec<u8>> {
+        read_start(&*self.open(path)?, length_max)
+    }
+
     /// Creates an empty file at a path that must not exist yet.
     ///
     /// # Errors
@@ -498,4 +504,11 @@ impl Mapping {
     pub fn release(&self, range: Range<u64>) -> io::Result<()> {
         self.backing.release(range)
     }
+}
+
+/// The first `length_max` bytes of a file.
+#[doc(hidden)]
+pub fn read_start(file: &dyn File, length_max: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(file.length()?.min(length_max)).unwrap_or(0)];
+    read_exact_at(file, &mut bytes, 0).map(|()| bytes)
 }

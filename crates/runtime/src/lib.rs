@@ -20,6 +20,7 @@ pub mod duty_cycle;
 pub mod elastic;
 pub mod event_log;
 pub mod files;
+pub mod identity;
 pub mod idle;
 pub mod invoker;
 pub mod liveness;

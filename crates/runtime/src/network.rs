@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use wire::time::{EpochNanos, Nanos};
 
+use crate::identity::{Audience, Identity};
+
 /// Address, peer, multicast group and buffer lengths of a socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SocketOptions {
@@ -170,6 +172,10 @@ impl<N: Network + ?Sized> Network for Arc<N> {
     }
 }
 
+/// See [`Socket::receive_identified`].
+#[doc(hidden)]
+pub type OnIdentified<'a> = &'a mut dyn FnMut(&Datagram<'_>, Option<&Identity>) -> Result<(), i32>;
+
 /// One bound UDP socket.
 pub trait Socket: Send {
     /// The bound address, with the port that the host chose.
@@ -249,6 +255,25 @@ pub trait Socket: Send {
     fn set_dormant(&mut self, is_dormant: bool) -> bool {
         let _ = is_dormant;
         false
+    }
+
+    /// Like [`Socket::receive`], with the key of each sender if the socket encrypts. `on` returns
+    /// the id of a stream that this sender may not use, to have it [denied](Socket::deny).
+    #[doc(hidden)]
+    fn receive_identified(&mut self, limit: usize, on: OnIdentified<'_>) -> io::Result<usize> {
+        self.receive(limit, &mut |datagram| _ = on(&datagram, None))
+    }
+
+    /// From now on, a socket that encrypts sends only to this audience; with `None` to any peer.
+    #[doc(hidden)]
+    fn restrict(&mut self, audience: Option<&Audience>) {
+        let _ = audience;
+    }
+
+    /// Reports on both sides that a peer may not use a stream.
+    #[doc(hidden)]
+    fn deny(&mut self, peer: SocketAddr, stream_id: i32) {
+        let _ = (peer, stream_id);
     }
 
     /// How often the host refused to send several datagrams as one message (UDP GSO). They were

@@ -94,6 +94,18 @@ pub fn is_bug_injected(name: &str) -> bool {
     }
 }
 
+/// Shows a simulation the datagrams that are about to be sealed. Does nothing without the feature
+/// `points`.
+#[doc(hidden)]
+#[inline]
+pub fn before_sealing(datagrams: &[&[u8]]) {
+    #[cfg(feature = "points")]
+    armed::TAP
+        .with_borrow(|tap| tap.iter().for_each(|tap| datagrams.iter().copied().for_each(tap)));
+    #[cfg(not(feature = "points"))]
+    let _ = datagrams;
+}
+
 /// The earlier name of [`should_inject`].
 #[deprecated(note = "use `should_inject`")]
 #[doc(hidden)]
@@ -104,7 +116,7 @@ pub fn strikes(point: Point) -> bool {
 }
 
 #[cfg(feature = "points")]
-pub use armed::{arm, disarm, inject_bug};
+pub use armed::{arm, disarm, inject_bug, set_tap};
 
 #[cfg(feature = "points")]
 mod armed {
@@ -154,7 +166,15 @@ mod armed {
         }
     }
 
+    type Tap = Box<dyn Fn(&[u8])>;
+
+    #[doc(hidden)]
+    pub fn set_tap(tap: impl Fn(&[u8]) + 'static) {
+        TAP.set(Some(Box::new(tap)));
+    }
+
     thread_local! {
+        pub(super) static TAP: RefCell<Option<Tap>> = const { RefCell::new(None) };
         static ARMED: RefCell<Vec<ArmedPoint>> = const { RefCell::new(Vec::new()) };
         pub(super) static BUG: Cell<Option<&'static str>> = const { Cell::new(None) };
     }

@@ -33,13 +33,15 @@ pub struct Secret {
     file: Option<PathBuf>,
     /// Empty until the file is read.
     bytes: Vec<u8>,
+    /// Accepted too, and never sent; empty unless the secret is being changed.
+    second: Vec<u8>,
 }
 
 impl Secret {
     /// A secret that does not come from a file.
     #[must_use]
     pub fn new(bytes: impl Into<Vec<u8>>) -> Self {
-        Self { file: None, bytes: bytes.into() }
+        Self { file: None, bytes: bytes.into(), second: Vec::new() }
     }
 
     /// The file from which the secret is read.
@@ -87,6 +89,17 @@ impl Secret {
         &self.bytes
     }
 
+    /// Accepts `second` too, while a cluster changes its secret. It must have been read.
+    pub fn accept_too(&mut self, second: &Self) {
+        self.second.clone_from(&second.bytes);
+    }
+
+    /// The secret, and then the second one if there is one.
+    #[doc(hidden)]
+    pub fn accepted(&self) -> impl Iterator<Item = &[u8]> {
+        [&self.bytes[..], &self.second].into_iter().take_while(|bytes| !bytes.is_empty())
+    }
+
     /// Whether a client has sent this secret. Always false while the secret is not known. A byte
     /// order mark and white space at the end do not count: programs often send a whole file.
     ///
@@ -94,7 +107,10 @@ impl Secret {
     /// cannot guess the secret byte by byte. The time may reveal the length of the secret.
     #[must_use]
     pub fn matches(&self, credentials: &[u8]) -> bool {
-        let (secret, credentials) = (essence(&self.bytes), essence(credentials));
+        self.accepted().any(|secret| Self::are_equal(essence(secret), essence(credentials)))
+    }
+
+    fn are_equal(secret: &[u8], credentials: &[u8]) -> bool {
         if secret.is_empty() || secret.len() != credentials.len() {
             return false;
         }
@@ -107,7 +123,9 @@ impl Secret {
 }
 
 /// A secret without what editors add to a file, unless nothing would be left.
-fn essence(bytes: &[u8]) -> &[u8] {
+#[doc(hidden)]
+#[must_use]
+pub fn essence(bytes: &[u8]) -> &[u8] {
     let trimmed = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).trim_ascii_end();
     if trimmed.is_empty() { bytes } else { trimmed }
 }
@@ -122,7 +140,7 @@ impl fmt::Debug for Secret {
 impl Setting for Secret {
     fn parse(text: &str) -> Result<Self, String> {
         let file = Some(text).filter(|text| !text.is_empty()).map(PathBuf::from);
-        Ok(Self { file, bytes: Vec::new() })
+        Ok(Self { file, ..Self::default() })
     }
 
     fn show(&self) -> String {

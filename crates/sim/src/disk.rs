@@ -293,6 +293,9 @@ fn check_parent(paths: &PathTable, path: &Path) -> io::Result<()> {
     }
 }
 
+/// Files that all hosts have, outside their disks.
+pub(crate) type Mounts = Arc<Mutex<BTreeMap<PathBuf, Vec<u8>>>>;
+
 /// The files of a host, as one process uses them.
 pub(crate) struct SimFiles {
     store: Arc<Store>,
@@ -300,6 +303,7 @@ pub(crate) struct SimFiles {
     alive: Arc<AtomicBool>,
     /// Whether the process only observes the host for a test. Faults do not affect its reads.
     is_observer: bool,
+    mounts: Mounts,
 }
 
 impl SimFiles {
@@ -308,8 +312,9 @@ impl SimFiles {
         process: ProcessId,
         alive: Arc<AtomicBool>,
         is_observer: bool,
+        mounts: Mounts,
     ) -> Self {
-        Self { store, process, alive, is_observer }
+        Self { store, process, alive, is_observer, mounts }
     }
 
     /// Returns an error once the process has ended. Its destructors can then no longer change
@@ -333,6 +338,11 @@ fn check_alive(alive: &AtomicBool) -> io::Result<()> {
 }
 
 impl Files for SimFiles {
+    fn read_start(&self, path: &Path, length_max: u64) -> io::Result<Vec<u8>> {
+        let mounted = lock(&self.mounts).get(path).cloned();
+        mounted.map_or_else(|| runtime::files::read_start(&*self.open(path)?, length_max), Ok)
+    }
+
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.check_alive()?;
         Ok(self.opened(self.store.file(path)?))

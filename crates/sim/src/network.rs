@@ -85,6 +85,7 @@ struct Packet {
     /// World time at which the datagram reached the receiving host.
     arrival: Nanos,
     bytes: Vec<u8>,
+    is_sealed: bool,
 }
 
 /// The state of the whole network.
@@ -230,7 +231,11 @@ impl NetworkCore {
         while self.next_due() <= now {
             let Some(Reverse((due, _, index))) = self.in_flight.pop() else { return };
             self.trace.mix_time(due);
-            self.trace.mix_bytes(&self.packets[index].bytes);
+            match &self.packets[index].bytes[..] {
+                // Keys are random even here. Nothing else depends on them.
+                sealed if self.packets[index].is_sealed => self.trace.mix(sealed.len() as u64),
+                bytes => self.trace.mix_bytes(bytes),
+            }
             self.packets[index].arrival = due;
             self.arrive(index);
         }
@@ -539,6 +544,7 @@ impl NetworkCore {
             let index = self.allocate_packet(source, destination, to.0);
             let packet = &mut self.packets[index];
             packet.bytes.extend_from_slice(bytes);
+            packet.is_sealed = wire::sealed::has_type(bytes);
             if delivery.corrupt {
                 corrupt(&mut packet.bytes, &mut self.rng);
             }

@@ -123,6 +123,7 @@ pub(crate) struct Process {
 /// A simulated world. See the crate's documentation.
 pub struct World {
     seed: u64,
+    mounts: crate::disk::Mounts,
     pub(crate) options: WorldOptions,
     pub(crate) now: Nanos,
     pub(crate) rng: Rng,
@@ -175,6 +176,7 @@ impl World {
         Self {
             seed,
             options,
+            mounts: Arc::default(),
             now: Nanos(0),
             rng: Rng::new(seed, "schedule"),
             append_rng: Rng::new(seed, "lost appends"),
@@ -191,6 +193,11 @@ impl World {
             order: Vec::new(),
             current: CurrentAgent::default(),
         }
+    }
+
+    /// Provides a key file on all hosts, as a mounted secret is: no fault of a disk affects it.
+    pub fn mount(&mut self, path: impl Into<std::path::PathBuf>, content: impl Into<Vec<u8>>) {
+        lock(&self.mounts).insert(path.into(), content.into());
     }
 
     /// Adds a host. Its name resolves to its addresses. Each host also has loopback addresses.
@@ -247,7 +254,13 @@ impl World {
         let id = ProcessId(self.processes.len());
         let alive = Arc::new(AtomicBool::new(true));
         let store = Arc::clone(&self.hosts[host.0].store);
-        let files = Arc::new(SimFiles::new(store, id, Arc::clone(&alive), is_observer));
+        let files = Arc::new(SimFiles::new(
+            store,
+            id,
+            Arc::clone(&alive),
+            is_observer,
+            self.mounts.clone(),
+        ));
         let ports = Ports {
             network: Arc::new(SimNetwork::new(
                 Arc::clone(&self.network),

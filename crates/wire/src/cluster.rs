@@ -35,6 +35,8 @@ pub mod introduction;
 pub mod log;
 pub mod mark;
 pub mod node_state;
+#[doc(hidden)]
+pub mod operator;
 pub mod peer;
 pub mod progress;
 pub mod proof;

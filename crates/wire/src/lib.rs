@@ -29,5 +29,7 @@ mod open_enum;
 pub mod position;
 pub mod resolution;
 pub mod ring;
+#[doc(hidden)]
+pub mod sealed;
 pub mod time;
 pub mod uri;

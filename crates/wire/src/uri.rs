@@ -132,6 +132,8 @@ pub mod key {
     pub const REPLY_TO: &str = "reply-to";
     /// Whether a publication sends its setups ever more rarely until a receiver answers.
     pub const SETUP_BACKOFF: &str = "setup-backoff";
+    /// Only in Coracle: the roles and identities that may be at the other end of the stream.
+    pub const PEER: &str = "peer";
 }
 
 /// How a channel transports frames.

@@ -35,6 +35,7 @@ mod client_process;
 mod clients;
 mod contents;
 mod disk_faults;
+mod encryption;
 mod faults;
 pub mod fixture;
 mod fixture_faults;
@@ -74,6 +75,7 @@ mod votes;
 use runtime::Nanos;
 
 pub use backup::BackupKind;
+pub use encryption::Wire;
 pub use fixture_faults::MemberAgent;
 pub use injected_bug::InjectedBug;
 pub use minimise::{MinimisedScenario, minimise};

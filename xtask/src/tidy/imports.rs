@@ -15,7 +15,8 @@ struct Crate {
 /// The lowest crates. Tests of all crates above layer 2 may use them.
 const LOWEST: [&str; 3] = ["wire", "memory", "runtime"];
 /// The crates of layers 0 to 6, except `os`.
-const LAYERS_0_TO_6: [&str; 14] = [
+const LAYERS_0_TO_6: [&str; 15] = [
+    "security",
     "wire",
     "memory",
     "runtime",
@@ -33,14 +34,15 @@ const LAYERS_0_TO_6: [&str; 14] = [
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 29] = [
+const CRATES: [Crate; 30] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
     Crate { name: "os", layer: 2, imports: &LOWEST },
     Crate { name: "sim", layer: 2, imports: &LOWEST },
+    Crate { name: "security", layer: 2, imports: &["wire", "runtime"] },
     Crate { name: "client", layer: 3, imports: &LOWEST },
-    Crate { name: "driver", layer: 3, imports: &LOWEST },
+    Crate { name: "driver", layer: 3, imports: &["wire", "memory", "runtime", "security"] },
     Crate { name: "consensus", layer: 3, imports: &["wire"] },
     Crate { name: "archive-client", layer: 4, imports: &["wire", "memory", "runtime", "client"] },
     Crate {
@@ -64,8 +66,8 @@ const CRATES: [Crate; 29] = [
         layer: 6,
         imports: &["wire", "memory", "runtime", "cluster-service", "cluster-client"],
     },
-    // The first 11 crates of the list are those of layers 0 to 5, except `os` and `sim`.
-    Crate { name: "node", layer: 6, imports: LAYERS_0_TO_6.split_at(11).0 },
+    // The first 12 crates of the list are those of layers 0 to 5, except `os` and `sim`.
+    Crate { name: "node", layer: 6, imports: LAYERS_0_TO_6.split_at(12).0 },
     Crate {
         name: "service-test",
         layer: 7,
@@ -93,6 +95,7 @@ const CRATES: [Crate; 29] = [
             "memory",
             "runtime",
             "os",
+            "security",
             "client",
             "driver",
             "consensus",

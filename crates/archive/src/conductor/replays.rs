@@ -1,6 +1,7 @@
 //! Checks replay requests before the replay begins, and issues replay tokens.
 
 use client::CounterId;
+use runtime::identity::confine;
 use wire::archive::request::{
     BoundedReplayRequest, ReplayRequest as UnboundedReplayRequest, Request,
 };
@@ -211,6 +212,12 @@ impl Conductor {
     ) -> Result<String, Refusal> {
         let requested = channel::parse(parameters.channel)?;
         let mut uri = channel::strip(&requested);
+        if let Some(key) = self.confined_key(requester)
+            && !confine(&mut uri, Some(key))
+        {
+            let text = format!("{key} may replay only to itself: expected UDP without tags");
+            return Err(Refusal::new(ArchiveErrorCode::UnauthorisedAction, text));
+        }
         let term_length = recording.term_buffer_length;
         let initial = TermId(recording.initial_term_id);
         let at = Position(position);

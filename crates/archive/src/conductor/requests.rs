@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use client::CorrelationId;
 use runtime::event_log::codes::archive as codes;
+use runtime::identity::{Identity, Role, confine};
 use wire::archive::request::{AuthConnectRequest, Request};
 use wire::archive::response::{ArchiveErrorCode, ControlResponseCode};
 use wire::counters::table::archive as rows;
@@ -14,6 +15,7 @@ use wire::uri::key;
 use super::replays::token_of;
 use super::source::RawRequest;
 use super::{Conductor, event_log};
+use crate::authentication::role_permits;
 use crate::catalog::Recording;
 use crate::channel;
 use crate::control::outbox::response;
@@ -98,6 +100,9 @@ impl Conductor {
         }
         let Some((session_id, correlation_id)) = ids(&request) else { return };
         let requester = Requester { session_id, correlation_id, image: inbound.image };
+        if self.sessions.get(&session_id).is_some_and(|it| it.key() != inbound.key.as_ref()) {
+            return self.log_error("dropped a request: its session belongs to another key", now);
+        }
         if !self.is_admitted(requester, &request, now) {
             return;
         }
@@ -109,6 +114,11 @@ impl Conductor {
             self.dispatch(requester, &request, now)
         });
         self.answer(requester, answer);
+    }
+
+    /// The key of a requester whose replays may go only to itself.
+    pub(super) fn confined_key(&self, requester: Requester) -> Option<&Identity> {
+        self.sessions.get(&requester.session_id)?.key().filter(|key| key.role() != Role::Member)
     }
 
     fn session_of(&mut self, id: i64, image: CorrelationId) -> Option<&mut Session> {
@@ -145,10 +155,12 @@ impl Conductor {
         now: Now,
     ) -> Result<(), Refusal> {
         let Some(session) = self.sessions.get(&requester.session_id) else { return Ok(()) };
-        if self.authenticator.is_authorised(template_id, &session.principal) {
+        let lacking = session.key().filter(|key| !role_permits(key.role(), template_id));
+        if lacking.is_none() && self.authenticator.is_authorised(template_id, &session.principal) {
             return Ok(());
         }
-        let text = format!("unauthorised action {template_id}");
+        let cause = lacking.map(|key| format!(": {key} may only read")).unwrap_or_default();
+        let text = format!("unauthorised action {template_id}{cause}");
         self.log_error(&format!("refused a request: {text}"), now);
         Err(Refusal::new(ArchiveErrorCode::UnauthorisedAction, text))
     }
@@ -176,6 +188,9 @@ impl Conductor {
             return self.log_error("dropped a connect request: invalid response channel", now);
         };
         let mut response = channel::strip(&requested);
+        if inbound.key.is_some() && !confine(&mut response, inbound.key.as_ref()) {
+            return self.log_error("dropped a connect request: expected UDP without tags", now);
+        }
         let parameter_or =
             |name, default: String| requested.value(name).map_or(default, str::to_string);
         response.set(
@@ -204,6 +219,7 @@ impl Conductor {
             correlation_id: request.correlation_id,
             version: request.version,
             credentials: request.encoded_credentials.to_vec(),
+            key: inbound.key.clone(),
             channel: channel::to_text(&response),
             stream_id: request.response_stream_id,
         };
@@ -243,7 +259,8 @@ impl Conductor {
             Request::ReplayRequest(it) => self.replay(requester, it, now),
             Request::BoundedReplayRequest(it) => self.bounded_replay(requester, it, now),
             Request::StopReplayRequest(it) => {
-                self.replayer.stop(it.replay_session_id);
+                let owner = self.confined_key(requester).cloned();
+                self.replayer.stop(it.replay_session_id, owner.as_ref());
                 Ok(Some(0))
             }
             Request::StopAllReplaysRequest(it) => {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::{CorrelationId, Image, ImageAssembler, ImageEvent, Subscription};
+use runtime::identity::Identity;
 use wire::archive::request::AuthConnectRequest;
 use wire::message::{Message, MessageHeader};
 use wire::position::Position;
@@ -17,6 +18,7 @@ pub(crate) struct RawRequest {
     pub(crate) image: CorrelationId,
     /// Source identity and session id, for counter labels; only set for connect requests.
     pub(crate) description: String,
+    pub(crate) key: Option<Identity>,
     pub(crate) bytes: Vec<u8>,
 }
 
@@ -88,9 +90,10 @@ fn poll_image(
     let count = image.poll(limit, |fragment| {
         assembler.on_fragment(fragment, |message| {
             let bytes = message.payload().to_vec();
-            inbound.push(RawRequest { image: id, description: String::new(), bytes });
+            inbound.push(RawRequest { image: id, description: String::new(), key: None, bytes });
         });
     });
+    inbound[first..].iter_mut().for_each(|request| request.key = image.sender().cloned());
     for request in inbound[first..].iter_mut().filter(|request| request.is_connect()) {
         let (source, session_id) = (image.source_identity(), image.session_id().0);
         request.description = format!("sourceIdentity={source} sessionId={session_id}");

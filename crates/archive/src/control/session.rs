@@ -20,6 +20,7 @@
 //! and authenticate, and later the time for which sends may fail.
 
 use client::{AddError, Counter, ErrorCode, ExclusivePublication, Handle, OfferError, Pending};
+use runtime::identity::Identity;
 use runtime::point::{Point, should_inject};
 use wire::archive::CONTROL_PROTOCOL_VERSION;
 use wire::archive::response::{ArchiveErrorCode, Challenge, ControlResponseCode, Ping};
@@ -49,6 +50,7 @@ pub(crate) struct ConnectRequest {
     pub(crate) correlation_id: i64,
     pub(crate) version: SemanticVersion,
     pub(crate) credentials: Vec<u8>,
+    pub(crate) key: Option<Identity>,
     pub(crate) channel: String,
     pub(crate) stream_id: i32,
 }
@@ -343,7 +345,9 @@ impl Session {
         let Phase::Connected { is_submitted } = &mut self.phase else { return 0 };
         let is_first = !std::mem::replace(is_submitted, true);
         let id = self.connect.session_id;
-        let verdict = if is_first {
+        let verdict = if is_first && let Some(key) = self.key() {
+            context.authenticator.on_connect_with_key(id, key, &self.connect.credentials, now)
+        } else if is_first {
             context.authenticator.on_connect(id, &self.connect.credentials, now)
         } else {
             context.authenticator.poll(id, now)
@@ -354,6 +358,10 @@ impl Session {
         let is_decided = verdict != Verdict::Pending;
         self.on_verdict(verdict, now);
         usize::from(is_decided)
+    }
+
+    pub(crate) const fn key(&self) -> Option<&Identity> {
+        self.connect.key.as_ref()
     }
 
     fn on_verdict(&mut self, verdict: Verdict, now: Now) {

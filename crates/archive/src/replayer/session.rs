@@ -124,6 +124,10 @@ impl Replay {
         self.request.recording.id
     }
 
+    pub(crate) fn channel(&self) -> &str {
+        &self.request.channel
+    }
+
     pub(crate) const fn position(&self) -> i64 {
         self.position
     }

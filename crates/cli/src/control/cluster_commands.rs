@@ -11,7 +11,7 @@ mod live;
 mod snapshot;
 #[cfg(test)]
 mod tests;
-mod transfer;
+pub(crate) mod transfer;
 
 use std::path::Path;
 
@@ -100,18 +100,17 @@ enum Command {
         #[command(flatten)]
         member: MemberSelector,
     },
-    /// Ask the leader to take a snapshot. Run this on the leader's host.
+    /// Ask the leader to take a snapshot, on its host or with --key-file.
     Snapshot(control::Arguments),
-    /// Ask the leader to stop taking messages from clients. Run this on the leader's host.
+    /// Ask the leader to stop taking messages from clients, on its host or with --key-file.
     Suspend(control::Arguments),
-    /// Ask the leader to resume a suspended cluster. Run this on the leader's host.
+    /// Ask the leader to resume a suspended cluster, on its host or with --key-file.
     Resume(control::Arguments),
-    /// Ask the leader to take a snapshot and end the cluster. Run this on the leader's host.
+    /// Ask the leader to take a snapshot and end the cluster, on its host or with --key-file.
     Shutdown(control::Arguments),
-    /// Ask the leader to end the cluster without a snapshot. Run this on the leader's host.
+    /// Ask the leader to end the cluster without a snapshot, on its host or with --key-file.
     Abort(control::Arguments),
-    /// Ask the leader to hand over to a follower, without losing a message. Run this on the
-    /// leader's host.
+    /// Ask the leader to hand over to a follower, on its host or with --key-file.
     TransferLeadership(transfer::Arguments),
     /// Print the newest snapshot of the consensus module.
     DescribeLatestCmSnapshot {

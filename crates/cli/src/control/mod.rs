@@ -2,18 +2,22 @@
 
 pub(crate) mod cluster_commands;
 mod ending;
+pub(crate) mod keys;
+pub(crate) mod remote;
 
 use coracle::cluster::counters::Gauge;
 use coracle::cluster_control::ClusterControl;
 use coracle::consensus::{ModuleState, Toggle};
 use coracle::os;
 use coracle::runtime::{Nanos, Now};
+use coracle::wire::cluster::operator::{self, Command};
 
 use crate::Failure;
 use crate::inspect::describe;
 use crate::inspect::member::{Member, MemberSelector};
 use crate::terminal::output;
 use ending::Ending;
+use remote::{Refused, RemoteFlags};
 
 /// How often to check whether the request is done.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
@@ -22,6 +26,8 @@ const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 pub(crate) struct Arguments {
     #[command(flatten)]
     member: MemberSelector,
+    #[command(flatten)]
+    remote: RemoteFlags,
     /// How many seconds to wait until the leader has executed the request.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     timeout: u32,
@@ -74,6 +80,9 @@ pub(crate) fn snapshot(arguments: &SnapshotArguments) -> Result<(), Failure> {
     if !follower {
         return run(request, Toggle::Snapshot);
     }
+    if let Some(text) = execute_remotely(request, Command::FollowerSnapshot)? {
+        return output::print(format_args!("{text}\n"));
+    }
     let member = request.member.find()?;
     let control = ClusterControl::open(&member.aeron_directory, member.cluster_id)?;
     let position = control.snapshot_by_follower(Nanos::from_secs(request.timeout.into()))?.0;
@@ -84,8 +93,31 @@ pub(crate) fn snapshot(arguments: &SnapshotArguments) -> Result<(), Failure> {
     output::print(format_args!("snapshot at {position} taken by {taken_by}\n"))
 }
 
+/// `None` if the request is for the member on this host.
+fn execute_remotely(arguments: &Arguments, command: Command) -> Result<Option<String>, Failure> {
+    let Some(mut cluster) = arguments.remote.connect(&arguments.member.path)? else {
+        return Ok(None);
+    };
+    let response = cluster.execute(command, None, Nanos::from_secs(arguments.timeout.into()))?;
+    match response.outcome {
+        operator::Outcome::Done => Ok(Some(response.text)),
+        operator::Outcome::Refused => Err(Refused(response.text).into()),
+        _ => Err(response.text.into()),
+    }
+}
+
 /// Sends a request to the leader and waits until it is done. Returns a text about the result.
 pub(crate) fn execute(arguments: &Arguments, request: Toggle) -> Result<String, Failure> {
+    let command = match request {
+        Toggle::Suspend => Command::Suspend,
+        Toggle::Resume => Command::Resume,
+        Toggle::Shutdown => Command::Shutdown,
+        Toggle::Abort => Command::Abort,
+        _ => Command::Snapshot,
+    };
+    if let Some(text) = execute_remotely(arguments, command)? {
+        return Ok(text);
+    }
     let member = arguments.member.find()?;
     let control = ClusterControl::open(&member.aeron_directory, member.cluster_id)?;
     let is_ending = matches!(request, Toggle::Shutdown | Toggle::Abort);

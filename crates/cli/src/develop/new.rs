@@ -16,8 +16,8 @@ const FILES: [(&str, &str); 10] = [
     ("Cargo.toml", include_str!("../../template/Cargo.toml.in")),
     ("Dockerfile", include_str!("../../template/Dockerfile.in")),
     ("README.md", include_str!("../../template/README.md.in")),
-    (".dockerignore", "data\ntarget\n"),
-    (".gitignore", "/data\n/target\n"),
+    (".dockerignore", "data\nkeys\ntarget\n"),
+    (".gitignore", "/data\n/keys\n/target\n"),
     ("src/service.rs", include_str!("../../template/src/service.rs")),
     ("src/bin/client.rs", include_str!("../../template/src/bin/client.rs")),
     ("src/bin/cluster.rs", include_str!("../../template/src/bin/cluster.rs")),
@@ -67,6 +67,7 @@ fn write_project(arguments: &Arguments, name: &str, source: &str) -> Result<(), 
     let directory = &arguments.directory;
     let patches = arguments.packages.as_ref().map(|it| packages::unpack(it, directory));
     let patches = patches.transpose()?.unwrap_or_default();
+    crate::control::keys::create_all(&directory.join("keys"), 3).map_err(|it| it.to_string())?;
     write_files(directory, name, source, &patches)
         .map_err(|error| format!("{}: {error}", directory.display()))
 }

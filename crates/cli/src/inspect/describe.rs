@@ -2,6 +2,7 @@
 //! counters.
 
 mod backup;
+mod remote;
 mod snapshot_join;
 
 use std::fmt::{self, Write as _};
@@ -24,6 +25,7 @@ use coracle::wire::bytes::Reader;
 use coracle::wire::cluster::recording_log::{ENTRY_ALIGNMENT, Entry, EntryKind};
 
 use crate::Failure;
+use crate::control::remote::RemoteFlags;
 use crate::inspect::log_end;
 use crate::inspect::member::{Member, MemberSelector};
 use crate::inspect::place::check_member;
@@ -37,6 +39,8 @@ const WAIT_INTERVAL: Nanos = Nanos::from_millis(50);
 pub(crate) struct Arguments {
     #[command(flatten)]
     member: MemberSelector,
+    #[command(flatten)]
+    remote: RemoteFlags,
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
@@ -53,6 +57,9 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let MemberSelector { path, cluster_id } = &arguments.member;
+    if let Some(cluster) = arguments.remote.connect(path)? {
+        return remote::run(arguments, cluster);
+    }
     let mut observer = Observer::at_path(path, *cluster_id);
     let deadline = os::clock::now().mono + Nanos::from_secs(arguments.wait.unwrap_or(0).into());
     let mut status = observer.status(os::clock::now());
@@ -119,7 +126,7 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
         (Some(consensus), _) => {
             text += &counters(consensus);
             text.extend(consensus.join.as_ref().map(snapshot_join::describe));
-            text += &(leadership(consensus) + &health(&status));
+            text += &(leadership(consensus) + &health(&status) + &encryption(&status));
         }
         _ if status.driver.is_running => text += ": running, without a consensus module\n",
         // A node removes the directory of its driver when it ends.
@@ -149,6 +156,21 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
         text += &errors(member)?;
     }
     Ok(text)
+}
+
+fn encryption(status: &Status) -> String {
+    let Some(it) = &status.driver.encryption else { return String::new() };
+    let mode = match it.is_required {
+        true => "required".to_string(),
+        false => format!("accepted, {} unprotected datagrams", it.unprotected_datagram_count),
+    };
+    match it.key.as_ref().zip(it.key_validity_s) {
+        None => format!("encryption {mode}, with a secret\n"),
+        Some((key, ..=0)) => format!("encryption {mode}, key {key} has expired\n"),
+        Some((key, seconds)) => {
+            format!("encryption {mode}, key {key} for {} more days\n", seconds / 86_400)
+        }
+    }
 }
 
 fn identity(directory: &Path) -> String {

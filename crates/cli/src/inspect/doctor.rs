@@ -1,6 +1,7 @@
 //! `coracle doctor`: finds out why a node would not start on this host, or would be slow.
 
 mod host;
+mod keys;
 mod network;
 mod path_mtu;
 mod storage;
@@ -8,7 +9,6 @@ mod storage;
 use std::path::PathBuf;
 
 use coracle::monitor::Observer;
-use coracle::node::Config;
 use coracle::os;
 use coracle::properties::Sources;
 use coracle::{NodeConfiguration, NodeOptions};
@@ -68,16 +68,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// The subject and the verdict of each check.
 fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
-    let (config, has_files) = match read_config(&arguments.paths) {
+    let (node, has_files) = match read_config(&arguments.paths) {
         Ok(result) => result,
         Err(error) => return vec![("configuration", Verdict::Failure(error.to_string()))],
     };
+    let (is_member, config) = (node.standby_of().is_none(), node.config);
     let mut checks = Vec::new();
     if has_files {
         let mut observer = Observer::at_path(&config.cluster.member.directory, None);
         let is_running = observer.status(os::clock::now()).driver.is_running;
         checks.push(("configuration", Verdict::Ok("all options are valid".to_string())));
         checks.extend(coracle::exposed_secret(&config).map(|it| ("secret", Verdict::Warning(it))));
+        checks.push(("encryption", keys::check(&config, is_member)));
         checks.push(("names", network::check_names(&config)));
         checks.push(("ports", network::check_ports(&config, is_running)));
         checks.extend(path_mtu::check(&config).into_iter().map(|verdict| ("path MTU", verdict)));
@@ -98,7 +100,7 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
 
 /// Reads the node's configuration. Also returns true if `paths` names configuration files, and
 /// false if `paths` names the node's directory.
-fn read_config(paths: &[PathBuf]) -> Result<(Config, bool), Failure> {
+fn read_config(paths: &[PathBuf]) -> Result<(NodeConfiguration, bool), Failure> {
     let is_toml = |path: &&PathBuf| path.extension().is_some_and(|it| it == "toml");
     let (mut flags, mut sources) = (NodeOptions::default(), Sources::environment());
     let file = paths.iter().find(is_toml);
@@ -111,9 +113,9 @@ fn read_config(paths: &[PathBuf]) -> Result<(Config, bool), Failure> {
         _ => sources.files = paths.iter().filter(|&path| Some(path) != file).cloned().collect(),
     }
     let has_files = flags.directory.is_none();
-    let mut config = NodeConfiguration::read(file.map(PathBuf::as_path), flags, &sources)?.config;
-    config.read_secrets(&os::read_only::read)?;
-    Ok((config, has_files))
+    let mut node = NodeConfiguration::read(file.map(PathBuf::as_path), flags, &sources)?;
+    node.config.read_secrets(&os::read_only::read)?;
+    Ok((node, has_files))
 }
 
 /// The trimmed text of a file in `/proc` or `/sys`; `None` if this system does not have the file.

@@ -11,6 +11,7 @@ use coracle::os;
 use coracle::runtime::Nanos;
 
 use crate::Failure;
+use crate::control::remote::{RemoteFlags, statuses};
 use crate::terminal::output;
 use remote::RemoteMonitor;
 use screen::Reading;
@@ -27,6 +28,8 @@ pub(crate) struct Arguments {
     /// member, an archive or a driver, or a node's configuration file (.toml).
     #[arg(value_name = "PLACE", required = true)]
     places: Vec<String>,
+    #[command(flatten)]
+    remote: RemoteFlags,
     /// Time between two screens.
     #[arg(long, value_name = "SECONDS", default_value = "1")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
@@ -61,13 +64,23 @@ impl Source {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let places = &arguments.places;
-    let mut sources = places.iter().map(|it| Source::new(it)).collect::<Result<Vec<_>, _>>()?;
+    let mut cluster = arguments.remote.connect(arguments.places.join(","))?;
+    let places = cluster.as_ref().map_or(&arguments.places[..], |it| it.endpoints());
+    let others = places.iter().filter(|_| cluster.is_none());
+    let mut sources = others.map(|it| Source::new(it)).collect::<Result<Vec<_>, _>>()?;
     let mut readings: Vec<Reading> = places.iter().map(|place| Reading::new(place)).collect();
     let is_terminal = std::io::stdout().is_terminal();
     for index in 0..arguments.count.unwrap_or(u64::MAX) {
-        if index > 0 {
-            os::thread::sleep(Nanos::from_secs(arguments.interval.into()));
+        let pause = Nanos::from_secs(if index > 0 { arguments.interval.into() } else { 0 });
+        match &mut cluster {
+            Some(cluster) => {
+                cluster.wait(pause)?;
+                readings
+                    .iter_mut()
+                    .zip(statuses(cluster)?)
+                    .for_each(|(it, status)| it.update(status));
+            }
+            None => os::thread::sleep(pause),
         }
         // In parallel, so that the timeouts of unreachable hosts do not add up.
         std::thread::scope(|scope| {

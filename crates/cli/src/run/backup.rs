@@ -53,6 +53,9 @@ pub(crate) struct Arguments {
     /// File with the secret of the cluster, if the cluster requires one.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
+    /// File with a key of the role backup, if the cluster has keys.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     /// Copy all that is committed now, verify the copy, and exit. Exit code 0 means that the copy
     /// is complete, durable and intact.
     #[arg(long)]
@@ -200,6 +203,7 @@ fn flags(arguments: &Arguments) -> BackupFlags {
     flags.base_port = arguments.base_port;
     flags.interval = arguments.interval;
     flags.aeron_directory.clone_from(&arguments.aeron_directory);
+    flags.key_file.clone_from(&arguments.key_file);
     flags.secret_file.clone_from(&arguments.secret_file);
     flags
 }

@@ -21,6 +21,9 @@ pub(crate) struct Arguments {
     /// Directory of the driver. Overrides `aeron.dir` and the variable AERON_DIR.
     #[arg(long = "dir", value_name = "DIRECTORY")]
     directory: Option<PathBuf>,
+    /// File of `coracle keys`. The driver then encrypts for all its clients.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     #[command(flatten)]
     properties: Properties,
 }
@@ -36,6 +39,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if let Some(path) = &arguments.directory {
         config.directory.path.clone_from(path);
         given.add("aeron.dir", &path.display(), "--dir");
+    }
+    if let Some(path) = &arguments.key_file {
+        config.encryption.key_file = Some(path.clone());
+        given.add("coracle.key.file", &path.display(), "--key-file");
     }
     given.check_driver(&mut config)?;
     arguments.properties.report(&given.configuration(), &mut given)?;

@@ -88,6 +88,9 @@ struct Settings {
     /// Measure Aeron too, from the jar of its release (aeron-all). Needs java and javac.
     #[arg(long, alias = "genuine", value_name = "JAR")]
     aeron: Option<String>,
+    /// Measure Coracle with encryption too. Its ratios are to Coracle in clear text.
+    #[arg(long)]
+    encrypted: bool,
     /// How many times Coracle and Aeron are each measured.
     #[arg(long, default_value_t = 5)]
     pairs: usize,
@@ -192,7 +195,10 @@ fn prepare(settings: &Settings) -> Result<([WorkDirectory; 2], BenchConfig), Fai
     let memory = WorkDirectory::create(&memory)?;
     let disk = WorkDirectory::create(&settings.disk)?;
     let class_path = settings.aeron.as_deref();
+    let keys = settings.encrypted.then(|| memory.path().join("keys"));
+    keys.iter().try_for_each(|path| crate::control::keys::create_all(path, 7))?;
     let config = BenchConfig {
+        keys,
         aeron: class_path.map(|jar| AeronRoles::prepare(jar, memory.path())).transpose()?,
         memory: memory.path().to_path_buf(),
         disk: disk.path().to_path_buf(),

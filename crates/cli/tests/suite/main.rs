@@ -5,6 +5,7 @@ mod archiving_driver;
 mod demo;
 mod ending;
 mod flags;
+mod keys;
 mod machines;
 mod monitoring;
 mod new;

@@ -10,6 +10,7 @@ mod diagnosis;
 pub mod disk_space;
 pub mod identity;
 mod interface;
+pub(crate) mod operators;
 pub(crate) mod progress;
 pub(crate) mod queries;
 pub(crate) mod replacement;
@@ -53,5 +54,6 @@ features! { |member, start|
     identity: identity::IdentityKeeper => new(member, start.identity, start.ports, start.now);
     backup_server: backup_server::Backups => default();
     retention: retention::Retention => new(member, start.archive);
+    operators: operators::Operators => new(member);
     queries: queries::Queries => new(member);
 }

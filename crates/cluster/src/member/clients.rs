@@ -2,15 +2,18 @@
 
 mod messages;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::{ClientAction, ClientInput, ClusterSessionId, ElectionState, Input, Outcome};
+use runtime::identity::Identity;
 use runtime::{Halt, Nanos, Now, Work};
 use wire::bytes::EncodeError;
+use wire::counters::table::member::UNAUTHORISED;
 
 use super::{Errors, Member, SHORT_TICK_INTERVAL, event_log};
 use crate::features::queries::Queries;
-use crate::transport::authentication::{Authenticator, Verdict};
+use crate::options::channels;
+use crate::transport::authentication::{self, Authenticator, Verdict};
 use crate::transport::egress::Egress;
 use crate::transport::ingress::Ingress;
 use crate::transport::room::Room;
@@ -24,6 +27,8 @@ pub(crate) struct Clients {
     /// `None` unless the streams of clients are elastic.
     pub(crate) room: Option<Room>,
     pub(super) sessions: SessionCounters,
+    /// The sessions that belong to a key.
+    pub(super) keys: BTreeMap<ClusterSessionId, Identity>,
     /// Sessions for which the last verdict of the authenticator was [`Verdict::Pending`].
     pub(super) undecided: BTreeSet<ClusterSessionId>,
     /// Verdicts that the authenticator gave while the core was handing out its actions. The core
@@ -39,6 +44,10 @@ enum Event {
     ClientRefused,
     #[error("refused an administrative request of a client")]
     RequestRefused,
+    #[error("refused a message of {0}: its session belongs to another key")]
+    ForeignSession(String),
+    #[error("refused a request of {0} for a snapshot: that needs the role operator")]
+    LackingRole(Identity),
     #[error("invalid response channel from a client")]
     InvalidChannel,
     #[error("a client's response channel is too long: {0} bytes")]
@@ -87,7 +96,8 @@ pub(super) fn advance(member: &mut Member, now: Now) -> Nanos {
 
 /// Reads the messages that clients have sent, unless this member is in an election.
 pub(super) fn receive(member: &mut Member, queries: &mut Queries, now: Now) -> Result<Work, Halt> {
-    let Member { core, log, peers, clients, config, settings, errors, facts, .. } = member;
+    let Member { core, log, peers, clients, config, settings, errors, facts, counters, .. } =
+        member;
     let Clients { ingress, sessions, authenticator, room, .. } = clients;
     // An election may have begun since the last full pass. Only full passes close ingress.
     if !ingress.is_open()
@@ -112,9 +122,17 @@ pub(super) fn receive(member: &mut Member, queries: &mut Queries, now: Now) -> R
         failure: None,
         now,
         run: None,
+        has_key: ingress.has_key,
+        sender: None,
+        is_impostor: false,
+        unauthorised: 0,
+        desk: config.operator_desk.as_ref(),
     };
     let count = ingress.receive(limit, &mut handler, |error| errors.report(error));
     handler.end_run();
+    if handler.unauthorised > 0 {
+        counters.add(UNAUTHORISED, handler.unauthorised);
+    }
     errors.0.extend(handler.errors.0);
     for (session, mut origin) in handler.opened {
         origin.source = ingress.address(origin.session_id).unwrap_or_default().to_string();
@@ -125,19 +143,28 @@ pub(super) fn receive(member: &mut Member, queries: &mut Queries, now: Now) -> R
 
 pub(super) fn perform_actions(member: &mut Member, now: Now) -> usize {
     let Member { core, clients, errors, events, .. } = member;
-    let Clients { egress, ingress, sessions, authenticator, undecided, verdicts, .. } = clients;
+    let Clients { egress, ingress, sessions, authenticator, undecided, verdicts, keys, .. } =
+        clients;
     let done = core.drain_clients(|session, action| {
         let outcome = match action {
             ClientAction::Connect { response_stream_id, response_channel } => {
                 egress.connect(session, response_channel, *response_stream_id);
                 sessions.connect(session, response_channel);
+                keys.remove(&session);
+                let key = ingress.has_key.then(|| channels::owner(response_channel)).flatten();
+                keys.extend(key.map(|key| (session, key)));
                 Outcome::Done
             }
             ClientAction::Authenticate { credentials, is_challenge_response } => {
                 let verdict = if *is_challenge_response {
                     authenticator.on_challenge_response(session, credentials, now)
                 } else {
-                    authenticator.on_connect(session, credentials, now)
+                    authentication::begin(
+                        &mut **authenticator,
+                        (session, keys.get(&session)),
+                        credentials,
+                        now,
+                    )
                 };
                 if verdict == Verdict::Rejected {
                     errors.report(Event::ClientRefused);
@@ -154,6 +181,7 @@ pub(super) fn perform_actions(member: &mut Member, now: Now) -> usize {
                 sessions.close(session);
                 ingress.forget(session);
                 undecided.remove(&session);
+                keys.remove(&session);
                 Outcome::Done
             }
             other => egress.send(session, other).unwrap_or_else(|error| {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use consensus::{Extension, Input, Outcome};
 use runtime::{Halt, Now, Work};
+use wire::counters::table::member::UNAUTHORISED;
 
 use super::{Member, event_log, failed, halt};
 use crate::features::Features;
@@ -92,6 +93,9 @@ pub(super) fn less_frequent(member: &mut Member, now: Now) -> Work {
     errors.0.extend(core.take_clock_notice().as_ref().map(halt::describe_clock));
     let due = services.watch(now, |input| core.handle(now, Input::Service(input)));
     peers.advance(now, |error| errors.report(error));
+    if let count @ 1.. = peers.take_unauthorised() {
+        member.counters.add(UNAUTHORISED, count);
+    }
     peers.poll_refusals(|id| core.handle(now, Input::PortUnreachable(id)));
     let Some(request) = gauges.take_request() else { return Work::NONE.due(due) };
     events.log_all(|| [event_log::requested(request)]);

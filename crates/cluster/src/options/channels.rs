@@ -1,6 +1,7 @@
 //! Completes the configured channels of the consensus module: adds endpoints, tags, session ids and
 //! positions.
 
+use runtime::identity::{self, Identity};
 use wire::position::{Position, SessionId, TermId};
 use wire::uri::{ChannelUri, UriError, key};
 
@@ -243,6 +244,21 @@ pub(crate) fn with_elasticity(channel: &str, is_elastic: bool) -> String {
         }
         _ => channel.to_string(),
     }
+}
+
+/// Restricts a response channel to its requester: see [`identity::confine`]. The channel then also
+/// tells each later leader whose session it is. `None` if the requester must not name this channel.
+pub(crate) fn confine(channel: &str, requester: Option<&Identity>) -> Option<String> {
+    if requester.is_none() && !channel.contains("peer=") {
+        return Some(channel.to_string());
+    }
+    let mut uri = ChannelUri::parse(channel).ok()?;
+    identity::confine(&mut uri, requester).then(|| uri.to_string())
+}
+
+/// The requester of a channel that [`confine`] has returned.
+pub(crate) fn owner(channel: &str) -> Option<Identity> {
+    ChannelUri::parse(channel).ok()?.value(key::PEER)?.parse().ok()
 }
 
 fn with_endpoint(channel: &ChannelUri, endpoint: &str) -> ChannelUri {

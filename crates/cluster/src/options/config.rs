@@ -233,6 +233,8 @@ pub struct Config {
     /// Stream on which the archives of other members receive requests. `None`: the same as that of
     /// this member's archive, as in Aeron.
     pub other_archives_stream: Option<StreamId>,
+    #[doc(hidden)]
+    pub operator_desk: Option<crate::OperatorDesk>,
     /// For tests only: which rules of docs/internals/election.md are switched on.
     #[doc(hidden)]
     pub rules: consensus::Rules,
@@ -253,6 +255,7 @@ impl Default for Config {
             time_unit: TimeUnit::Millis,
             app_version: APP_VERSION,
             archive_storage: None,
+            operator_desk: None,
             other_archives_stream: None,
             rules: consensus::Rules::default(),
             joins_without_older_terms: false,

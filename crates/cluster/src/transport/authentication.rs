@@ -10,6 +10,7 @@ mod shared_secret;
 use archive_client::Secret;
 use consensus::{ClusterSessionId, MemberId};
 use runtime::Now;
+use runtime::identity::Identity;
 
 pub use shared_secret::{AccessConfig, MemberIds, SharedSecret};
 
@@ -75,6 +76,23 @@ pub trait Authenticator: Send {
         Verdict::Accepted { principal: Vec::new() }
     }
 
+    /// Replaces [`Authenticator::on_connect`] for a client that has proved a key. By default calls
+    /// it, and replaces an empty principal by the name of the key.
+    fn on_connect_with_key(
+        &mut self,
+        session: ClusterSessionId,
+        key: &Identity,
+        credentials: &[u8],
+        now: Now,
+    ) -> Verdict {
+        match self.on_connect(session, credentials, now) {
+            Verdict::Accepted { principal } if principal.is_empty() => {
+                Verdict::Accepted { principal: key.name().into() }
+            }
+            verdict => verdict,
+        }
+    }
+
     /// Called when a client responds to its challenge. By default rejects the client.
     fn on_challenge_response(
         &mut self,
@@ -94,7 +112,8 @@ pub trait Authenticator: Send {
     }
 
     /// Whether the client with this principal may make an administrative request of this type. The
-    /// only type so far is 0, a request for a snapshot. By default no client may make one.
+    /// only type so far is 0, a request for a snapshot. By default no client may make one. For a
+    /// client with a key, its role decides instead.
     fn is_authorised(&mut self, request_type: i32, principal: &[u8]) -> bool {
         let _ = (request_type, principal);
         false
@@ -116,6 +135,19 @@ pub trait Authenticator: Send {
     /// How to authenticate the other members. The module calls this once, when it starts.
     fn member_access(&self) -> MemberAccess {
         MemberAccess::default()
+    }
+}
+
+/// Asks an authenticator about a new session.
+pub(crate) fn begin(
+    authenticator: &mut dyn Authenticator,
+    (session, key): (ClusterSessionId, Option<&Identity>),
+    credentials: &[u8],
+    now: Now,
+) -> Verdict {
+    match key {
+        Some(key) => authenticator.on_connect_with_key(session, key, credentials, now),
+        None => authenticator.on_connect(session, credentials, now),
     }
 }
 

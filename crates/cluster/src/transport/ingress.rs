@@ -14,6 +14,7 @@ use client::{
     Subscription,
 };
 use consensus::{ClientInput, ClusterSessionId};
+use runtime::identity::Identity;
 use runtime::{Nanos, Now};
 use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::query::FromQueryClient;
@@ -26,6 +27,7 @@ use codec::{FromClient, IngressError};
 
 use crate::options::channels;
 use crate::options::config::{ChannelsConfig, Settings};
+use crate::transport::reject;
 
 /// A subscription that could not be added is requested again after this time. The cause may be
 /// temporary, such as a host name that does not resolve.
@@ -97,6 +99,8 @@ pub struct Ingress {
     /// Whether all members have the same ingress endpoint.
     is_shared: bool,
     is_ipc_allowed: bool,
+    /// Whether the driver has a key, so that sessions belong to keys.
+    pub(crate) has_key: bool,
     streams: Vec<Stream>,
     /// The image to which each session is linked: see the top of this file.
     links: BTreeMap<ClusterSessionId, CorrelationId>,
@@ -116,7 +120,8 @@ impl Ingress {
         Self {
             handle: handle.clone(),
             stream_id: StreamId(config.ingress_stream_id),
-            channel: channel.to_string(),
+            channel: handle.open_to("client,operator,member", &channel.to_string()),
+            has_key: handle.has_key(),
             is_shared: channels::is_ingress_shared(&settings.ingress),
             is_ipc_allowed: config.ingress_ipc_allowed && !settings.ingress.is_ipc(),
             streams: Vec::new(),
@@ -212,30 +217,44 @@ impl Ingress {
         mut on_error: impl FnMut(StreamError),
     ) -> usize {
         let mut count = 0;
-        let links = &mut self.links;
+        let (links, has_key) = (&mut self.links, self.has_key);
         for stream in &mut self.streams {
             let State::Open(subscription) = &mut stream.state else { continue };
             let (assembler, images) = (&mut stream.assembler, &stream.images);
             // Successive messages often belong to the same session. Remembering the last session
             // saves a call of `link` for each of them.
             let mut linked = None;
-            count += subscription.controlled_poll(limit, |fragment| {
-                assembler.on_fragment_controlled(fragment, |message| {
-                    let outcome = match SessionMessageHeader::split(message.payload()) {
-                        Some((header, payload)) => handler.message(&header, payload),
-                        None => handle_other_message(message, handler, &mut on_error),
-                    };
-                    match outcome {
-                        IngressOutcome::Done => {}
-                        IngressOutcome::Of(session) if linked == Some(session) => {}
-                        IngressOutcome::Of(session) => {
-                            link(links, session, images, message.session_id());
-                            linked = Some(session);
-                        }
-                        IngressOutcome::Wait => return Action::Abort,
+            count += subscription.poll_images(limit, |image, limit| {
+                let own_id = has_key.then(|| image.session_id());
+                if has_key {
+                    handler.begin_image(image.sender());
+                }
+                let count = image.controlled_poll(limit, |fragment| {
+                    // With another id, the fragment would become part of another's message.
+                    if own_id.is_some_and(|id| id != fragment.session_id()) {
+                        return Action::Continue;
                     }
-                    Action::Continue
-                })
+                    assembler.on_fragment_controlled(fragment, |message| {
+                        let outcome = match SessionMessageHeader::split(message.payload()) {
+                            Some((header, payload)) => handler.message(&header, payload),
+                            None => handle_other_message(message, handler, &mut on_error),
+                        };
+                        match outcome {
+                            IngressOutcome::Done => {}
+                            IngressOutcome::Of(session) if linked == Some(session) => {}
+                            IngressOutcome::Of(session) => {
+                                link(links, session, images, message.session_id());
+                                linked = Some(session);
+                            }
+                            IngressOutcome::Wait => return Action::Abort,
+                        }
+                        Action::Continue
+                    })
+                });
+                if has_key && let Some(reason) = handler.end_image() {
+                    reject(image, reason);
+                }
+                count
             });
         }
         count
@@ -265,6 +284,14 @@ impl Ingress {
 
 /// Handles the messages of clients.
 pub trait IngressHandler {
+    /// If the driver has a key, precedes the messages of each image.
+    fn begin_image(&mut self, _sender: Option<&Identity>) {}
+
+    /// Follows them. Returns why the image is to be rejected.
+    fn end_image(&mut self) -> Option<&'static str> {
+        None
+    }
+
     /// Handles a session message, which is to be appended to the log.
     fn message(&mut self, header: &SessionMessageHeader, payload: &[u8]) -> IngressOutcome;
 

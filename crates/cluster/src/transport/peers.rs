@@ -12,6 +12,7 @@
 //! If the members are configured with a shared secret, each message also carries a proof: an HMAC
 //! of the message, with the secret as its key.
 
+mod backups;
 pub mod codec;
 mod contact;
 mod identities;
@@ -27,6 +28,7 @@ use client::{
     AddError, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
 };
 use consensus::{Introduction, MemberId, PeerMessage};
+use runtime::identity::Identity;
 use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError, SemanticVersion};
 use wire::cluster::identity::IdentityReport;
@@ -37,11 +39,12 @@ use wire::control::CorrelationId;
 use wire::message::{Message, MessageHeader};
 use wire::position::StreamId;
 
-use crate::features::backup_server::request::{self, FromBackup};
+use crate::features::backup_server::request::FromBackup;
 use crate::log::follower::is_compatible;
 use crate::options::channels;
 use crate::options::config::{ChannelsConfig, Settings};
 use crate::transport::authentication::MemberAccess;
+use backups::{poll_members, queue_from_backup};
 use identities::Identities;
 pub(crate) use machines::MachineEvent;
 use machines::MachineState;
@@ -52,9 +55,6 @@ use routes::{Inbox, Route};
 const FRAGMENT_LIMIT: usize = 10;
 /// Maximum number of attempts to offer a message. If all of them fail, the message is dropped.
 const SEND_ATTEMPTS: usize = 3;
-/// Maximum length of the queue for messages from backups and standbys. While the queue is full,
-/// further messages are dropped, and the senders repeat them.
-const FROM_BACKUPS_MAX: usize = 16;
 /// A publication that could not be added is requested again after this time. The cause may be
 /// temporary, such as a host name that does not resolve.
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
@@ -134,7 +134,8 @@ pub fn subscribe(
     config: &ChannelsConfig,
 ) -> Pending<Subscription> {
     let channel = channels::consensus_subscription(&settings.peers, &settings.own);
-    handle.add_subscription(&channel.to_string(), StreamId(config.consensus_stream_id))
+    let channel = handle.open_to("member,backup", &channel.to_string());
+    handle.add_subscription(&channel, StreamId(config.consensus_stream_id))
 }
 
 impl Peers {
@@ -242,66 +243,74 @@ impl Peers {
         let Self { from_backups, proofs, machines, identities, routes, inbox, .. } = self;
         identities.withdrawn.clear();
         inbox.clear();
-        subscription.poll(FRAGMENT_LIMIT, |fragment| {
-            assembler.on_fragment(fragment, |message| {
-                let (bytes, session_id) = (message.payload(), message.session_id());
-                let template_id = MessageHeader::decode(bytes).map_or(0, |it| it.template_id);
-                // With a new claim, a member with another history can be accepted again.
-                let is_claim = template_id == IdentityReport::TEMPLATE_ID;
-                if !identities.accepts(session_id)
-                    && !is_claim
-                    && !introduction::may_be_present(bytes)
-                {
+        let (count, refused) = poll_members(subscription, assembler, from_backups, |it, queue| {
+            let (bytes, session_id, key) = it;
+            proofs.key_holder = key.and_then(Identity::member_id).map(MemberId);
+            let template_id = MessageHeader::decode(bytes).map_or(0, |it| it.template_id);
+            // With a new claim, a member with another history can be accepted again.
+            let is_claim = template_id == IdentityReport::TEMPLATE_ID;
+            if !identities.accepts(session_id) && !is_claim && !introduction::may_be_present(bytes)
+            {
+                return;
+            }
+            let report = |text| on_error(PeerError::Options(text));
+            if let Ok(index) = routes.binary_search_by_key(&template_id, |it| it.template_id) {
+                let from = routes[index].sender(bytes, proofs.cluster_id());
+                let is_accepted = from.is_some_and(|id| links.contains_key(&id))
+                    && proofs.accept_from(from, bytes, session_id, report)
+                    && machines.accepts(session_id);
+                // A claim decides about the very next message, so it does not wait.
+                return match IdentityReport::decode(bytes) {
+                    _ if !is_accepted => {}
+                    Ok(claim) => identities.on_report(session_id, &claim),
+                    Err(_) => inbox.push(template_id, bytes),
+                };
+            }
+            // These come from machines that are not members yet.
+            if template_id == MachineNotice::TEMPLATE_ID {
+                return machines.receive_notice((bytes, session_id), proofs, report);
+            }
+            let message = match decode(bytes, *app_version) {
+                Ok(Some(message)) => message,
+                Ok(None) => {
+                    queue_from_backup(bytes, key, queue);
                     return;
                 }
-                let report = |text| on_error(PeerError::Options(text));
-                if let Ok(index) = routes.binary_search_by_key(&template_id, |it| it.template_id) {
-                    let from = routes[index].sender(bytes, proofs.cluster_id());
-                    let is_accepted = from.is_some_and(|id| links.contains_key(&id))
-                        && proofs.accept_from(from, bytes, session_id, report)
-                        && machines.accepts(session_id);
-                    // A claim decides about the very next message, so it does not wait.
-                    return match IdentityReport::decode(bytes) {
-                        _ if !is_accepted => {}
-                        Ok(claim) => identities.on_report(session_id, &claim),
-                        Err(_) => inbox.push(template_id, bytes),
-                    };
+                Err(error) => return on_error(error),
+            };
+            let report = |text| on_error(PeerError::Options(text));
+            if !proofs.accept(&message, bytes, session_id, report) {
+                return;
+            }
+            let Some(from) = introduction::introduced_sender(&message) else {
+                if machines.accepts(session_id) {
+                    on_message(None, message);
                 }
-                // These come from machines that are not members yet.
-                if template_id == MachineNotice::TEMPLATE_ID {
-                    return machines.receive_notice((bytes, session_id), proofs, report);
-                }
-                let message = match decode(bytes, *app_version) {
-                    Ok(Some(message)) => message,
-                    Ok(None) => return queue_from_backup(bytes, from_backups),
-                    Err(error) => return on_error(error),
-                };
-                let report = |text| on_error(PeerError::Options(text));
-                if !proofs.accept(&message, bytes, session_id, report) {
-                    return;
-                }
-                let Some(from) = introduction::introduced_sender(&message) else {
-                    if machines.accepts(session_id) {
-                        on_message(None, message);
-                    }
-                    return;
-                };
-                let (introduction, difference) = match introduction::decode(bytes, from, options) {
-                    Ok(decoded) => decoded,
-                    Err(error) => return on_error(error.into()),
-                };
-                let is_other_cluster = difference.as_ref().is_some_and(|it| it.is_other_cluster);
-                report_if_new(differences, from, difference, &mut on_error);
-                let report = |text| on_error(PeerError::Options(text));
-                if !is_other_cluster
-                    && machines.admit((from, session_id), bytes, report)
-                    && (!links.contains_key(&from)
-                        || identities.admit((from, session_id), bytes, &introduction))
-                {
-                    on_message(Some((from, introduction)), message);
-                }
-            });
-        })
+                return;
+            };
+            let (introduction, difference) = match introduction::decode(bytes, from, options) {
+                Ok(decoded) => decoded,
+                Err(error) => return on_error(error.into()),
+            };
+            let is_other_cluster = difference.as_ref().is_some_and(|it| it.is_other_cluster);
+            report_if_new(differences, from, difference, &mut on_error);
+            let report = |text| on_error(PeerError::Options(text));
+            if !is_other_cluster
+                && machines.admit((from, session_id), bytes, report)
+                && (!links.contains_key(&from)
+                    || identities.admit((from, session_id), bytes, &introduction))
+            {
+                on_message(Some((from, introduction)), message);
+            }
+        });
+        proofs.unauthorised += refused.len() as i64;
+        refused.into_iter().for_each(on_error);
+        count
+    }
+
+    /// The number of messages since the last call whose key had no right to send them.
+    pub(crate) fn take_unauthorised(&mut self) -> i64 {
+        std::mem::take(&mut self.proofs.unauthorised)
     }
 
     /// Removes and returns the oldest message of a backup or a standby that [`Peers::receive`] has
@@ -405,15 +414,6 @@ fn decode(message: &[u8], ours: SemanticVersion) -> Result<Option<PeerMessage>, 
     Ok(codec::from_wire(&decoded))
 }
 
-/// Adds a message to the queue if a backup or a standby has sent it, unless the queue is full.
-fn queue_from_backup(message: &[u8], queue: &mut VecDeque<FromBackup>) {
-    if queue.len() < FROM_BACKUPS_MAX
-        && let Ok(Some(message)) = Peer::decode(message)
-    {
-        queue.extend(request::from_wire(&message));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use consensus::{CommitPosition, LeadershipTermId, NewLeadershipTerm, RecordingId};
@@ -481,10 +481,10 @@ mod tests {
         let length = request.encode(&mut buffer).unwrap();
         assert_eq!(decode(&buffer[..length], OURS), Ok(None), "not for the core");
         let mut queue = VecDeque::new();
-        for _ in 0..=FROM_BACKUPS_MAX {
-            queue_from_backup(&buffer[..length], &mut queue);
+        for _ in 0..=backups::FROM_BACKUPS_MAX {
+            queue_from_backup(&buffer[..length], None, &mut queue);
         }
-        assert_eq!(queue.len(), FROM_BACKUPS_MAX);
+        assert_eq!(queue.len(), backups::FROM_BACKUPS_MAX);
         assert!(matches!(queue.front(), Some(FromBackup::Request(it)) if it.correlation_id == 1));
     }
 }

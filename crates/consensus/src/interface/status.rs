@@ -167,6 +167,12 @@ impl<'a> Status<'a> {
         self.0.ctx.state.sessions.session(session).map(|session| &*session.principal)
     }
 
+    /// The channel of a session's answers, which the log and snapshots contain.
+    #[must_use]
+    pub fn response_channel(self, session: ClusterSessionId) -> Option<&'a str> {
+        self.0.ctx.state.sessions.session(session).map(|session| &*session.response_channel)
+    }
+
     /// The introduction to send with canvass positions, votes, vote requests and new terms.
     #[must_use]
     pub fn introduction(self) -> Introduction {

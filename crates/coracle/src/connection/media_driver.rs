@@ -5,13 +5,17 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use driver::config::{Encryption, EncryptionConfig};
+use runtime::config::Setting as _;
 use runtime::config::default_directory;
 use runtime::files::Files as _;
+use runtime::identity::Identity;
 use runtime::invoker::Invoker;
 use runtime::{Now, Ports, Work};
 
-use super::{ConnectionError, DriverChoice};
-use crate::inspect::directory::DriverDirectory;
+use super::options::invalid;
+use super::{ConnectOptions, ConnectionError, DriverChoice};
+use crate::inspect::directory::{DriverDirectory, encryption_errors};
 
 /// The directory of each embedded driver has this prefix, and then a random number.
 const DIRECTORY_PREFIX: &str = "coracle-embedded-";
@@ -26,19 +30,67 @@ const START_DURATION_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct MediaDriver {
     choice: DriverChoice,
+    encryption: EncryptionConfig,
+    /// The directory of the driver that was last found.
+    directory: Option<PathBuf>,
     /// Once started, it is used until the connection ends.
     embedded: Option<EmbeddedDriver>,
 }
 
 impl MediaDriver {
-    pub(super) const fn new(choice: DriverChoice) -> Self {
-        Self { choice, embedded: None }
+    pub(super) fn new(options: &ConnectOptions) -> Result<Self, ConnectionError> {
+        let is_external = matches!(options.driver, DriverChoice::External(_));
+        let variable =
+            std::env::var_os("CORACLE_KEY_FILE").filter(|it| !it.is_empty() && !is_external);
+        let mut encryption = EncryptionConfig::default();
+        encryption.key_file = options.key_file.clone().or_else(|| variable.map(Into::into));
+        (encryption.secret, encryption.mode) = (options.secret.clone(), options.encryption);
+        let (mode, has_key) = (encryption.mode(), encryption.key_file.is_some());
+        if mode != Encryption::Off && !has_key && !encryption.secret.is_set() {
+            return Err(invalid(
+                "encryption",
+                mode.show(),
+                "needs key_file, secret or secret_file",
+            ));
+        }
+        // Another driver has another key, or none.
+        let needs_own = mode == Encryption::Require || has_key && mode != Encryption::Off;
+        let choice = match options.driver.clone() {
+            DriverChoice::Automatic if needs_own => DriverChoice::Embedded,
+            DriverChoice::External(_) if needs_own => {
+                let rule =
+                    "that driver does the encrypting: set key_file and encryption only there";
+                return Err(invalid("driver", "external", rule));
+            }
+            choice => choice,
+        };
+        Ok(Self { choice, encryption, directory: None, embedded: None })
+    }
+
+    /// Reads and checks the key of the embedded driver.
+    pub(super) fn key(&self, ports: &Ports, now: Now) -> Result<Option<Identity>, ConnectionError> {
+        let key = driver::launch::check_keys(&self.encryption, ports, now);
+        let key = key.map_err(|error| ConnectionError::InvalidArgument(error.to_string()))?;
+        Ok(key.map(|key| key.identity))
+    }
+
+    /// Why the driver and its peers have lately refused each other.
+    pub(super) fn refusals(&self) -> Option<String> {
+        encryption_errors(self.directory.as_ref()?)
     }
 
     /// The directory of the driver for the next session. Starts the embedded driver if necessary.
     /// The inner error is temporary: the external driver is not running. The outer error is
     /// permanent.
     pub(super) fn find(
+        &mut self,
+        ports: &Ports,
+        now: Now,
+    ) -> Result<Result<PathBuf, String>, ConnectionError> {
+        Ok(self.choose(ports, now)?.inspect(|found| self.directory = Some(found.clone())))
+    }
+
+    fn choose(
         &mut self,
         ports: &Ports,
         now: Now,
@@ -62,9 +114,10 @@ impl MediaDriver {
             DriverChoice::Embedded => default_parent(ports),
             DriverChoice::EmbeddedIn(parent) => parent.clone(),
         };
-        let embedded = EmbeddedDriver::launch(&parent, ports, now).map_err(|cause| {
-            ConnectionError::Failed(format!("the embedded media driver cannot start: {cause}"))
-        })?;
+        let embedded = EmbeddedDriver::launch(&parent, self.encryption.clone(), ports, now)
+            .map_err(|cause| {
+                ConnectionError::Failed(format!("the embedded media driver cannot start: {cause}"))
+            })?;
         Ok(Ok(self.embedded.insert(embedded).directory.clone()))
     }
 
@@ -90,13 +143,19 @@ struct EmbeddedDriver {
 }
 
 impl EmbeddedDriver {
-    fn launch(parent: &Path, ports: &Ports, now: Now) -> Result<Self, String> {
+    fn launch(
+        parent: &Path,
+        encryption: EncryptionConfig,
+        ports: &Ports,
+        now: Now,
+    ) -> Result<Self, String> {
         remove_abandoned_directories(parent);
         let directory = parent.join(format!("{DIRECTORY_PREFIX}{:016x}", ports.seed));
         // Fails if the path exists, so another user cannot prepare the directory.
         let created = DirBuilder::new().mode(0o700).create(&directory);
         created.map_err(|error| format!("{}: {error}", directory.display()))?;
-        match driver::launch(driver::Config::small(&directory), ports, now) {
+        let config = driver::Config { encryption, ..driver::Config::small(&directory) };
+        match driver::launch(config, ports, now) {
             Ok(agents) => Ok(Self { directory, agents: Invoker::new(Box::new(agents.together())) }),
             Err(error) => {
                 let _ = fs::remove_dir_all(&directory);
@@ -172,8 +231,14 @@ mod tests {
         let dead = create("coracle-embedded-dead", &files);
         let starting = create("coracle-embedded-starting", &files[..1]);
         let node_directory = create("coracle-orders", &files);
-        let launch =
-            || EmbeddedDriver::launch(&parent, &os::ports(None).unwrap(), os::clock::now());
+        let launch = || {
+            EmbeddedDriver::launch(
+                &parent,
+                EncryptionConfig::default(),
+                &os::ports(None).unwrap(),
+                os::clock::now(),
+            )
+        };
         let (first, _second) = (launch().unwrap(), launch().unwrap());
         let running = first.directory.clone();
         assert!(!dead.exists() && starting.exists() && node_directory.exists() && running.exists());

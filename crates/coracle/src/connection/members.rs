@@ -29,9 +29,15 @@ pub(super) struct Member {
     port: u16,
 }
 
+impl Member {
+    pub(super) fn endpoint(&self) -> String {
+        endpoint(&self.host, self.port)
+    }
+}
+
 impl fmt::Display for Member {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}={}", self.id, endpoint(&self.host, self.port))
+        write!(formatter, "{}={}", self.id, self.endpoint())
     }
 }
 

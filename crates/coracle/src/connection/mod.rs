@@ -19,6 +19,8 @@ mod members;
 mod message_queue;
 mod options;
 mod query;
+#[doc(hidden)]
+pub mod remote;
 mod reports;
 mod resends;
 mod window;

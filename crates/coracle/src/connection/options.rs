@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use driver::config::Encryption;
 use runtime::Nanos;
 use runtime::config::Setting;
 use runtime::secret::{SECRET_BYTES_MAX, Secret};
@@ -34,6 +35,8 @@ pub enum DriverChoice {
 pub struct ConnectOptions {
     pub(super) is_numbered: bool,
     pub(super) secret: Secret,
+    pub(super) key_file: Option<PathBuf>,
+    pub(super) encryption: Option<Encryption>,
     pub(super) connect_timeout: Duration,
     pub(super) timeout: Duration,
     /// `None` for an automatic window.
@@ -60,6 +63,8 @@ impl ConnectOptions {
         Self {
             is_numbered: true,
             secret: Secret::default(),
+            key_file: None,
+            encryption: None,
             connect_timeout: Duration::from_secs(10),
             timeout: Duration::from_secs(30),
             window: None,
@@ -82,6 +87,18 @@ impl ConnectOptions {
     /// available.
     pub fn numbered(self, is_numbered: bool) -> Self {
         Self { is_numbered, ..self }
+    }
+
+    /// This client's file of `coracle keys issue`; by default the one that the variable
+    /// `CORACLE_KEY_FILE` names, if any. The connection follows changes of the file.
+    pub fn key_file(self, path: impl Into<PathBuf>) -> Self {
+        Self { key_file: Some(path.into()), ..self }
+    }
+
+    /// Whether clear text is allowed. By default a key requires encryption, and a secret encrypts
+    /// for members that can.
+    pub fn encryption(self, encryption: Encryption) -> Self {
+        Self { encryption: Some(encryption), ..self }
     }
 
     /// The cluster's secret; none by default.
@@ -179,6 +196,8 @@ impl ConnectOptions {
             "numbered" => self.numbered(Setting::parse(text)?),
             "secret" => self.secret(text),
             "secret_file" => self.secret_file(text),
+            "key_file" => self.key_file(text),
+            "encryption" => self.encryption(Setting::parse(text)?),
             "connect_timeout" => self.connect_timeout(parse_duration(text)?),
             "timeout" => self.timeout(parse_duration(text)?),
             "window" => self.window(Setting::parse(text)?),
@@ -193,10 +212,10 @@ impl ConnectOptions {
                 self.reports_after(text.parse().map_err(|_| "expected the number of a report")?)
             }
             _ => {
-                return Err("unknown option, expected numbered, secret, secret_file, \
-                            connect_timeout, timeout, window, base_port, local_address, \
-                            term_length, driver, name, recipient, reports_after or \
-                            auto_acknowledge"
+                return Err("unknown option, expected numbered, secret, secret_file, key_file, \
+                            encryption, connect_timeout, timeout, window, base_port, \
+                            local_address, term_length, driver, name, recipient, reports_after \
+                            or auto_acknowledge"
                     .to_string());
             }
         })

@@ -167,6 +167,8 @@ impl Worker {
         let connect_deadline = Some(os::clock::now_mono() + to_nanos(options.connect_timeout));
         let secret = options.secret.read(&os::read_only::read);
         secret.map_err(|error| ConnectionError::InvalidArgument(error.to_string()))?;
+        let driver = MediaDriver::new(&options)?;
+        driver.key(&ports, os::clock::now())?;
         let mut exchange = if options.is_numbered {
             let client = ports.rng("client name").next_i64();
             Exchange::with_numbers(client, options.window.unwrap_or(WINDOW_MAX))
@@ -180,7 +182,7 @@ impl Worker {
             queries: QueryWorker::new(options.clone(), ingress_endpoints.clone(), &ports),
             ingress_endpoints,
             local_endpoint: LocalEndpoint::new(members, options.local_address.as_deref())?,
-            driver: MediaDriver::new(options.driver.clone()),
+            driver,
             options,
             ports,
             phase: Phase::Pausing { until: Nanos(i64::MIN) },
@@ -234,7 +236,7 @@ impl Worker {
             Err(Failure::Permanent(error)) => return Err(error),
             Err(Failure::Temporary(cause)) => {
                 self.close_session(now.mono + RETRY_INTERVAL);
-                self.report_disconnection(cause.clone());
+                self.report_disconnection(self.with_refusals(cause.clone()));
                 self.last_failure = Some(cause);
                 Work::done(1)
             }
@@ -347,7 +349,12 @@ impl Worker {
         }
         let no_answer = || format!("no leader among {} answered", self.ingress_endpoints);
         let cause = self.last_failure.take().unwrap_or_else(no_answer);
+        let cause = self.with_refusals(cause);
         ConnectionError::ConnectTimeout { waited: self.options.connect_timeout, cause }
+    }
+
+    fn with_refusals(&self, cause: String) -> String {
+        self.driver.refusals().map(|refusals| format!("{refusals}; {cause}")).unwrap_or(cause)
     }
 
     fn close_session(&mut self, pause_until: Nanos) {

@@ -135,3 +135,14 @@ impl DriverDirectory {
         read_errors(&self.errors)
     }
 }
+
+/// The refusals that the driver in this directory has logged lately, if there are any. It logs one
+/// that goes on every 10 s.
+pub(crate) fn encryption_errors(directory: &Path) -> Option<String> {
+    let (driver, since_ms) =
+        (DriverDirectory::open(directory).ok()?, os::clock::now().epoch_millis() - 12_000);
+    let errors = driver
+        .errors()
+        .filter(|it| it.last_seen_ms >= since_ms && it.text.starts_with("encryption: "));
+    errors.map(|it| it.text).take(3).reduce(|all, text| format!("{all}; {text}"))
+}

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use cluster::OperatorDesk;
 use runtime::{Nanos, Now};
 use serde_json::Value;
 
@@ -72,6 +73,7 @@ impl EventWriter {
         observer: Observer,
         options: &MonitorOptions,
         recent: RecentEvents,
+        desk: Option<OperatorDesk>,
     ) -> io::Result<Self> {
         let target: Box<dyn Write + Send> = match &options.event_file {
             None => Box::new(io::stderr()),
@@ -88,6 +90,7 @@ impl EventWriter {
             notifies_systemd: options.notifies_systemd,
             target,
             recent,
+            desk,
         };
         let ((stop, stop_request), (end_sender, end)) = (mpsc::channel(), mpsc::channel());
         let subscriber = super::subscriber();
@@ -116,6 +119,7 @@ struct Watcher {
     notifies_systemd: bool,
     target: Box<dyn Write + Send>,
     recent: RecentEvents,
+    desk: Option<OperatorDesk>,
 }
 
 impl Watcher {
@@ -124,7 +128,8 @@ impl Watcher {
         let mut interval = Duration::ZERO;
         while stop_request.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             let (now, values) = (os::clock::now(), self.observer.member_state_values());
-            if values == last_values && now.mono < status_deadline {
+            let is_called = self.desk.as_ref().is_some_and(OperatorDesk::has_work);
+            if !is_called && values == last_values && now.mono < status_deadline {
                 continue;
             }
             let status = self.write_events(now);
@@ -146,7 +151,11 @@ impl Watcher {
     /// Reads the status, and writes the events since the last call.
     fn write_events(&mut self, now: Now) -> Status {
         let status = self.observer.status(now);
-        let mut events = self.detector.on_status(&status);
+        let to_json = || serde_json::to_string(&status).unwrap_or_default();
+        let requests = self.desk.iter().flat_map(|desk| desk.serve(to_json));
+        let mut events: Vec<_> =
+            requests.map(|text| Event::new(&status, Level::Info, "OPERATOR", text)).collect();
+        events.extend(self.detector.on_status(&status));
         events.extend(self.errors.find(&status, &self.observer));
         for event in events {
             let line = match self.format {

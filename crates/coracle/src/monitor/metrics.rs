@@ -49,6 +49,7 @@ pub(super) fn render(sample: &Sample, losses: &[LossRecord]) -> String {
         add_driver(&mut metrics, status, counters, losses);
         add_streams(&mut metrics, counters);
         add_application_counters(&mut metrics, counters);
+        metrics.add_section(table::encryption::COUNTERS, &[], counters, &[]);
         metrics.add_section(table::backup::COUNTERS, &[], counters, &[]);
     }
     if let Some(archive) = &status.archive {

@@ -33,6 +33,8 @@ mod streams;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
+use cluster::OperatorDesk;
+
 use event_writer::{EventWriter, RecentEvents};
 use http::Server;
 use routes::Routes;
@@ -46,8 +48,8 @@ pub use options::{EventFormat, ListenAddress, MonitorOptions};
 pub use place::Place;
 pub use status::{
     ArchiveStatus, BackupStatus, ClusterState, CommitLatency, Condition, ConsensusStatus,
-    DriverStatus, Follower, Join, MemberStatus, Peer, Phase, Progress, ServiceState, ServiceStatus,
-    Stall, Status, Summary,
+    DriverStatus, EncryptionStatus, Follower, Join, MemberStatus, Peer, Phase, Progress,
+    ServiceState, ServiceStatus, Stall, Status, Summary,
 };
 pub use streams::{Stream, StreamKind, Subscriber, streams};
 
@@ -65,13 +67,22 @@ impl Monitor {
     /// The address cannot be bound, the file for events cannot be opened, or the system provides no
     /// thread.
     pub fn start(observer: &Observer, options: &MonitorOptions) -> io::Result<Self> {
+        Self::start_with(observer, options, None)
+    }
+
+    pub(crate) fn start_with(
+        observer: &Observer,
+        options: &MonitorOptions,
+        desk: Option<OperatorDesk>,
+    ) -> io::Result<Self> {
         let listener = options.listen.as_ref().map(listen).transpose()?;
         let recent = RecentEvents::default();
         let needs_events = listener.is_some()
             || options.event_format != EventFormat::None
             || options.notifies_systemd
+            || desk.is_some()
             || subscriber().is_some();
-        let start_events = || EventWriter::start(observer.clone(), options, recent.clone());
+        let start_events = || EventWriter::start(observer.clone(), options, recent.clone(), desk);
         let events = needs_events.then(start_events).transpose()?;
         let start_server =
             |listener| Server::start(listener, Routes::new(observer.clone(), recent));

@@ -12,6 +12,7 @@ use runtime::Now;
 use runtime::files::Files as _;
 use wire::cluster::progress;
 use wire::counters::table::archive as rows;
+use wire::counters::table::encryption;
 use wire::counters::{CounterId, CounterTypeId, SystemCounter};
 
 use super::backup;
@@ -21,6 +22,7 @@ use super::marks::{LIVENESS_TIMEOUT_MS, MarkFile, last_error};
 use super::member::{MemberCounters, snapshot_position};
 use super::peers::Peers;
 use super::place::Place;
+use super::status::EncryptionStatus;
 use super::status::{ArchiveStatus, BackupStatus, DriverStatus, MemberStatus, Status};
 use crate::inspect::directory::DriverDirectory;
 
@@ -210,6 +212,7 @@ impl Observer {
                     sent_nak_count: value(SystemCounter::NaksSent),
                     retransmit_count: value(SystemCounter::RetransmitsSent),
                     error_count: value(SystemCounter::Errors),
+                    encryption: encryption_status(&counters),
                     ..stopped
                 };
                 return (status, counters);
@@ -316,4 +319,15 @@ impl Observer {
             consensus,
         })
     }
+}
+
+fn encryption_status(counters: &Counters) -> Option<EncryptionStatus> {
+    let key = counters.newest(encryption::KEY_VALIDITY.type_id, &[]);
+    Some(EncryptionStatus {
+        is_required: counters.value(encryption::MODE.type_id, &[])?
+            == crate::Encryption::Require as i64,
+        key: key.and_then(|it| it.label.rsplit(' ').next()).map(str::to_string),
+        key_validity_s: key.map(|it| it.value / 1_000_000_000),
+        unprotected_datagram_count: counters.value(encryption::UNPROTECTED.type_id, &[])?,
+    })
 }

@@ -114,6 +114,21 @@ pub struct DriverStatus {
     pub sent_nak_count: i64,
     pub retransmit_count: i64,
     pub error_count: i64,
+    /// `None` if the driver encrypts nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<EncryptionStatus>,
+}
+
+/// How a driver protects its datagrams.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EncryptionStatus {
+    pub is_required: bool,
+    /// As `ROLE:NAME`; `None` with only a secret.
+    pub key: Option<String>,
+    /// Time until the key expires.
+    pub key_validity_s: Option<i64>,
+    pub unprotected_datagram_count: i64,
 }
 
 /// The state of an archive. Its counts are 0 if it does not run.

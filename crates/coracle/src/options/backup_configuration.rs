@@ -41,6 +41,8 @@ pub struct BackupFlags {
     pub aeron_directory: Option<PathBuf>,
     /// File with the secret of the cluster.
     pub secret_file: Option<PathBuf>,
+    /// File with the key of the backup.
+    pub key_file: Option<PathBuf>,
 }
 
 /// All options of a backup, from all sources: the arguments of [`node::backup::launch_with`].
@@ -150,6 +152,7 @@ fn node_options_of(flags: &BackupFlags) -> NodeOptions {
         hosts: flags.host.clone().map(|host| vec![host]),
         base_port: flags.base_port,
         secret_file: flags.secret_file.clone(),
+        key_file: flags.key_file.clone(),
         ..NodeOptions::default()
     }
 }

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use cluster::config::CLOCK;
 use cluster::retention::config::{self as retention, Interval, SnapshotBy};
 use consensus::TimeUnit;
+use driver::config::Encryption;
 use node::{Idle, Profile, Threads};
 
 use value::Value;
@@ -98,10 +99,20 @@ keys! {
     /// `order-book`; in other programs, the names are only what tools print. With `none`, services
     /// run in processes of their own (docs/operating/processes.md).
     services: Vec<String> = "echo", "SERVICE";
-    /// File with the secret that clients of cluster and archive must send. All members need it
-    /// (docs/operating/security.md).
-    secret_file: PathBuf, "FILE",
-        sets &["coracle.archive.secret.file", "coracle.cluster.secret.file"];
+    /// This member's file of `coracle keys init`, for encryption with roles
+    /// (docs/operating/keys.md).
+    key_file: PathBuf, "FILE", sets &["coracle.key.file"];
+    /// File with a secret that all members and clients need, for encryption without roles
+    /// (docs/operating/secret.md).
+    secret_file: PathBuf, "FILE", sets &[
+        "coracle.archive.secret.file", "coracle.cluster.secret.file",
+        "coracle.encryption.secret.file",
+    ];
+    /// File with a secret that is accepted too, while the cluster changes its secret.
+    second_secret_file: PathBuf, "FILE", sets &["coracle.second.secret.file"];
+    /// `off`, `accept` (clear text too) or `require`.
+    encryption: Encryption = "require with key_file, accept with only secret_file", "MODE",
+        sets &["coracle.encryption.mode"];
     /// Take a snapshot when the last one is this old, such as 10m (docs/operating/snapshots.md).
     snapshot_interval: Interval = "never", "DURATION", sets &[retention::INTERVAL];
     /// Take a snapshot when the log has grown by this many bytes, such as 1g.

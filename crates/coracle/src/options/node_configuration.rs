@@ -20,7 +20,7 @@ use crate::options::node_options::NodeOptions;
 use crate::options::own_name::name_warning;
 use crate::options::port_warning::port_warning;
 use crate::options::properties::{GivenOptions, OptionsError, Sources, aeron, options_of_all};
-use crate::run::node_threads::{Node, NodeStartError, standby};
+use crate::run::node_threads::{Node, NodeStartError, add_desk, standby};
 use merged::MergedOptions;
 use promotion::Promotion;
 use run_options::RunOptions;
@@ -170,11 +170,15 @@ impl NodeConfiguration {
         let Self { mut config, run, .. } = self;
         config.read_secrets(&os::read_only::read)?;
         exposed_secret(&config).iter().for_each(|warning| standby::report(warning));
+        config
+            .check_key(standby_of.is_none(), &os::ports(None)?, os::clock::now())
+            .map_err(node::LaunchError::from)?;
         let change = match standby_of {
             None => promotion::prepare(&config, run.promotion, stop, standby::report)?,
             Some(_) => None,
         };
         let authenticator = run.authorise(config.cluster_access.authenticator());
+        let desk = add_desk(&mut config);
         let observer = Observer::new(Place::of_node(&config));
         let options = MonitorOptions {
             listen: run.monitor_address.clone(),
@@ -189,7 +193,7 @@ impl NodeConfiguration {
             None => Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)?,
         };
         node.change = change;
-        node.monitor = Some(Monitor::start(&observer, &options)?);
+        node.monitor = Some(Monitor::start_with(&observer, &options, desk)?);
         Ok(node)
     }
 
@@ -213,7 +217,9 @@ impl NodeConfiguration {
 pub fn exposed_secret(config: &Config) -> Option<String> {
     use std::os::unix::fs::PermissionsExt as _;
     let files = [&config.archive.access.secret, &config.cluster_access.secret].map(|it| it.file());
-    files.into_iter().flatten().find_map(|path| {
+    let encryption = &config.driver.encryption;
+    let others = [encryption.key_file.as_deref(), encryption.second_secret.file()];
+    files.into_iter().chain(others).flatten().find_map(|path| {
         let mode = std::fs::metadata(path).ok()?.permissions().mode() & 0o777;
         let path = path.display();
         let text = || {

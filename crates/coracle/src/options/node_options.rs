@@ -343,6 +343,9 @@ impl NodeOptions {
             let cause = "expected the path of a file. For a node without a secret, leave it out";
             return refuse("secret_file", path, cause);
         }
+        if let Some(path) = self.key_file.as_ref().filter(|it| it.show().trim().is_empty()) {
+            return refuse("key_file", path, "expected the path of a file");
+        }
         // An earlier version may have made a directory of that name.
         match self.directory.as_ref().filter(|it| it.starts_with("~") && !it.exists()) {
             Some(path) => refuse("directory", path, "only a shell expands ~: give the whole path"),

@@ -121,6 +121,10 @@ struct SubstitutingBackground {
 }
 
 impl Background for SubstitutingBackground {
+    fn run(&mut self, task: Box<dyn FnOnce() + Send>) {
+        self.inner.run(task);
+    }
+
     fn submit(&mut self, job: Job) -> Ticket {
         self.inner.submit(match job {
             Job::Resolve(name) => Job::Resolve(substitute(&self.names, name)),

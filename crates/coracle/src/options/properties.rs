@@ -271,6 +271,12 @@ impl GivenOptions {
     /// # Errors
     /// The value of an option is not allowed.
     pub fn check_driver(&mut self, config: &mut driver::Config) -> Result<(), OptionsError> {
+        // An empty value often comes from an unset shell variable.
+        if let Some(option) = self.last("coracle.key.file").filter(|it| it.value.trim().is_empty())
+            && matches!(option.origin, Origin::Flag(_))
+        {
+            return Err(option.error(&"coracle.key.file is empty: for clear text, leave it out"));
+        }
         config.check().map_err(|error| match self.last(error.first) {
             Some(option) => {
                 option.error(&format!("{}={}: {}", option.name, option.value, error.cause))

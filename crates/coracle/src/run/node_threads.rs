@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use cluster::OperatorDesk;
 use cluster::authentication::Authenticator;
 use cluster::cluster_backup::check_restore_is_complete;
 use cluster::transfer::CloseHandle;
@@ -109,17 +110,18 @@ impl Node {
     /// # Errors
     /// As [`Node::launch`].
     pub fn launch_on(
-        config: Config,
+        mut config: Config,
         services: Vec<Box<dyn ClusteredService>>,
         authenticator: Box<dyn Authenticator>,
         ports: &Ports,
     ) -> Result<Self, NodeStartError> {
+        let desk = add_desk(&mut config);
         let observer = Observer::new(Place::of_node(&config));
         let mut node =
             Self::launch_with(config, services, authenticator, ports, &RunOptions::default())?;
-        // This monitor has a thread only if the program subscribes to `tracing`.
+        // This monitor has a thread only if the program subscribes to `tracing`, or has a key.
         let options = MonitorOptions { event_format: EventFormat::None, ..Default::default() };
-        node.monitor = Some(Monitor::start(&observer, &options)?);
+        node.monitor = Some(Monitor::start_with(&observer, &options, desk)?);
         Ok(node)
     }
 
@@ -268,6 +270,12 @@ impl Node {
         }
         result
     }
+}
+
+/// Connects the consensus module of a node with a key to its monitor.
+pub(crate) fn add_desk(config: &mut Config) -> Option<OperatorDesk> {
+    config.driver.encryption.key_file.as_ref()?;
+    Some(config.cluster.operator_desk.insert(OperatorDesk::default()).clone())
 }
 
 /// The result for a thread that has not ended within [`END_TIMEOUT`].

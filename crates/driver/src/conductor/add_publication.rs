@@ -239,6 +239,7 @@ impl Conductor {
         let can_share = |record: &PublicationRecord| {
             let existing = &record.settings.parameters;
             record.is_active()
+                && (self.keys.is_none() || existing.audience == parameters.audience)
                 && existing.response_correlation_id == parameters.response_correlation_id
         };
         let mut candidates = self.publication_index.at_endpoint(endpoint, stream);

@@ -35,8 +35,8 @@ impl Conductor {
 
     fn on_event(&mut self, event: ConductorEvent, now: Now) {
         match event {
-            ConductorEvent::Setup { endpoint, transport, control, source, setup } => {
-                self.on_setup((endpoint, transport), (source, control), setup);
+            ConductorEvent::Setup { endpoint, transport, control, source, setup, sender } => {
+                self.on_setup((endpoint, transport), (source, control), (setup, sender));
             }
             ConductorEvent::PublicationReleased { registration_id } => {
                 self.free_publication(registration_id);

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use runtime::identity::Identity;
 use wire::frame::{Setup, flags};
 
 use super::logs::Storage;
@@ -18,6 +19,7 @@ pub(crate) struct ImagePlan {
     pub(super) control: Option<SocketAddr>,
     pub(super) source: SocketAddr,
     pub(super) setup: Setup,
+    pub(super) sender: Option<Identity>,
     pub(super) correlation_id: i64,
     pub(super) path: PathBuf,
     /// Number of bytes after the join position for which the new log gets disk space.

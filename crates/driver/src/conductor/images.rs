@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use memory::log::LogBuffer;
 use runtime::background::{Outcome, Ticket};
+use runtime::identity::{Identity, source_identity};
 use runtime::{Nanos, Now};
 use wire::control::{AvailableImage, CorrelationId, ErrorCode, Event};
 use wire::counters::{CounterId, SystemCounter};
@@ -137,8 +138,19 @@ impl Conductor {
         &mut self,
         (endpoint, transport): (EndpointId, i64),
         (source, control): (SocketAddr, Option<SocketAddr>),
-        setup: Setup,
+        (setup, sender): (Setup, Option<Identity>),
     ) {
+        let (stream, session) = (setup.stream_id, setup.session_id);
+        let wanting =
+            self.subscriptions.values().filter(|it| it.wants(endpoint, (stream, session)));
+        if wanting.map(|it| it.admits(sender.as_ref(), self.keys.as_ref())).max() == Some(false) {
+            self.to_receiver.push(ReceiverCommand::Deny { endpoint, transport, source, stream });
+            return self.to_receiver.push(ReceiverCommand::RefuseSetup {
+                endpoint,
+                stream,
+                session,
+            });
+        }
         let planned = self.check_setup(endpoint, &setup).and_then(|storage| {
             let correlation_id = self.correlation_ids.next_correlation_id();
             let path = self.logs.path(LogDirectory::Images, correlation_id);
@@ -152,6 +164,7 @@ impl Conductor {
                 control,
                 source,
                 setup,
+                sender,
                 correlation_id,
                 path,
                 reserved,
@@ -173,7 +186,6 @@ impl Conductor {
                 if !refusal.text.is_empty() {
                     self.proxy.error(&refusal.text);
                 }
-                let (stream, session) = (setup.stream_id, setup.session_id);
                 self.to_receiver.push(ReceiverCommand::RefuseSetup { endpoint, stream, session });
             }
         }
@@ -232,6 +244,7 @@ impl Conductor {
             .subscriptions
             .iter()
             .filter(|(_, record)| record.wants(plan.endpoint, (shape.stream, shape.session)))
+            .filter(|(_, record)| record.admits(plan.sender.as_ref(), self.keys.as_ref()))
             .map(|(id, _)| *id)
             .collect();
         let mut counter_ids = Vec::new();
@@ -245,9 +258,7 @@ impl Conductor {
         let (mut image, shared, elastic) = match parts {
             Ok(parts) => parts,
             Err(refusal) => {
-                for id in counter_ids {
-                    self.proxy.free(id);
-                }
+                counter_ids.into_iter().for_each(|id| self.proxy.free(id));
                 self.logs.remove(file);
                 return Err(refusal);
             }
@@ -282,7 +293,7 @@ impl Conductor {
             shared,
             endpoint: plan.endpoint,
             subscribers,
-            source_identity: plan.source.to_string(),
+            source_identity: source_identity(plan.source, plan.sender.as_ref()),
             requests_response: plan.setup.flags & flags::SEND_RESPONSE_SETUP != 0,
             file,
             counters: counter_ids,
@@ -321,7 +332,12 @@ impl Conductor {
         let mut joinable = Vec::new();
         let mut stale = Vec::new();
         for (id, image) in &self.images {
-            if !record.wants(image.endpoint, (image.stream(), image.session())) {
+            if !record.wants(image.endpoint, (image.stream(), image.session()))
+                || !record.admits(
+                    Identity::of_source(&image.source_identity).as_ref(),
+                    self.keys.as_ref(),
+                )
+            {
                 continue;
             }
             match image.join_position() {

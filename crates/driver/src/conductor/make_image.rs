@@ -91,7 +91,7 @@ impl Conductor {
                 && self.config.timeouts.image_liveness >= QUIET_TIMEOUT_MIN,
         };
         let connections = Connections::new(plan.transport, plan.source, plan.control, now.mono);
-        let image = ReceiverImage::new(
+        let mut image = ReceiverImage::new(
             Arc::clone(&shared),
             counters,
             settings,
@@ -107,6 +107,7 @@ impl Conductor {
             (plan.join_position(), now.mono),
             self.proxy.system.clone(),
         );
+        image.sender.clone_from(&plan.sender);
         let pages = elastic.as_ref().map(|elastic| elastic.pages.clone());
         Ok((image.with_pages(pages), shared, elastic))
     }

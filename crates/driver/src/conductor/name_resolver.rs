@@ -16,6 +16,7 @@ use super::host_names::{HostNames, LookupResult};
 use super::proxy::{ClientProxy, CounterOwnership};
 use crate::config::ResolverConfig;
 use crate::driver_names::DriverNames;
+use crate::encryption::keeper::KeyKeeper;
 use crate::refusal::log_text;
 
 /// Largest number of datagrams that one pass handles.
@@ -70,13 +71,18 @@ impl Exchange {
     fn open(
         config: &ResolverConfig,
         address: SocketAddr,
-        network: &dyn Network,
+        (network, keys): (&dyn Network, Option<&KeyKeeper>),
         proxy: &mut ClientProxy,
     ) -> Result<Self, Halt> {
-        let socket = network.bind(&SocketOptions::at(address)).map_err(|error| {
+        let options = SocketOptions::at(address);
+        let mut socket = network.bind(&options).map_err(|error| {
             let option = "aeron.driver.resolver.interface";
             Halt::Failed(format!("{option}={}: cannot bind {address}: {error}", config.interface))
         })?;
+        if let Some(keys) = keys {
+            socket = keys.seal(socket, &options).map_err(|refusal| Halt::Failed(refusal.text))?;
+            socket.restrict(Some(&keys.audience));
+        }
         let local = socket.local_address();
         let mut allocate = |type_id, key: &[u8], label: String| {
             let ownership = CounterOwnership { registration_id: 0, owner: 0, reference: 0 };
@@ -259,7 +265,8 @@ impl Conductor {
         if resolver.exchange.is_none()
             && let Some(address) = resolver.interface.address
         {
-            resolver.exchange = Some(Exchange::open(config, address, &*self.network, proxy)?);
+            resolver.exchange =
+                Some(Exchange::open(config, address, (&*self.network, self.keys.as_ref()), proxy)?);
         }
         let received =
             resolver.exchange.as_mut().map_or(0, |exchange| exchange.receive(proxy, now));

@@ -111,6 +111,9 @@ impl Conductor {
         registration_id: i64,
         now: Now,
     ) -> Result<EndpointId, Refusal> {
+        if let Some(keys) = &self.keys {
+            keys.audience_of(subscription.parameters.audience.as_ref())?;
+        }
         if udp.control.is_some_and(|address| address.port() == 0) {
             return Err(Refusal::generic(
                 "control has port 0: a subscription needs the control port of the publication",

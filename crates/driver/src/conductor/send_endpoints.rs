@@ -19,6 +19,7 @@ use super::publications::{Media, NetworkPart};
 use super::sockets::{BoundAddress, check_buffer_lengths};
 use crate::channel::udp::{AddressResolver, ResolveError, UdpChannel};
 use crate::channel::{Channel, ControlMode, PublicationParameters};
+use crate::encryption::keeper::KeyKeeper;
 use crate::messages::{EndpointId, SenderCommand};
 use crate::refusal::Refusal;
 use crate::sender::destinations::Destinations;
@@ -140,6 +141,10 @@ impl Conductor {
         udp: &UdpChannel,
         parameters: &PublicationParameters,
     ) -> Result<Option<EndpointId>, Refusal> {
+        if let Some(keys) = &self.keys {
+            keys.audience_of(parameters.audience.as_ref())?;
+            KeyKeeper::check_mtu(parameters.mtu.unwrap_or(self.config.terms.mtu))?;
+        }
         let shared_endpoint = self.find_send_endpoint(udp)?;
         let mode = udp.control_mode();
         if udp.is_tag_only() {
@@ -415,6 +420,8 @@ impl Conductor {
         // message arrives.
         publication.requester = udp.endpoint;
         publication.pages = pages;
+        let audience = self.keys.as_ref().map(|it| it.audience_of(parameters.audience.as_ref()));
+        publication.audience = audience.transpose()?;
         // A channel that has only a tag takes the canonical form of its endpoint.
         let record = self.send_endpoints.get(&endpoint);
         let canonical = record.map_or(&udp.canonical, |record| &record.udp.canonical).clone();

@@ -152,7 +152,10 @@ impl Conductor {
                 for warning in buffer_warnings(options, socket.buffer_lengths()) {
                     self.proxy.error(&warning);
                 }
-                return Ok(socket);
+                return match &self.keys {
+                    Some(keys) => keys.seal(socket, options),
+                    None => Ok(socket),
+                };
             }
             Err(error) => error,
         };

@@ -1,5 +1,6 @@
 //! Subscriptions: which publications and images they match, and how they join them.
 
+use runtime::identity::Identity;
 use runtime::{Nanos, Now};
 use wire::control::{AvailableImage, CorrelationId, Event};
 use wire::counters::{CounterId, CounterTypeId, Label, StreamKey};
@@ -13,6 +14,7 @@ use super::subscribers::{Subscriber, Untethered};
 use super::untethered::{UntetheredAction, UntetheredPhase, UntetheredTimeouts};
 use crate::channel::udp::UdpChannel;
 use crate::channel::{Channel, SubscriptionParameters, UntetheredParameters};
+use crate::encryption::keeper::KeyKeeper;
 use crate::messages::{EndpointId, ImageChange, ReceiverCommand};
 use crate::refusal::Refusal;
 use crate::shared::StreamShape;
@@ -96,6 +98,12 @@ impl SubscriptionRecord {
             destination.session.map_or_else(|| self.matches_session(session), |id| id == session)
                 && matches_origin(&destination.origin, publication)
         })
+    }
+
+    /// Whether the subscription accepts images from this key.
+    pub(super) fn admits(&self, sender: Option<&Identity>, keys: Option<&KeyKeeper>) -> bool {
+        let audience = keys.map(|keys| keys.audience_of(self.parameters.audience.as_ref()));
+        audience.is_none_or(|audience| audience.is_ok_and(|it| it.includes(sender)))
     }
 
     /// Whether the subscription receives this stream and session at this endpoint.

@@ -4,11 +4,13 @@
 //! events for the conductor.
 
 mod relaying;
+mod senders;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use memory::loss_report::LossReport;
+use runtime::identity::Identity;
 use runtime::network::{Datagram, Outgoing, Socket};
 use runtime::point::{Point, should_inject};
 use runtime::{Nanos, Now};
@@ -91,6 +93,8 @@ pub(crate) struct ReceiveEndpoint {
     /// `None` if the channel has neither `channel-rcv-ts-offset` nor `media-rcv-ts-offset`.
     time_stamps: Option<Box<TimeStamps>>,
     pub(crate) relaying: Relaying,
+    /// Whether the driver encrypts.
+    pub(crate) is_sealed: bool,
     system: SystemCounters,
 }
 
@@ -131,6 +135,7 @@ impl ReceiveEndpoint {
             setup_requests: Vec::new(),
             last_setup_request: None,
             time_stamps: None,
+            is_sealed: false,
             relaying: Relaying::new(relay),
             system,
         }
@@ -294,6 +299,14 @@ impl ReceiveEndpoint {
             // Matching here, once per poll, saves a check per datagram if no artificial loss is
             // configured.
             let received = match &mut loss {
+                loss if self.is_sealed => {
+                    socket.receive_identified(limit, &mut |datagram, sender| {
+                        bytes += datagram.bytes.len();
+                        let is_lost =
+                            loss.as_mut().is_some_and(|it| it.should_drop(datagram.bytes));
+                        if is_lost { Ok(()) } else { handler.on_identified(datagram, sender) }
+                    })
+                }
                 None => socket.receive(limit, &mut on_datagram),
                 Some(loss) => socket.receive(limit, &mut |datagram| {
                     if !loss.should_drop(datagram.bytes) {
@@ -461,13 +474,14 @@ impl DatagramHandler<'_> {
         }
         match frame::decode(received.bytes) {
             Ok(Frame::Data(datagram)) => self.on_data(&datagram, received),
-            Ok(Frame::Setup(setup)) => self.on_setup(&setup, *source),
+            Ok(Frame::Setup(setup)) => self.on_setup(&setup, *source, None),
             Ok(Frame::RoundTrip(round_trip)) => self.on_round_trip(&round_trip, *source),
             Ok(frame @ (Frame::StatusMessage(_) | Frame::Nak(_) | Frame::Error(_))) => {
-                self.relaying.on_frame(&frame, received, self.transport);
+                self.relaying.on_frame(&frame, (received, None), self.transport);
             }
             // Not for receivers. Frames for senders may arrive here through a multicast group.
-            Ok(Frame::ResponseSetup(_) | Frame::Resolution(_) | Frame::Unknown(_)) => {}
+            Ok(Frame::ResponseSetup(_) | Frame::Resolution(_)) => {}
+            Ok(Frame::Unknown(_)) => self.on_unknown(received),
             Err(_) => self.system.increment(SystemCounter::InvalidPackets),
         }
     }
@@ -505,7 +519,7 @@ impl DatagramHandler<'_> {
         }
     }
 
-    fn on_setup(&mut self, setup: &Setup, source: SocketAddr) {
+    fn on_setup(&mut self, setup: &Setup, source: SocketAddr, sender: Option<&Identity>) {
         let (stream, session) = (setup.stream_id.0, setup.session_id.0);
         match self.dispatcher.on_setup(stream, session) {
             Ok(DispatchAction::PassToImage) => {
@@ -513,7 +527,7 @@ impl DatagramHandler<'_> {
                     image.connections().add(self.transport, source, self.control, self.now);
                 }
             }
-            Ok(DispatchAction::CreateImage) => self.request_image(setup, source),
+            Ok(DispatchAction::CreateImage) => self.request_image(setup, source, sender),
             Ok(DispatchAction::ReportReturn) => self.report_return(stream, session),
             Ok(DispatchAction::ElicitSetup | DispatchAction::Ignore) => {}
             Err(count) => {
@@ -529,7 +543,7 @@ impl DatagramHandler<'_> {
         self.events.offer(ConductorEvent::SenderReturned { endpoint, stream, session });
     }
 
-    fn request_image(&mut self, setup: &Setup, source: SocketAddr) {
+    fn request_image(&mut self, setup: &Setup, source: SocketAddr, sender: Option<&Identity>) {
         if self.ttl != 0 && setup.ttl > self.ttl {
             self.system.increment(SystemCounter::PossibleTtlAsymmetry);
         }
@@ -539,6 +553,7 @@ impl DatagramHandler<'_> {
             control: self.control,
             source,
             setup: *setup,
+            sender: sender.cloned(),
         });
         if !is_queued {
             // The conductor's queue is full. The dispatcher forgets this request, so that the next

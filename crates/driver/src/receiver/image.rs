@@ -12,6 +12,7 @@ use memory::counters::{Counter, CounterReader};
 use memory::log::gap::Gap;
 use memory::loss_report::LossReport;
 use runtime::elastic::ElasticPages;
+use runtime::identity::Identity;
 use runtime::{Nanos, Now};
 use wire::counters::SystemCounter;
 use wire::frame::{DataDatagram, Nak, RoundTrip, flags};
@@ -72,6 +73,8 @@ struct Subscriber {
 /// An image in the receiver.
 pub(crate) struct ReceiverImage {
     pub(crate) shared: Arc<ImageShared>,
+    /// The key that has set up the image.
+    pub(crate) sender: Option<Identity>,
     counters: ImageCounters,
     settings: ImageSettings,
     subscribers: Vec<Subscriber>,
@@ -132,6 +135,7 @@ impl ReceiverImage {
             shared,
             counters,
             settings,
+            sender: None,
             subscribers: Vec::new(),
             connections,
             congestion,

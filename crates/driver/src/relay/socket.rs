@@ -5,7 +5,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use runtime::network::{BufferLengths, Datagram, Outgoing, Socket};
+use runtime::identity::Audience;
+use runtime::network::{BufferLengths, Datagram, OnIdentified, Outgoing, Socket};
 
 use super::{Relay, Route};
 
@@ -33,6 +34,7 @@ pub(crate) struct ReplySocket {
     /// The address whose feedback the relay keeps for this socket.
     remote: Option<SocketAddr>,
     relay: Arc<Relay>,
+    audience: Option<Audience>,
 }
 
 impl ReplySocket {
@@ -43,7 +45,16 @@ impl ReplySocket {
         relay: Arc<Relay>,
     ) -> Self {
         let peer = direct.connect(peer).ok().map(|()| peer);
-        Self { direct, peer, path: Path::Unknown(0), number, id, remote: None, relay }
+        Self {
+            direct,
+            peer,
+            path: Path::Unknown(0),
+            number,
+            id,
+            remote: None,
+            relay,
+            audience: None,
+        }
     }
 
     fn route(&self) -> Option<Route> {
@@ -61,7 +72,7 @@ impl ReplySocket {
             }
             state.feedback.insert((route.remote, self.id), Vec::new());
         }
-        self.relay.send(&mut state, route, datagrams)
+        self.relay.send(&mut state, (route, self.audience.as_ref()), datagrams)
     }
 
     fn send_setup(&mut self, count: u32, batch: &[Outgoing<'_>]) -> io::Result<usize> {
@@ -88,22 +99,37 @@ impl Socket for ReplySocket {
     }
 
     fn receive(&mut self, limit: usize, on: &mut dyn FnMut(Datagram<'_>)) -> io::Result<usize> {
-        let is_connected = self.peer.is_some();
-        let mut ignore = |_: Datagram<'_>| {};
-        // A socket without a peer is read too, because unread datagrams would end every wait.
-        let count =
-            self.direct.receive(limit, if is_connected { &mut *on } else { &mut ignore })?;
-        if count > 0 && is_connected {
-            self.path = Path::Direct;
+        self.receive_identified(limit, &mut |datagram, _| {
+            on(*datagram);
+            Ok(())
+        })
+    }
+
+    fn restrict(&mut self, audience: Option<&Audience>) {
+        if self.audience.as_ref() != audience {
+            self.audience = audience.cloned();
+            self.direct.restrict(audience);
         }
+    }
+
+    fn receive_identified(&mut self, limit: usize, on: OnIdentified<'_>) -> io::Result<usize> {
+        // A socket without a peer is read too, because unread datagrams would end every wait.
+        let count = self.direct.receive_identified(limit, &mut |datagram, sender| {
+            if self.peer.is_some() {
+                on(datagram, sender)?;
+                self.path = Path::Direct;
+            }
+            Ok(())
+        })?;
         let Some(source) = self.remote.filter(|_| self.path != Path::Direct) else {
             return Ok(count);
         };
         let waiting = self.relay.state().feedback.get_mut(&(source, self.id)).map(std::mem::take);
         let frames = waiting.unwrap_or_default();
-        for bytes in &frames {
-            self.path = Path::Relayed;
-            on(Datagram { source, bytes, received: None });
+        for (bytes, sender) in &frames {
+            if on(&Datagram { source, bytes, received: None }, sender.as_ref()).is_ok() {
+                self.path = Path::Relayed;
+            }
         }
         Ok(count + frames.len())
     }

@@ -249,6 +249,9 @@ impl SendEndpoint {
         if let Destinations::Requester { address } = &mut self.transport.destinations {
             *address = publication.requester;
         }
+        if publication.audience.is_some() {
+            self.transport.socket.restrict(publication.audience.as_ref());
+        }
         (publication, &mut self.transport)
     }
 
@@ -306,14 +309,16 @@ impl SendEndpoint {
         let socket = self.control.as_mut().unwrap_or(&mut self.transport.socket);
         let system = &self.system;
         let limit = datagrams_per_poll(RECEIVE_BATCH, self.publications.len());
-        let received = socket.receive(limit, &mut |datagram| {
+        let received = socket.receive_identified(limit, &mut |datagram, sender| {
             if loss.as_mut().is_some_and(|loss| loss.should_drop(datagram.bytes)) {
-                return;
+                return Ok(());
             }
+            feedback::check_sender(&self.publications, datagram.bytes, sender)?;
             match CopiedDatagram::new(datagram.source, datagram.bytes) {
                 Some(copy) => inbox.push(copy),
                 None => system.increment(SystemCounter::InvalidPackets),
             }
+            Ok(())
         });
         if let Err(error) = received {
             events.offer(ConductorEvent::Error(format!("cannot receive status messages: {error}")));

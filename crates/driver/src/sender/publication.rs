@@ -14,6 +14,7 @@ use memory::counters::Counter;
 use memory::log::watch::FrameWatch;
 use runtime::Nanos;
 use runtime::elastic::ElasticPages;
+use runtime::identity::Audience;
 use wire::counters::SystemCounter;
 use wire::frame::{DataHeader, FrameType, Nak, Setup, StatusMessage, flags};
 use wire::position::Position;
@@ -111,6 +112,8 @@ pub(crate) struct SenderPublication {
     /// Where a publication on a response channel sends: to the source of its last status message
     /// or, before the first one, to the channel's endpoint. Other publications do not use it.
     pub(crate) requester: Option<SocketAddr>,
+    /// Who may receive the stream; `None` unless the driver encrypts.
+    pub(crate) audience: Option<Audience>,
     receivers: Vec<KnownReceiver>,
     /// How many setups were sent, and when the last one was sent. Reset when a destination is added
     /// before any receiver has answered.
@@ -148,6 +151,7 @@ impl SenderPublication {
             flow: control.0,
             retransmits: control.1,
             requester: None,
+            audience: None,
             receivers: Vec::new(),
             setups: Setups::new(settings.has_setup_backoff),
             heartbeats: Heartbeats::default(),

@@ -6,6 +6,7 @@ mod common;
 mod destinations;
 mod driver_names;
 mod elastic;
+mod encryption;
 mod failures;
 mod host_names;
 mod hostile;

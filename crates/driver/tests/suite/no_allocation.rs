@@ -133,14 +133,24 @@ impl Socket for LoopbackSocket {
 /// terms, losses, status messages and timer passes.
 #[test]
 fn a_running_stream_allocates_nothing_from_publisher_to_subscriber() {
+    run_stream("");
+}
+
+#[test]
+fn an_encrypted_stream_allocates_nothing() {
+    run_stream("secret");
+}
+
+fn run_stream(secret: &str) {
     const DIRECTORY: &str = "/dev/shm/driver";
+    let mut config = Config::small(DIRECTORY);
+    config.encryption.secret = runtime::secret::Secret::new(secret);
     let (mut world, hosts) = world(1, 1);
     let process = world.spawn(hosts[0], |_| Vec::new());
     let mut ports = world.ports(process);
     ports.network = Arc::new(LoopbackNetwork(Arc::new(Loopback::default())));
     let start = world.now(hosts[0]);
-    let mut agents =
-        coracle_driver::launch(Config::small(DIRECTORY), &ports, start).unwrap().together();
+    let mut agents = coracle_driver::launch(config, &ports, start).unwrap().together();
     let mut client = Client::connect(&mut world, hosts[0], DIRECTORY);
     let mut elapsed = Nanos(0);
     let mut step = |agents: &mut dyn Agent| {

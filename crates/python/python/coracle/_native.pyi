@@ -60,6 +60,8 @@ def connect(
     numbered: bool = ...,
     secret: bytes | str | None = ...,
     secret_file: str | PathLike[str] | None = ...,
+    key_file: str | PathLike[str] | None = ...,
+    encryption: str | None = ...,
     connect_timeout: float = ...,
     timeout: float = ...,
     window: int = ...,

@@ -4,6 +4,7 @@
 
 pub mod archive;
 pub mod backup;
+pub mod encryption;
 pub mod member;
 pub mod service;
 

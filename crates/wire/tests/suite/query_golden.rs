@@ -1,10 +1,12 @@
 //! Decodes the messages in `data/query.txt`, so that their layouts stay as they are: members and
 //! clients of different versions exchange them.
 
+use coracle_wire::cluster::operator::Operation;
 use coracle_wire::cluster::query::{FromQueryClient, MemberRead, ServiceRead, ToQueryClient};
 
 fn decode(bytes: &[u8]) -> String {
-    let of_clients = (FromQueryClient::decode(bytes), ToQueryClient::decode(bytes));
+    let of_clients =
+        (FromQueryClient::decode(bytes), ToQueryClient::decode(bytes), Operation::decode(bytes));
     format!("{:?} {:?} {of_clients:?}", MemberRead::decode(bytes), ServiceRead::decode(bytes))
 }
 

@@ -32,9 +32,7 @@ impl SimulationRun {
             FaultKind::LossAndDelay
             | FaultKind::LateDatagrams
             | FaultKind::TruncateDatagrams
-            | FaultKind::CorruptDatagrams => {
-                self.set_link_faults(kind, rng);
-            }
+            | FaultKind::CorruptDatagrams => self.set_link_faults(kind, rng),
             FaultKind::LimitMtu | FaultKind::Cut | FaultKind::Clog | FaultKind::Flap => {
                 self.inject_link_fault(kind, member, rng);
             }
@@ -83,6 +81,7 @@ impl SimulationRun {
             FaultKind::TransferLeadership => self.request_transfer(rng),
             FaultKind::Sigterm => self.begin_shutdown(member, rng),
             FaultKind::ReplaceMachine => self.replace_machine(member, rng),
+            FaultKind::ChangeKeys => self.change_keys(rng),
             FaultKind::RestartBackup => self.restart_backup(rng),
             FaultKind::DeposeLeader => self.depose_leader(event.number),
             FaultKind::DistantFollower => self.delay_follower(event.number),

@@ -152,7 +152,7 @@ pub(super) fn launch(
     ports: &Ports,
     now: Now,
 ) -> Result<Vec<Box<dyn Agent>>, String> {
-    let mut config = node_config(plan, member)?;
+    let mut config = node_config(plan, member, ports)?;
     config.cluster.rules = rules;
     // During a pause of the whole process, the clock of a node advances by at most this time.
     let step_max = Nanos(config.cluster.timeouts.leader_heartbeat_timeout.0 / 4);
@@ -191,7 +191,7 @@ pub(super) fn launch_service(
     ports: &Ports,
     now: Now,
 ) -> Result<Box<dyn Agent>, String> {
-    let mut config = node_config(plan, member)?;
+    let mut config = node_config(plan, member, ports)?;
     let service = Box::new(HashChainService::new(member, oracle));
     let container =
         Container::launch(config.services.remove(0), config.client, service, ports, now);
@@ -206,7 +206,7 @@ pub(super) fn launch_outsider(
     now: Now,
 ) -> Result<Box<dyn Agent>, String> {
     let services = vec![Box::new(EchoService::default()) as _];
-    Ok(Box::new(launch_node(node_config(plan, member)?, services, ports, now)?.together()))
+    Ok(Box::new(launch_node(node_config(plan, member, ports)?, services, ports, now)?.together()))
 }
 
 /// Launches a node whose services accept any snapshot and any log.
@@ -230,7 +230,7 @@ pub(super) fn launch_stray(
             Step::Done
         }
     }
-    let config = node_config(plan, member)?;
+    let config = node_config(plan, member, ports)?;
     let services = config.services.iter().map(|_| Box::new(Indifferent) as _).collect();
     Ok(Box::new(launch_node(config, services, ports, now)?.together()))
 }
@@ -243,7 +243,8 @@ pub(super) fn launch_backup(
     ports: &Ports,
     now: Now,
 ) -> Result<Box<dyn Agent>, String> {
-    let config = config_for(plan, 0, vec![Plan::address(host.0).to_string()], false)?;
+    let mut config = config_for(plan, 0, vec![Plan::address(host.0).to_string()], false)?;
+    config.driver.encryption = plan.encryption("backup", ports.seed);
     // The backup is configured with the first machines, and has to learn of those that replace
     // them.
     let endpoint = |it| format!("{}:{}", Plan::address(it), Port::Consensus.of(it));
@@ -303,7 +304,7 @@ impl SecondProcess {
         now: Now,
     ) -> Option<String> {
         let [driver_directory, archive_directory] = SECOND_PROCESS_DIRECTORIES;
-        let mut config = node_config(plan, member).ok()?;
+        let mut config = node_config(plan, member, ports).ok()?;
         config.services.truncate(1);
         if self != Self::Node {
             config.set("aeron.dir", driver_directory).ok()?;
@@ -342,9 +343,11 @@ pub(super) fn leader_timeout() -> Nanos {
     cluster::config::Config::fast().timeouts.leader_heartbeat_timeout
 }
 
-fn node_config(plan: &Plan, member: usize) -> Result<Config, String> {
+fn node_config(plan: &Plan, member: usize, ports: &Ports) -> Result<Config, String> {
     let hosts = (0..plan.listed_member_count()).map(|it| plan.host_name(it)).collect();
-    config_for(plan, member, hosts, plan.machines.contains_key(&member))
+    let mut config = config_for(plan, member, hosts, plan.machines.contains_key(&member))?;
+    config.driver.encryption = plan.encryption(&format!("member-{member}"), ports.seed);
+    Ok(config)
 }
 
 /// The options of a member on one of these hosts: those of the profile `safe`, with small buffers

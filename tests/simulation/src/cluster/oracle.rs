@@ -112,6 +112,8 @@ pub(super) struct Oracle {
     pub(super) has_reports: bool,
     /// Whether the services accept batches.
     pub(super) has_batches: bool,
+    /// The principal of all sessions, if the clients have a key.
+    pub(super) principal: Option<&'static str>,
     /// Whether the main service has a state hash.
     pub(super) has_state_hashes: bool,
     /// The index of a standby's service in `members`.
@@ -162,6 +164,7 @@ impl Oracle {
             reports: BTreeMap::new(),
             has_reports: false,
             has_batches: false,
+            principal: None,
             has_state_hashes: false,
             standby: None,
             executed_messages: BTreeMap::new(),

@@ -12,6 +12,7 @@ use runtime::point::Point;
 use runtime::random::Rng;
 
 use super::backup::BackupKind;
+use super::encryption::Wire;
 use super::named::named;
 use super::node::TERM_LENGTH;
 
@@ -30,7 +31,7 @@ named! {
         /// A link drops long datagrams.
         LimitMtu: "mtu",
         /// On all links, some datagrams arrive with flipped bits that no checksum finds. This fault
-        /// occurs only in hostile runs, which skip most checks: see `Plan::is_hostile`.
+        /// occurs only with encryption, and in hostile runs, which skip most checks.
         CorruptDatagrams: "corrupt",
         /// A link is cut in one direction.
         Cut: "cut",
@@ -184,6 +185,8 @@ named! {
         AllSyncsSlow: "all-syncs-slow",
         /// A member gets a core for only 3 ms of every 100 or 300 ms.
         Starved: "starved",
+        /// A key is revoked and replaced, or the authority changes.
+        ChangeKeys: "change-keys",
     }
 }
 
@@ -210,6 +213,7 @@ impl FaultKind {
         Self::ForgottenBackup,
         Self::Fork,
         Self::DistantFollower,
+        Self::ChangeKeys,
     ];
 
     /// Lasting faults: they begin when the cluster has recovered from all other faults, and the
@@ -249,7 +253,7 @@ impl FaultKind {
     pub(super) const fn steps(self) -> u64 {
         match self {
             Self::ReplaceDisk | Self::DeposeLeader => 2,
-            Self::FailSnapshot | Self::TransferLeadership | Self::Sigterm => 3,
+            Self::FailSnapshot | Self::TransferLeadership | Self::Sigterm | Self::ChangeKeys => 3,
             Self::DistantFollower => 4,
             _ => 1,
         }
@@ -293,6 +297,8 @@ pub struct Plan {
     pub(super) machines: BTreeMap<usize, usize>,
     /// Whether members, archives and clients share a secret.
     pub(super) has_secret: bool,
+    /// `None` for clear text.
+    pub(super) wire: Option<Wire>,
     /// Whether the first client also sends queries.
     pub(super) has_queries: bool,
     /// Whether the main service sends reports through an `Outbox`.
@@ -371,6 +377,7 @@ impl Plan {
             has_names: false,
             machines: BTreeMap::new(),
             has_secret: false,
+            wire: None,
             has_queries: false,
             has_reports: false,
             has_batches: false,
@@ -414,6 +421,13 @@ impl Plan {
         self.backup = BackupKind::ALL.get(draw_index(rng, 6)).copied();
         self.has_nat = rng.chance(0.3);
         self.has_batches = rng.chance(0.5);
+        self.wire = match rng.below(10) {
+            0..4 => Some(Wire::Keys),
+            4 => Some(Wire::Secret),
+            // Damage could make random bytes pass for clear text, and the run would not repeat.
+            5 if !self.is_hostile => Some(Wire::Mixed),
+            _ => None,
+        };
     }
 
     /// The secret; empty if there is none.

@@ -10,7 +10,9 @@ use runtime::{Halt, Nanos};
 use sim::{HostId, Image, ProcessId, World};
 
 use super::client_process::{ClientIds, ClientProcess};
+use super::encryption::CLIENT;
 use super::memory_faults::MemoryFaults;
+use super::node::driver_config;
 use super::node::{self, DRIVER_DIRECTORY};
 use super::plan::Plan;
 use super::retention::PurgeHistory;
@@ -425,5 +427,35 @@ impl SimulationRun {
             return Err(self.failure(violation));
         }
         Ok(())
+    }
+}
+
+impl SimulationRun {
+    pub(super) fn start_client_drivers(&mut self) -> Result<(), Failure> {
+        for host in self.client_hosts.clone() {
+            let driver = self.start_client_driver(host, &self.plan.clone())?;
+            self.client_drivers.push(driver);
+            self.client_observers.push(self.world.spawn_observer(host));
+            self.client_baselines.push(self.client_host_resources(self.client_baselines.len()));
+        }
+        Ok(())
+    }
+
+    pub(super) fn start_client_driver(
+        &mut self,
+        host: HostId,
+        plan: &Plan,
+    ) -> Result<ProcessId, Failure> {
+        let (now, mut refusal) = (self.world.now(host), None);
+        let id = self.world.spawn(host, |ports| {
+            let encryption = plan.encryption(CLIENT, ports.seed);
+            let agents =
+                driver::launch(driver::Config { encryption, ..driver_config(plan) }, ports, now);
+            let agent = agents.map(|agents| Box::new(agents.together()) as _);
+            agent.map_err(|error| refusal = Some(error)).into_iter().collect()
+        });
+        refusal.map_or(Ok(id), |error| {
+            Err(self.failure(format!("the driver of a client host does not start: {error}")))
+        })
     }
 }

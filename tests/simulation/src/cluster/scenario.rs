@@ -19,6 +19,7 @@ use runtime::point::Point;
 use runtime::random::Rng;
 
 use super::backup::BackupKind;
+use super::encryption::Wire;
 use super::lasting_faults;
 use super::plan::{FaultKind, Plan, RECEIVER_WINDOWS, draw_index};
 use super::retention;
@@ -75,6 +76,12 @@ impl Scenario {
         let mut scenario = Self::draw_passing_faults(seed, requested);
         scenario.plan.draw_features(&mut Rng::new(seed, "features"));
         scenario.plan.has_queries |= requested.contains(&FaultKind::DeposeLeader);
+        let plan = &mut scenario.plan;
+        plan.wire = requested.contains(&FaultKind::ChangeKeys).then_some(Wire::Keys).or(plan.wire);
+        // Flipped bits do no harm to sealed datagrams, so all checks apply.
+        plan.is_hostile &= !plan.requires_encryption();
+        let has_keys = plan.wire == Some(Wire::Keys);
+        scenario.fault_events.retain(|event| has_keys || event.kind != FaultKind::ChangeKeys);
         lasting_faults::schedule(&mut scenario, requested);
         scenario
     }
@@ -242,6 +249,7 @@ fn apply_feature(
         "reports" => plan.has_reports = parse_yes_no(value)?,
         "batches" => plan.has_batches = parse_yes_no(value)?,
         "hashes" => plan.has_state_hashes = parse_yes_no(value)?,
+        "wire" => plan.wire = Some(Wire::from_name(value)?),
         "copy" => plan.backup = Some(BackupKind::from_name(value)?),
         "threads" => plan.threads = Some(value.parse().ok()?),
         "service-process" => plan.has_service_process = parse_yes_no(value)?,
@@ -273,6 +281,7 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         ("service-process", plan.has_service_process),
     ];
     switches.iter().filter(|it| it.1).try_for_each(|(name, _)| writeln!(f, "{name} yes"))?;
+    plan.wire.iter().try_for_each(|wire| writeln!(f, "wire {}", wire.name()))?;
     plan.backup.iter().try_for_each(|kind| writeln!(f, "copy {}", kind.name()))?;
     if let Some(threads) = plan.threads {
         writeln!(f, "threads {}", if threads == Threads::Shared { "shared" } else { "dedicated" })?;

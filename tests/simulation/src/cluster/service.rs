@@ -386,6 +386,7 @@ impl ClusteredService for HashChainService {
     }
 
     fn on_session_open(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
+        lock(&self.oracle).check_principal(cluster.principal(session));
         self.apply(cluster, Event::Opened { session: session.0 }, &[]);
     }
 

@@ -16,10 +16,11 @@ use wire::counters::CounterTypeId;
 use super::backup::{Backup, BackupKind};
 use super::careless_operator::OtherCluster;
 use super::checker::MemberChecker;
+use super::encryption::{CLIENT, Keys, Wire, WireCheck};
 use super::lasting_faults::LastingFaults;
 use super::leaks::{DriverResources, QUERY_GROWTH, RETENTION_GROWTH};
 use super::liveness::Liveness;
-use super::node::{self, CoreView, DRIVER_DIRECTORY, driver_config};
+use super::node::{self, CoreView, DRIVER_DIRECTORY};
 use super::oracle::{Oracle, Phase};
 use super::plan::{FaultKind, Plan};
 use super::processes::{ClientSlot, Member};
@@ -56,6 +57,8 @@ pub(super) struct SimulationRun {
     pub(super) checker: MemberChecker,
     pub(super) oracle: Arc<Mutex<Oracle>>,
     pub(super) votes: Arc<Mutex<Votes>>,
+    pub(super) keys: Keys,
+    pub(super) wire_check: Arc<Mutex<WireCheck>>,
     pub(super) members: Vec<Member>,
     pub(super) clients: Vec<ClientSlot>,
     pub(super) backup: Option<Backup>,
@@ -66,9 +69,9 @@ pub(super) struct SimulationRun {
     pub(super) client_drivers: Vec<ProcessId>,
     /// Per host of clients: the process through which the test reads the files of the host's
     /// driver.
-    client_observers: Vec<ProcessId>,
+    pub(super) client_observers: Vec<ProcessId>,
     /// Per host of clients: the resources of its driver before there were clients.
-    client_baselines: Vec<DriverResources>,
+    pub(super) client_baselines: Vec<DriverResources>,
     /// For each resource: the highest amount among the drivers of the members. It is measured once,
     /// as soon as all members have completed an election; `None` before that.
     member_baseline: Option<DriverResources>,
@@ -93,6 +96,7 @@ fn new_oracle(seed: u64, plan: &Plan) -> Oracle {
     let mut oracle = Oracle::new(seed, plan.members + usize::from(has_standby));
     (oracle.has_reports, oracle.has_state_hashes) = (plan.has_reports, plan.has_state_hashes);
     (oracle.has_batches, oracle.standby) = (plan.has_batches, has_standby.then_some(plan.members));
+    oracle.principal = (plan.wire == Some(Wire::Keys)).then_some(CLIENT);
     oracle
 }
 
@@ -155,6 +159,8 @@ impl SimulationRun {
             scenario: scenario.clone(),
             snapshot_rng: world.rng("snapshots"),
             voter_rng: world.rng("voters"),
+            keys: Keys::new(&plan, &mut world),
+            wire_check: Arc::default(),
             world,
             plan,
             oracle,
@@ -320,6 +326,8 @@ impl SimulationRun {
         totals += Totals {
             votes: lock(&self.votes).count,
             invalid,
+            sealed: lock(&self.wire_check).sealed_count(),
+            encrypted_runs: self.plan.requires_encryption().into(),
             datagrams: network.sent,
             lost: network.lost,
             burst_lost: network.burst_lost,
@@ -391,7 +399,7 @@ impl SimulationRun {
         })
     }
 
-    fn client_host_resources(&self, index: usize) -> DriverResources {
+    pub(super) fn client_host_resources(&self, index: usize) -> DriverResources {
         DriverResources::read(&self.world.ports(self.client_observers[index]))
     }
 
@@ -503,6 +511,7 @@ impl SimulationRun {
         }
         self.check_pages()?;
         let violation = lock(&self.oracle).violations.first().cloned();
+        let violation = violation.or_else(|| lock(&self.wire_check).violation.clone());
         violation.map_or(Ok(()), |violation| Err(self.failure(violation)))
     }
 
@@ -537,37 +546,15 @@ impl SimulationRun {
     /// blocked ports. Call this again after [`World::heal`], which removes the filter.
     pub(super) fn set_filter(&mut self) {
         let (votes, blocked) = (Arc::clone(&self.votes), self.lasting.blocked_ports.clone());
+        let (sealed_votes, wire_check) = (Arc::clone(&votes), Arc::clone(&self.wire_check));
+        point::set_tap(move |bytes| lock(&sealed_votes).on_datagram(bytes));
+        lock(&wire_check).forbids_clear = self.plan.requires_encryption();
         self.world.set_filter(move |passing| {
+            lock(&wire_check).on_datagram(passing);
             lock(&votes).on_datagram(passing.bytes);
             let route = (passing.from, passing.to, passing.destination.port());
             if blocked.contains(&route) { Verdict::Drop } else { Verdict::Pass }
         });
-    }
-
-    fn start_client_drivers(&mut self) -> Result<(), Failure> {
-        for host in self.client_hosts.clone() {
-            let driver = self.start_client_driver(host, &self.plan.clone())?;
-            self.client_drivers.push(driver);
-            self.client_observers.push(self.world.spawn_observer(host));
-            self.client_baselines.push(self.client_host_resources(self.client_baselines.len()));
-        }
-        Ok(())
-    }
-
-    pub(super) fn start_client_driver(
-        &mut self,
-        host: HostId,
-        plan: &Plan,
-    ) -> Result<ProcessId, Failure> {
-        let (now, mut refusal) = (self.world.now(host), None);
-        let id = self.world.spawn(host, |ports| {
-            let agents = driver::launch(driver_config(plan), ports, now);
-            let agent = agents.map(|agents| Box::new(agents.together()) as _);
-            agent.map_err(|error| refusal = Some(error)).into_iter().collect()
-        });
-        refusal.map_or(Ok(id), |error| {
-            Err(self.failure(format!("the driver of a client host does not start: {error}")))
-        })
     }
 
     /// Requests a snapshot if the next one is due.

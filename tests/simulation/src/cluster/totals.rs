@@ -80,6 +80,10 @@ totals! {
     sessions_lost: "sessions lost",
     /// Datagrams that were sent.
     datagrams: "datagrams",
+    /// Datagrams that were encrypted.
+    sealed: "sealed",
+    /// Runs in which all drivers required encryption.
+    encrypted_runs: "runs that require encryption",
     /// Datagrams lost outside of bursts.
     lost: "lost",
     /// Datagrams lost in bursts.

@@ -129,6 +129,7 @@ pub(super) fn control(
     let is_refused = result.as_ref().is_err_and(|failure| {
         let error = failure.downcast_ref::<ControlError>();
         matches!(error, Some(ControlError::NotLeader(_) | ControlError::Busy(_)))
+            || failure.is::<control::remote::Refused>()
     });
     let text = match result {
         Ok(text) => text,

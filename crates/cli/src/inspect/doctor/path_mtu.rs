@@ -4,10 +4,13 @@
 //! running driver, of Coracle or of Aeron, answers with a request for the session's setup, and
 //! forgets the session within a second. If the member does not run, its host answers that the port
 //! is unreachable. Either answer proves that the whole datagram has arrived.
+//!
+//! A driver that encrypts gets a sealed datagram of an unknown session instead, and says so.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 
+use coracle::Encryption;
 use coracle::cluster::members::{self, ClusterMember};
 use coracle::node::Config;
 use coracle::os;
@@ -16,6 +19,7 @@ use coracle::runtime::Nanos;
 use coracle::runtime::network::{Network as _, Outgoing, SocketOptions};
 use coracle::wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType};
 use coracle::wire::position::{SessionId, StreamId};
+use coracle::wire::sealed::{Header, Kind, OVERHEAD};
 use coracle::wire::uri::ChannelUri;
 
 use super::Verdict;
@@ -50,8 +54,13 @@ pub(super) fn check(config: &Config) -> Vec<Verdict> {
     let own = &config.cluster.member;
     let mut others = members::parse(&own.members).unwrap_or_default();
     others.retain(|member| member.id.0 != own.member_id);
-    let (length, stream_id) =
-        (longest_datagram(config), StreamId(config.cluster.channels.consensus_stream_id));
+    let (length, stream_id) = (
+        (
+            longest_datagram(config),
+            if config.driver.encryption.mode() == Encryption::Off { 0 } else { OVERHEAD },
+        ),
+        StreamId(config.cluster.channels.consensus_stream_id),
+    );
     // In parallel, so that the timeouts of unreachable hosts do not add up.
     std::thread::scope(|scope| {
         let start = |member| scope.spawn(move || check_member(member, stream_id, length));
@@ -73,21 +82,27 @@ fn longest_datagram(config: &Config) -> usize {
     usize::try_from(longest).unwrap_or(0).max(SHORT_LENGTH)
 }
 
-fn check_member(member: &ClusterMember, stream_id: StreamId, length: usize) -> Verdict {
+fn check_member(
+    member: &ClusterMember,
+    stream_id: StreamId,
+    (mtu, overhead): (usize, usize),
+) -> Verdict {
+    let length = mtu + overhead;
     let name = format!("member {} at {}", member.id.0, member.consensus);
     let address = member.consensus.to_socket_addrs().ok().and_then(|mut all| all.next());
     let Some(address) = address else {
         return Verdict::Warning(format!("not checked: {name} has no address"));
     };
-    match measure(length, |length| probe(address, stream_id, length)) {
+    match measure(length, |length| probe(address, stream_id, length, overhead > 0)) {
         Ok(Path::Carries) => Verdict::Ok(format!("datagrams of {length} bytes reach {name}")),
         Ok(Path::DropsAbove(longest)) => {
+            let mtu = longest - overhead;
             let headers = if address.is_ipv4() { IPV4_HEADERS_LENGTH } else { IPV6_HEADERS_LENGTH };
             Verdict::Warning(format!(
                 "the path to {name} drops datagrams of {length} bytes and carries those of \
                  {longest}, so one long message stops the log: give the routes between the \
                  members an MTU of {} (`ip route replace ROUTE mtu {0}`), or, before the cluster's \
-                 first start, set aeron.mtu.length={longest} and aeron.ipc.mtu.length={longest} on \
+                 first start, set aeron.mtu.length={mtu} and aeron.ipc.mtu.length={mtu} on \
                  all members",
                 longest + headers
             ))
@@ -128,14 +143,19 @@ fn measure(length: usize, mut arrives: impl FnMut(usize) -> io::Result<bool>) ->
 
 /// Whether a datagram of `length` bytes is answered. Each call has a socket of its own, so that a
 /// late answer cannot count for another length. The socket fragments as that of a driver does.
-fn probe(address: SocketAddr, stream_id: StreamId, length: usize) -> io::Result<bool> {
+fn probe(
+    address: SocketAddr,
+    stream_id: StreamId,
+    length: usize,
+    is_sealed: bool,
+) -> io::Result<bool> {
     let network = OsNetwork::with_calls(Calls::Plain)?;
     let any =
         if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let options =
         SocketOptions { connect: Some(address), ..SocketOptions::at(SocketAddr::new(any, 0)) };
     let (mut socket, mut datagram) = (network.bind(&options)?, vec![0; length]);
-    for _ in 0..ATTEMPT_COUNT {
+    for attempt in 0..ATTEMPT_COUNT {
         let start = os::clock::now_mono();
         let header = DataHeader {
             frame_length: i32::try_from(length).unwrap_or(0),
@@ -148,6 +168,11 @@ fn probe(address: SocketAddr, stream_id: StreamId, length: usize) -> io::Result<
             ..DataHeader::default()
         };
         datagram[..DATA_HEADER_LENGTH].copy_from_slice(&header.to_bytes());
+        // The member may run Aeron.
+        if is_sealed && attempt % 2 == 0 {
+            let header = Header { kind: Kind::Sealed, index: 1, value: 0 }.to_bytes();
+            datagram[..header.len()].copy_from_slice(&header);
+        }
         socket.send(&[Outgoing { to: None, datagrams: &[&datagram] }])?;
         while os::clock::now_mono() < start + ATTEMPT_TIMEOUT {
             os::thread::sleep(Nanos::from_millis(2));

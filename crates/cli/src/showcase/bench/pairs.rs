@@ -30,6 +30,8 @@ pub(crate) struct BenchConfig {
     pub(crate) aeron: Option<AeronRoles>,
     /// Directory for the files of drivers, in shared memory if the host has it.
     pub(crate) memory: PathBuf,
+    /// Directory of the keys, if Coracle is measured with encryption too.
+    pub(crate) keys: Option<PathBuf>,
     /// Directory for recordings.
     pub(crate) disk: PathBuf,
     /// Number of pairs.
@@ -106,18 +108,25 @@ pub(crate) fn run_pairs(
     let measure_coracle = || sides.coracle.then(|| run(Side::Coracle)).transpose();
     let roles = config.aeron.as_ref().filter(|_| sides.aeron);
     let measure_aeron = || roles.map(|roles| run(Side::Aeron(roles))).transpose();
+    let keys = config.keys.as_ref().filter(|_| sides.coracle);
+    let measure_encrypted = || keys.map(|keys| run(Side::Encrypted(keys))).transpose();
     let mut pairs = Vec::new();
     for number in 1..=config.pairs {
         wait_for_quiet(config.quiet_timeout)?;
         // The first side alternates, so that a machine that gets warm or noisy favours neither.
-        let (coracle, aeron) = if number % 2 == 1 {
-            let coracle = measure_coracle()?;
-            (coracle, measure_aeron()?)
+        let pair = if number % 2 == 1 {
+            Pair {
+                coracle: measure_coracle()?,
+                encrypted: measure_encrypted()?,
+                aeron: measure_aeron()?,
+            }
         } else {
-            let aeron = measure_aeron()?;
-            (measure_coracle()?, aeron)
+            Pair {
+                aeron: measure_aeron()?,
+                encrypted: measure_encrypted()?,
+                coracle: measure_coracle()?,
+            }
         };
-        let pair = Pair { coracle, aeron };
         output::print(format_args!("{}", report::pair_rows(number, &pair, &note)))?;
         pairs.push(pair);
     }
@@ -207,7 +216,15 @@ impl<'a> Runner<'a> {
 
     /// Whether this run measures Coracle.
     pub(crate) const fn is_coracle(&self) -> bool {
-        matches!(self.side, Side::Coracle)
+        !matches!(self.side, Side::Aeron(_))
+    }
+
+    /// The key of the process with these options, if this run is encrypted.
+    fn key_file(&self, options: &Options) -> Option<String> {
+        let Side::Encrypted(keys) = self.side else { return None };
+        let member = options.iter().find(|(name, _)| ["member", "--member-id"].contains(name));
+        let name = member.map_or_else(|| "client".to_string(), |(_, id)| format!("member-{id}"));
+        Some(format!("{}/{name}.key", keys.display()))
     }
 
     /// Directory for the files of the drivers in this run: see [`BenchConfig::memory`].
@@ -232,6 +249,8 @@ impl<'a> Runner<'a> {
         };
         let case_options = options.iter().map(|(name, value)| (*name, value.as_str()));
         let overrides = overrides.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let key = self.key_file(options);
+        let overrides = overrides.chain(key.as_deref().map(|key| ("coracle.key.file", key)));
         // If an option is given twice, the later value counts.
         self.processes.push(self.side.start(role, case_options.chain(overrides))?);
         Ok(ProcessIndex(self.processes.len() - 1))
@@ -257,10 +276,11 @@ impl<'a> Runner<'a> {
     /// # Errors
     /// The process cannot be started.
     pub(crate) fn start_node(&mut self, flags: &Options) -> Result<ProcessIndex, Failure> {
+        let key = self.key_file(flags).map(|key| format!("--key-file={key}"));
         let flags = flags.iter().map(|(flag, value)| format!("{flag}={value}"));
         let overrides = self.config.coracle_options.iter();
         let overrides = overrides.map(|(name, value)| format!("--property={name}={value}"));
-        self.processes.push(Process::start_node(flags.chain(overrides))?);
+        self.processes.push(Process::start_node(flags.chain(key).chain(overrides))?);
         Ok(ProcessIndex(self.processes.len() - 1))
     }
 

@@ -34,6 +34,7 @@ pub(crate) struct Run {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Pair {
     pub(crate) coracle: Option<Run>,
+    pub(crate) encrypted: Option<Run>,
     pub(crate) aeron: Option<Run>,
 }
 
@@ -52,7 +53,10 @@ impl Pair {
 
     /// Whether there was little other load in all runs: see [`Usage::is_quiet`].
     fn is_quiet(&self) -> bool {
-        [&self.coracle, &self.aeron].into_iter().flatten().all(|run| run.usage.is_quiet())
+        [&self.coracle, &self.encrypted, &self.aeron]
+            .into_iter()
+            .flatten()
+            .all(|run| run.usage.is_quiet())
     }
 }
 
@@ -69,7 +73,9 @@ pub(crate) fn header(columns: &[Column]) -> String {
 /// The rows of the pair with this number. Each row ends with the text that `note` returns for it.
 pub(crate) fn pair_rows(number: usize, pair: &Pair, note: impl Fn(&Run) -> &'static str) -> String {
     let mut text = String::new();
-    for (name, run) in [("Coracle", &pair.coracle), ("Aeron", &pair.aeron)] {
+    for (name, run) in
+        [("Coracle", &pair.coracle), ("encrypted", &pair.encrypted), ("Aeron", &pair.aeron)]
+    {
         let Some(run) = run else { continue };
         let Run { values, usage } = run;
         append_row(&mut text, &format!("{number:>3} {name}"), values);
@@ -120,6 +126,13 @@ fn append_medians(text: &mut String, pairs: &[Pair], columns: &[Column]) {
     line("    ratio", &ratios, median);
     line("    lowest ratio", &ratios, |sorted| sorted.first().copied().unwrap_or(f64::NAN));
     line("    highest ratio", &ratios, |sorted| sorted.last().copied().unwrap_or(f64::NAN));
+    let both = pairs.iter().filter_map(|pair| pair.encrypted.as_ref().zip(pair.coracle.as_ref()));
+    let divide = |(it, clear): (&Run, &Run)| {
+        it.values.iter().zip(&clear.values).map(|(it, clear)| it / clear).collect()
+    };
+    let quotients: Vec<Vec<f64>> = both.clone().map(divide).collect();
+    line("    encrypted", &both.map(|(it, _)| &it.values[..]).collect::<Vec<_>>(), median);
+    line("    of clear text", &quotients.iter().map(Vec::as_slice).collect::<Vec<_>>(), median);
 }
 
 /// The median of each column over these runs; `None` if there are none.
@@ -174,7 +187,7 @@ mod tests {
 
     fn pair_of_runs(coracle: (f64, f64), aeron: (f64, f64), others: f64) -> Pair {
         let (coracle, aeron) = (run(coracle.0, coracle.1, 0.0), run(aeron.0, aeron.1, others));
-        Pair { coracle: Some(coracle), aeron: Some(aeron) }
+        Pair { encrypted: None, coracle: Some(coracle), aeron: Some(aeron) }
     }
 
     #[test]
@@ -221,13 +234,14 @@ mod tests {
         assert_eq!(lines[6], "median of the quiet pairs (1)");
         assert_eq!(values(lines[9]), ["4.00", "1.50"]);
         assert!(summary(&[noisy], COLUMNS).ends_with("0.20 cores in each\n"));
-        let alone = Pair { coracle: Some(run(1.0, 2.0, 0.0)), aeron: None };
+        let alone = Pair { encrypted: None, coracle: Some(run(1.0, 2.0, 0.0)), aeron: None };
         assert_eq!(summary(&[alone], COLUMNS).lines().count(), 2);
     }
 
     #[test]
     fn a_side_that_is_not_measured_has_no_rows_and_no_ratio() {
-        let pair_of_aeron = Pair { coracle: None, ..pair_of_runs((1.0, 1.0), (20.0, 8.0), 0.0) };
+        let pair_of_aeron =
+            Pair { encrypted: None, coracle: None, ..pair_of_runs((1.0, 1.0), (20.0, 8.0), 0.0) };
         assert_eq!(pair_of_aeron.ratios(COLUMNS), None);
         assert_eq!(pair_rows(1, &pair_of_aeron, |_| "").lines().count(), 1);
         let text = summary(&[pair_of_aeron], COLUMNS);

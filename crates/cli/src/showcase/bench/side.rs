@@ -89,6 +89,8 @@ impl AeronRoles {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Side<'a> {
     Coracle,
+    /// Coracle with the keys in this directory.
+    Encrypted(&'a Path),
     Aeron(&'a AeronRoles),
 }
 
@@ -96,7 +98,7 @@ impl Side<'_> {
     /// Name for directories and error messages.
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Coracle => "coracle",
+            Self::Coracle | Self::Encrypted(_) => "coracle",
             Self::Aeron(_) => "aeron",
         }
     }
@@ -112,7 +114,7 @@ impl Side<'_> {
         options: impl Iterator<Item = (&'o str, &'o str)>,
     ) -> Result<Process, Failure> {
         let mut command = match self {
-            Self::Coracle => {
+            Self::Coracle | Self::Encrypted(_) => {
                 let mut command = Command::new(std::env::current_exe()?);
                 command.args(["bench", "role", role]);
                 // The role ends when the process with this id ends.

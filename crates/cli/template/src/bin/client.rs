@@ -3,15 +3,20 @@
 use std::error::Error;
 use std::io::Write as _;
 
-use coracle::ClusterConnection;
+use coracle::{ClusterConnection, ConnectOptions};
 
 /// The members' hosts, as in `member0.toml`. The environment variable `MEMBERS` overrides them.
 const MEMBERS: &str = "127.0.0.1,127.0.0.1,127.0.0.1";
+/// The environment variable `CORACLE_KEY_FILE` overrides it.
+const KEY_FILE: &str = "keys/client.key";
 
 fn main() -> Result<(), Box<dyn Error>> {
     let request = std::env::args().skip(1).collect::<Vec<_>>().join(" ");
     let members = std::env::var("MEMBERS").unwrap_or_else(|_| MEMBERS.to_string());
-    let cluster = ClusterConnection::connect(&members).map_err(|error| error.to_string())?;
+    let key_file = std::env::var_os("CORACLE_KEY_FILE").unwrap_or_else(|| KEY_FILE.into());
+    let options = ConnectOptions::new().key_file(key_file);
+    let cluster =
+        ClusterConnection::connect_with(&members, options).map_err(|error| error.to_string())?;
     let answer = cluster.request(request.as_bytes()).map_err(|error| error.to_string())?;
     writeln!(std::io::stdout(), "{}", String::from_utf8_lossy(&answer))?;
     Ok(cluster.close()?)

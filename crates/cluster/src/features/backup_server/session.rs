@@ -7,6 +7,7 @@ use wire::cluster::egress::EventCode;
 use wire::position::Position;
 
 use super::request::{Request, RequestKind};
+use crate::options::channels;
 use crate::transport::authentication::{self, Authenticator};
 
 /// A message to the sender of a request. Every reply except a challenge ends the session.
@@ -77,7 +78,16 @@ impl Session {
         now: Now,
     ) -> Option<&Reply> {
         let verdict = match self.phase {
-            Phase::New => Some(authenticator.on_connect(self.id, &self.request.credentials, now)),
+            Phase::New => {
+                let key = channels::owner(&self.request.response_channel);
+                let credentials = &self.request.credentials;
+                Some(authentication::begin(
+                    authenticator,
+                    (self.id, key.as_ref()),
+                    credentials,
+                    now,
+                ))
+            }
             Phase::Undecided => Some(authenticator.poll(self.id, now)),
             Phase::Challenged | Phase::Decided(_) => None,
         };

@@ -12,6 +12,7 @@ mod sessions;
 
 use client::{AddError, ExclusivePublication, OfferError, Resource};
 use consensus::{Consensus, Extension};
+use runtime::identity::Identity;
 use runtime::{Nanos, Now, Work};
 use wire::cluster::query::{
     AnswerStatus, FromQueryClient, LeadershipConfirmation, LeadershipProbe, MemberRead,
@@ -100,16 +101,31 @@ impl Queries {
         }
     }
 
+    /// Whether a message names the session of another key.
+    pub(crate) fn is_of_another(
+        &self,
+        message: &FromQueryClient<'_>,
+        key: Option<&Identity>,
+    ) -> bool {
+        let session_id = match message {
+            FromQueryClient::QueryConnect(it) => it.session_id,
+            FromQueryClient::QueryChallengeResponse(it) => it.session_id,
+            FromQueryClient::QueryRequest(it) => it.session_id,
+        };
+        self.sessions.is_of_another(session_id, key)
+    }
+
     /// Handles a message from the ingress stream.
     pub(crate) fn on_client_message(
         &mut self,
         core: &mut Consensus,
         message: &FromQueryClient<'_>,
+        key: Option<&Identity>,
         now: Now,
     ) -> Result<(), Event> {
         match message {
             FromQueryClient::QueryConnect(connect) => {
-                return self.sessions.connect(connect, now).map_err(Event::InvalidRequest);
+                return self.sessions.connect(connect, key, now).map_err(Event::InvalidRequest);
             }
             FromQueryClient::QueryChallengeResponse(response) => {
                 self.sessions.on_challenge_response(response);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use client::{ExclusivePublication, Handle};
 use consensus::{ClusterSessionId, Verdict};
+use runtime::identity::Identity;
 use runtime::{Nanos, Now, Work};
 use wire::cluster::query::{
     AnswerStatus, QueryChallengeResponse, QueryConnect, QueryResponse, QuerySessionEvent,
@@ -17,7 +18,7 @@ use super::{Event, POLL_INTERVAL, Resource, answer_term_length, offer};
 use crate::member::Errors;
 use crate::options::channels;
 use crate::options::config::{ChannelsConfig, Settings};
-use crate::transport::authentication::Authenticator;
+use crate::transport::authentication::{self, Authenticator};
 use crate::transport::room::Room;
 
 /// Time limit for connecting to a client and authenticating it.
@@ -57,6 +58,7 @@ pub(super) struct QuerySessions {
 
 struct Session {
     authenticator_id: ClusterSessionId,
+    key: Option<Identity>,
     phase: Phase,
     /// The session ends at this time unless it is open.
     deadline: Nanos,
@@ -119,6 +121,10 @@ impl QuerySessions {
         self.is_leading = is_leading;
     }
 
+    pub(super) fn is_of_another(&self, session_id: i64, key: Option<&Identity>) -> bool {
+        self.sessions.get(&session_id).is_some_and(|session| session.key.as_ref() != key)
+    }
+
     /// `None` unless the session is open.
     pub(super) fn principal(&self, session_id: i64) -> Option<&[u8]> {
         match &self.sessions.get(&session_id)?.phase {
@@ -132,6 +138,7 @@ impl QuerySessions {
     pub(super) fn connect(
         &mut self,
         request: &QueryConnect<'_>,
+        key: Option<&Identity>,
         now: Now,
     ) -> Result<(), &'static str> {
         if let Some(session) = self.sessions.get_mut(&request.session_id) {
@@ -147,6 +154,7 @@ impl QuerySessions {
             return Ok(());
         }
         let channel = self.response_channel(request.response_channel);
+        let channel = channel.and_then(|it| channels::confine(&it, key));
         let channel = channel.ok_or("invalid response channel from a query client")?;
         let stream_id = StreamId(request.response_stream_id);
         let pending = self.handle.add_exclusive_publication(&channel, stream_id);
@@ -158,6 +166,7 @@ impl QuerySessions {
         };
         let session = Session {
             authenticator_id: ClusterSessionId(self.next_authenticator_id),
+            key: key.cloned(),
             phase,
             deadline: now.mono + OPENING_TIMEOUT,
             publication: Resource::Requested(pending),
@@ -280,7 +289,9 @@ impl Session {
     ) -> Option<(SessionStatus, Vec<u8>)> {
         let id = self.authenticator_id;
         let verdict = match &mut self.phase {
-            Phase::New { credentials } => authenticator.on_connect(id, credentials, now),
+            Phase::New { credentials } => {
+                authentication::begin(authenticator, (id, self.key.as_ref()), credentials, now)
+            }
             Phase::Responded { credentials } => {
                 authenticator.on_challenge_response(id, credentials, now)
             }

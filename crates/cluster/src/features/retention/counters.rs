@@ -36,7 +36,7 @@ pub enum SnapshotCounter {
 }
 
 wire::counters! {
-    pub(super) const COUNTERS;
+    pub(crate) const COUNTERS;
     /// Start of the log.
     LOG_START = SnapshotCounter::LogStart as i32, "Cluster log start position"
         => "member_log_start_position_bytes";

@@ -10,7 +10,7 @@ use super::{decode_request, encode_result};
 use crate::features::{Feature, Member, Route, Rows};
 
 wire::counters! {
-    pub(super) const COUNTERS;
+    pub(crate) const COUNTERS;
     /// An operator's request, while it is under way: 1 to any follower, 2 + `n` to member `n`. Then
     /// the result: -100 - `n` if member `n` leads, or the negated number of a `TransferError`. 0
     /// before the first transfer.

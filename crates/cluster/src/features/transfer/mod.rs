@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use client::CounterTypeId;
 use consensus::{MemberId, TransferError};
 
-pub(super) use feature::Transfer;
+pub(super) use feature::{CONTROL, Transfer};
 
 /// Type of the counter for requests and results. To request a transfer, an operator stores the
 /// value that [`encode_request`] returns. That is allowed only while the counter is 0 or negative.
 /// The counter then stays positive until the consensus module stores the result: see
 /// [`decode_result`]. The key of the counter is the cluster id.
-pub const CONTROL_TYPE: CounterTypeId = feature::CONTROL.type_id;
+pub const CONTROL_TYPE: CounterTypeId = CONTROL.type_id;
 /// Type of the counter that shows how often this member has handed over its leadership.
 pub const COUNT_TYPE: CounterTypeId = feature::COUNT.type_id;
 

@@ -5,6 +5,7 @@ use consensus::{
     Admit, ClusterSessionId, Consensus, Extension, Ingress as Request, Input, LeadershipTermId,
     Outcome, PRINCIPAL_BYTES_MAX, SessionHeader,
 };
+use runtime::identity::{Identity, Role, is_confined_to};
 use runtime::{Halt, Now};
 use wire::cluster::ingress::{SessionMessageHeader, payload_length_max};
 use wire::cluster::query::FromQueryClient;
@@ -12,6 +13,7 @@ use wire::cluster::transfer::TransferAck;
 use wire::position::{Position, SessionId};
 
 use super::Event;
+use crate::OperatorDesk;
 use crate::features::queries::Queries;
 use crate::log::publisher::LogPublisher;
 use crate::member::{Errors, failed};
@@ -51,6 +53,12 @@ pub(super) struct ClientMessageHandler<'a> {
     /// Messages that were appended to the log, but not reported to the core yet. The caller must
     /// call [`Self::end_run`] after the last message of a pass.
     pub(super) run: Option<MessageRun>,
+    pub(super) has_key: bool,
+    /// The key of the image that is being read, and whether it has used the session of another.
+    pub(super) sender: Option<Identity>,
+    pub(super) is_impostor: bool,
+    pub(super) unauthorised: i64,
+    pub(super) desk: Option<&'a OperatorDesk>,
 }
 
 /// Consecutive messages of one session. The core decides whether the first message may be appended.
@@ -64,6 +72,16 @@ pub(super) struct MessageRun {
 }
 
 impl IngressHandler for ClientMessageHandler<'_> {
+    fn begin_image(&mut self, sender: Option<&Identity>) {
+        // The owner is checked at the beginning of a run.
+        self.end_run();
+        self.sender = sender.cloned();
+    }
+
+    fn end_image(&mut self) -> Option<&'static str> {
+        std::mem::take(&mut self.is_impostor).then_some("the session belongs to another key")
+    }
+
     #[inline(always)]
     fn message(&mut self, header: &SessionMessageHeader, payload: &[u8]) -> IngressOutcome {
         let session = ClusterSessionId(header.cluster_session_id);
@@ -72,11 +90,18 @@ impl IngressHandler for ClientMessageHandler<'_> {
 
     fn on_transfer_ack(&mut self, ack: &TransferAck) {
         self.end_run();
-        self.core.handle_extension(self.now, Extension::TransferAck(*ack));
+        if self.may_use(ClusterSessionId(ack.cluster_session_id)) {
+            self.core.handle_extension(self.now, Extension::TransferAck(*ack));
+        }
     }
 
     fn on_query_message(&mut self, message: &FromQueryClient<'_>) {
-        self.errors.report_all(self.queries.on_client_message(self.core, message, self.now).err());
+        let key = self.sender.as_ref();
+        if self.has_key && self.queries.is_of_another(message, key) {
+            return self.refuse_impostor();
+        }
+        let handled = self.queries.on_client_message(self.core, message, key, self.now);
+        self.errors.report_all(handled.err());
     }
 
     fn take(&mut self, message: FromClient<'_>, transport_id: SessionId) -> IngressOutcome {
@@ -94,6 +119,12 @@ impl IngressHandler for ClientMessageHandler<'_> {
                 }
                 outcome
             }
+            FromClient::Request(
+                Request::Admin { session, .. }
+                | Request::Close { session, .. }
+                | Request::KeepAlive { session, .. }
+                | Request::ChallengeResponse { session, .. },
+            ) if !self.may_use(session) => IngressOutcome::Done,
             FromClient::Request(request) => self.handle_request(request, self.now),
         }
     }
@@ -122,6 +153,9 @@ impl ClientMessageHandler<'_> {
             }
             _ => {
                 self.end_run();
+                if !self.may_use(session) {
+                    return IngressOutcome::Done;
+                }
                 match self.core.admit(session, term, self.now) {
                     Admit::Append(header) => header,
                     Admit::Drop => return IngressOutcome::Done,
@@ -148,6 +182,48 @@ impl ClientMessageHandler<'_> {
         }
     }
 
+    /// Whether the sender may speak for a session. The core deals with unknown sessions.
+    #[inline]
+    fn may_use(&mut self, session: ClusterSessionId) -> bool {
+        let channel = self.has_key.then(|| self.core.status().response_channel(session)).flatten();
+        let is_allowed = channel.is_none_or(|it| is_confined_to(it, self.sender.as_ref()));
+        if !is_allowed {
+            self.refuse_impostor();
+        }
+        is_allowed
+    }
+
+    #[cold]
+    fn refuse_impostor(&mut self) {
+        self.unauthorised += 1;
+        if !std::mem::replace(&mut self.is_impostor, true) {
+            let sender = self.sender.as_ref().map(Identity::to_string);
+            self.errors.report(Event::ForeignSession(sender.unwrap_or_else(|| "a client".into())));
+        }
+    }
+
+    /// Whether a session may make an administrative request.
+    fn authorise(&mut self, session: ClusterSessionId, request_type: i32) -> bool {
+        let Some(principal) = self.core.status().principal(session) else { return false };
+        let refusal = match &self.sender {
+            None if self.authenticator.is_authorised(request_type, principal) => return true,
+            None => Event::RequestRefused,
+            Some(key) if key.role() != Role::Operator => {
+                self.unauthorised += 1;
+                Event::LackingRole(key.clone())
+            }
+            Some(_) if self.desk.is_some_and(OperatorDesk::is_full) => Event::RequestRefused,
+            Some(key) => {
+                let event =
+                    format!("{} in session {}: snapshot: authorised", key.name(), session.0);
+                self.desk.into_iter().for_each(|desk| desk.log(event.clone()));
+                return true;
+            }
+        };
+        self.errors.report(refusal);
+        false
+    }
+
     /// Reports to the client that its message is too long for the log. The session stays open. A
     /// client can send such a message if its ingress publication has longer term buffers than the
     /// log.
@@ -168,7 +244,9 @@ impl ClientMessageHandler<'_> {
                 let allowed = self.is_ipc_allowed;
                 let refined =
                     channels::refine_response_channel(response_channel, template, allowed);
-                let Ok(refined) = refined else {
+                let refined =
+                    refined.ok().and_then(|it| channels::confine(&it, self.sender.as_ref()));
+                let Some(refined) = refined else {
                     self.errors.report(Event::InvalidChannel);
                     return IngressOutcome::Done;
                 };
@@ -211,13 +289,8 @@ impl ClientMessageHandler<'_> {
                 }
             }
             Request::Admin { leadership_term_id, session, request_type, .. } => {
-                let principal = core.status().principal(session);
-                let is_authorised =
-                    principal.is_some_and(|it| self.authenticator.is_authorised(request_type, it));
-                if principal.is_some() && !is_authorised {
-                    self.errors.report(Event::RequestRefused);
-                }
-                core.handle(now, Input::Ingress(with_authorisation(request, is_authorised)));
+                let is_authorised = self.authorise(session, request_type);
+                self.core.handle(now, Input::Ingress(with_authorisation(request, is_authorised)));
                 self.session_outcome(session, leadership_term_id)
             }
             Request::Close { leadership_term_id, session }

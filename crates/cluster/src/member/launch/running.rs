@@ -59,6 +59,7 @@ impl ConsensusModule {
             ingress: Ingress::new(&handle, &settings, &self.config.channels),
             authenticator: startup.authenticator,
             room,
+            keys: Default::default(),
             undecided: Default::default(),
             verdicts: Vec::new(),
         };

@@ -1,9 +1,10 @@
 //! The built-in authenticator of clusters, and its options.
 
-use archive_client::secret::{Access, Admission, SECRET_CHALLENGE, Secret};
+use archive_client::secret::{Access, Admission, SECRET_CHALLENGE, Secret, TRUSTED_PRINCIPAL};
 use consensus::{ClusterSessionId, MemberId};
 use runtime::Now;
 use runtime::config::Setting;
+use runtime::identity::Identity;
 
 use super::{AcceptAll, Authenticator, MemberAccess, Verdict};
 
@@ -100,6 +101,18 @@ impl Authenticator for SharedSecret {
 
     fn on_connect(&mut self, _: ClusterSessionId, credentials: &[u8], _: Now) -> Verdict {
         self.decide(credentials, false)
+    }
+
+    fn on_connect_with_key(
+        &mut self,
+        session: ClusterSessionId,
+        key: &Identity,
+        _: &[u8],
+        _: Now,
+    ) -> Verdict {
+        // The sessions of backups have negative ids, and their role was checked.
+        let principal = if session.0 < 0 { TRUSTED_PRINCIPAL } else { key.name().as_bytes() };
+        Verdict::Accepted { principal: principal.to_vec() }
     }
 
     fn on_challenge_response(&mut self, _: ClusterSessionId, answer: &[u8], _: Now) -> Verdict {

@@ -25,8 +25,12 @@ pub(super) struct Proofs {
     cluster_id: i32,
     own_id: MemberId,
     others: Vec<MemberId>,
-    /// HMAC with the secret as its key; `None` without a secret.
-    hmac: Option<Hmac<Sha256>>,
+    /// An HMAC for each accepted secret. The first one makes this member's proofs.
+    hmacs: Vec<Hmac<Sha256>>,
+    /// The member whose key has sent the message that is being read. That replaces a proof.
+    pub(super) key_holder: Option<MemberId>,
+    /// The number of messages that were refused for their key, until the caller takes it.
+    pub(super) unauthorised: i64,
     is_required: bool,
     exempt: Vec<MemberId>,
     /// Members whose last message had a valid proof.
@@ -45,7 +49,9 @@ impl Proofs {
             cluster_id,
             own_id,
             others,
-            hmac: None,
+            hmacs: Vec::new(),
+            key_holder: None,
+            unauthorised: 0,
             is_required: false,
             exempt: Vec::new(),
             authenticated: BTreeSet::new(),
@@ -54,8 +60,7 @@ impl Proofs {
     }
 
     pub(super) fn set_access(&mut self, access: &MemberAccess) {
-        let secret = Some(access.secret.bytes()).filter(|bytes| !bytes.is_empty());
-        self.hmac = secret.and_then(|bytes| Hmac::new_from_slice(bytes).ok());
+        self.hmacs = access.secret.accepted().flat_map(Hmac::new_from_slice).collect();
         self.is_required = access.is_required;
         self.exempt.clone_from(&access.exempt);
     }
@@ -82,7 +87,7 @@ impl Proofs {
     /// The proof for an encoded message; `None` if this member has no secret.
     pub(super) fn create(&self, to: MemberId, bytes: &[u8]) -> Option<Proof> {
         let flags = if self.needs_proof(Some(to)) { DEMANDS_PROOF } else { 0 };
-        let digest = self.digest(to, flags, bytes)?.finalize().into_bytes();
+        let digest = self.digest(self.hmacs.first()?, to, flags, bytes).finalize().into_bytes();
         Some(Proof { flags, code: *digest.first_chunk::<CODE_LENGTH>()? })
     }
 
@@ -108,6 +113,9 @@ impl Proofs {
         session_id: SessionId,
         report: impl FnOnce(String),
     ) -> bool {
+        if let Some(holder) = self.key_holder {
+            return self.accept_key(holder, claimed_sender.unwrap_or(holder), report);
+        }
         let split = Proof::split(bytes);
         if split.is_none() && !self.is_required {
             return true;
@@ -141,8 +149,12 @@ impl Proofs {
         session_id: SessionId,
         report: impl FnOnce(String),
     ) -> bool {
+        if let Some(holder) = self.key_holder {
+            return self.accept_key(holder, from, report);
+        }
         let split = Proof::split(bytes);
-        if self.hmac.is_none() || split.is_some_and(|(bytes, proof)| self.is_valid(bytes, &proof)) {
+        if self.hmacs.is_empty() || split.is_some_and(|(bytes, proof)| self.is_valid(bytes, &proof))
+        {
             return true;
         }
         let from = Some(from).filter(|id| self.others.contains(id));
@@ -150,6 +162,21 @@ impl Proofs {
             report(describe(from, true, split.is_some()));
         }
         false
+    }
+
+    fn accept_key(
+        &mut self,
+        holder: MemberId,
+        claimed: MemberId,
+        report: impl FnOnce(String),
+    ) -> bool {
+        if holder != claimed {
+            self.unauthorised += 1;
+            report(format!("refused the key member-{}: it speaks for another member", holder.0));
+        } else if self.is_required {
+            self.authenticated.insert(holder);
+        }
+        holder == claimed
     }
 
     /// The cluster id and the member id of this member.
@@ -169,16 +196,17 @@ impl Proofs {
     }
 
     fn is_valid(&self, bytes: &[u8], proof: &Proof) -> bool {
-        let digest = self.digest(self.own_id, proof.flags, bytes);
-        digest.is_some_and(|digest| digest.verify_truncated_left(&proof.code).is_ok())
+        let mut digests =
+            self.hmacs.iter().map(|it| self.digest(it, self.own_id, proof.flags, bytes));
+        digests.any(|digest| digest.verify_truncated_left(&proof.code).is_ok())
     }
 
-    fn digest(&self, to: MemberId, flags: u8, bytes: &[u8]) -> Option<Hmac<Sha256>> {
-        let mut digest = self.hmac.clone()?;
+    fn digest(&self, hmac: &Hmac<Sha256>, to: MemberId, flags: u8, bytes: &[u8]) -> Hmac<Sha256> {
+        let mut digest = hmac.clone();
         for part in [&self.cluster_id.to_le_bytes()[..], &to.0.to_le_bytes(), &[flags], bytes] {
             digest.update(part);
         }
-        Some(digest)
+        digest
     }
 }
 

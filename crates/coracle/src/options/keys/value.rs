@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use cluster::config::Clock;
 use cluster::retention::config::{Interval, SnapshotBy};
 use consensus::TimeUnit;
+use driver::config::Encryption;
 use node::{Idle, Profile, Threads};
 use runtime::Nanos;
 use runtime::config::Setting;
@@ -43,7 +44,7 @@ macro_rules! values {
 }
 
 values! {
-    bool, i32, u32, u64, Nanos, Interval, SnapshotBy: setting, Setting::show;
+    bool, i32, u32, u64, Nanos, Interval, SnapshotBy, Encryption: setting, Setting::show;
     String: word, String::clone;
     Profile, Threads, Idle: word, |value| format!("{value:?}");
     u16: |text| word(text).map_err(|_| format!("{text}: expected 0 to 65535")), u16::to_string;

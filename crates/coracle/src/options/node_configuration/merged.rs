@@ -100,6 +100,9 @@ impl MergedOptions {
                      properties coracle.archive.secret.file and coracle.cluster.secret.file"
                 )));
             }
+            if name == "key_file" && self.options.key_file.is_none() && is_key_file(&option.value) {
+                return Err(option.error(&format!("{text}, and the node would run in clear text")));
+            }
             if matches!(option.origin, Origin::Flag(_)) && KEYS.iter().any(|key| key.name == name) {
                 self.given.warnings.push(option.warning(&format!("{text}: it is not used")));
             }
@@ -292,4 +295,11 @@ fn is_variable(option: &GivenOption) -> bool {
 fn is_alias_of_key(property: &str) -> bool {
     node_options::ID_PROPERTIES.contains(&property)
         || ["aeron.cluster.clock", "aeron.cluster.idle.strategy"].contains(&property)
+}
+
+/// An application may have a property `key_file` of its own.
+fn is_key_file(path: &str) -> bool {
+    let path = Path::new(path);
+    let read = || os::read_only::read(path, security::FILE_LENGTH_MAX);
+    path.is_file() && read().is_ok_and(|bytes| security::KeyFile::parse(&bytes).is_ok())
 }

@@ -11,6 +11,7 @@ use runtime::Nanos;
 use runtime::files::Files as _;
 use wire::position::StreamId;
 
+use crate::inspect::directory::encryption_errors;
 use crate::{Client, Driver, Wait as _};
 
 /// A member counts as lost if it does not answer within this time.
@@ -33,11 +34,17 @@ impl<'a> Probe<'a> {
         let path = config.cluster.member.directory.join("probe-driver");
         // An interrupted command may have left the directory.
         let _ = OsFiles.remove_tree(&path);
-        let driver = Driver::launch(driver::Config::small(&path)).map_err(io::Error::other)?;
+        let encryption = config.driver.encryption.clone();
+        let options = driver::Config { encryption, ..driver::Config::small(&path) };
+        let driver = Driver::launch(options).map_err(io::Error::other)?;
         let stream_id = StreamId(config.cluster.channels.consensus_stream_id);
         let options = client::Config { directory: path.clone(), ..client::Config::default() };
         let client = Client::connect(options).map_err(io::Error::other);
         let result = client.and_then(|client| check(&Self { client, config, stream_id }));
+        // A member that refuses this node's key looks like one that is lost.
+        let result = encryption_errors(&path).map_or(result, |errors| {
+            Err(io::Error::other(format!("a member runs, but cannot be asked: {errors}")))
+        });
         drop(driver);
         // The driver may have removed its directory itself.
         let _ = OsFiles.remove_tree(&path);

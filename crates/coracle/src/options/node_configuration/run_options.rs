@@ -4,6 +4,7 @@
 use cluster::authentication::{Authenticator, MemberAccess, Verdict};
 use consensus::ClusterSessionId;
 use runtime::config::Setting;
+use runtime::identity::Identity;
 use runtime::idle::IdleStrategy;
 use runtime::{Nanos, Now};
 
@@ -89,6 +90,16 @@ impl Authenticator for FixedAuthorisation {
 
     fn on_connect(&mut self, session: ClusterSessionId, credentials: &[u8], now: Now) -> Verdict {
         self.inner.on_connect(session, credentials, now)
+    }
+
+    fn on_connect_with_key(
+        &mut self,
+        session: ClusterSessionId,
+        key: &Identity,
+        credentials: &[u8],
+        now: Now,
+    ) -> Verdict {
+        self.inner.on_connect_with_key(session, key, credentials, now)
     }
 
     fn on_challenge_response(

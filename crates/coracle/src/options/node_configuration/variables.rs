@@ -34,5 +34,8 @@ pub(crate) fn is_variable_ignored(property: &str) -> bool {
     // configuration file each need their own id.
     let is_exempt =
         property == "aeron.cluster.service.id" || property.starts_with("coracle.monitor.");
+    // A node that ignored these would run in clear text.
+    let is_exempt =
+        is_exempt || ["coracle.key.file", "coracle.encryption.mode"].contains(&property);
     !is_exempt && IGNORED_VARIABLE_PATTERNS.iter().any(is_contained)
 }

@@ -3,13 +3,16 @@
 use std::net::SocketAddr;
 
 use runtime::Nanos;
+use runtime::identity::Identity;
 use wire::counters::SystemCounter;
 use wire::frame::{self, ErrorFrame, Frame, Nak, RoundTrip, StatusMessage, flags};
 
 use super::SendEndpoint;
+use crate::encryption::missing_key;
 use crate::messages::{ConductorEvent, ReceivedError};
 use crate::queue::Outbox;
-use crate::sender::publication::DatagramSender as _;
+use crate::sender::destinations::Destinations;
+use crate::sender::publication::{DatagramSender as _, SenderPublication};
 
 /// Term length, in bytes, for checking a frame whose publication is unknown. It is the longest that
 /// Aeron allows, so that no valid frame fails the check.
@@ -43,7 +46,15 @@ impl DatagramHandler<'_> {
                 true
             }
             // These are valid, but not for senders.
-            Ok(Frame::Data(_) | Frame::Setup(_) | Frame::Resolution(_) | Frame::Unknown(_)) => true,
+            Ok(Frame::Data(_) | Frame::Setup(_) | Frame::Resolution(_)) => true,
+            Ok(Frame::Unknown(_)) => {
+                // Other sockets get datagrams from any number of hosts.
+                let destinations = &self.endpoint.transport.destinations;
+                let host =
+                    matches!(destinations, Destinations::Connected { .. }).then(|| source.ip());
+                missing_key(bytes, host).map(|text| self.events.offer(ConductorEvent::Error(text)));
+                true
+            }
             Err(_) => false,
         };
         if !is_valid {
@@ -156,4 +167,23 @@ impl DatagramHandler<'_> {
         }
         true
     }
+}
+
+/// Checks that a frame comes from the audience of its publication, or of any publication if it
+/// names none. The error is the id of the stream.
+#[inline]
+pub(super) fn check_sender(
+    publications: &[SenderPublication],
+    frame: &[u8],
+    sender: Option<&Identity>,
+) -> Result<(), i32> {
+    if publications.first().is_none_or(|it| it.audience.is_none()) {
+        return Ok(());
+    }
+    // All frames of receivers begin with these fields.
+    let field = |at: usize| Some(i32::from_le_bytes(*frame.get(at..)?.first_chunk()?));
+    let (session, stream) = (field(8).unwrap_or(0), field(12).unwrap_or(0));
+    let includes = |it: &SenderPublication| it.audience.iter().all(|it| it.includes(sender));
+    let named = publications.iter().find(|it| it.matches(session, stream));
+    named.map_or_else(|| publications.iter().any(includes), includes).then_some(()).ok_or(stream)
 }

@@ -42,4 +42,6 @@ crate::counters! {
     /// On the leader, the position of the newest snapshot if a quorum has recorded it, else the
     /// negative position; 0 if this leader has requested none.
     SNAPSHOT_RESULT = 1141, "Cluster snapshot result";
+    /// Messages that were refused, because their sender may not speak for that member or session.
+    UNAUTHORISED = 870, "Cluster unauthorised messages" => "member_unauthorised_messages_total";
 }

@@ -16,6 +16,7 @@ mod failed_sync;
 mod identity;
 mod joining_nodes;
 mod joins;
+mod keys;
 mod lasting_faults;
 mod log;
 mod low_disk;

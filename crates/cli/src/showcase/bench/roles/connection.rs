@@ -25,6 +25,8 @@ fn connect(options: &Options) -> Result<ClusterConnection, Failure> {
     let places = ConnectOptions::new()
         .base_port(options.number("base-port")?)
         .driver(DriverChoice::EmbeddedIn(options.text("dir")?.into()));
+    let places =
+        options.text("coracle.key.file").into_iter().fold(places, ConnectOptions::key_file);
     Ok(ClusterConnection::connect_with(options.text("hosts")?, places)?)
 }
 

@@ -1,0 +1,52 @@
+//! `coracle describe --key-file`: the state of all members, from any host.
+
+use coracle::connection::remote::RemoteCluster;
+use coracle::monitor::Status;
+use coracle::os;
+use coracle::runtime::Nanos;
+use serde_json::json;
+
+use super::{Arguments, WAIT_INTERVAL, counters, encryption, health, leadership};
+use crate::Failure;
+use crate::control::remote::statuses;
+use crate::terminal::output::{self, printable};
+
+/// The exit code follows the leader's state.
+pub(super) fn run(arguments: &Arguments, mut cluster: RemoteCluster) -> Result<(), Failure> {
+    let deadline = os::clock::now_mono() + Nanos::from_secs(arguments.wait.unwrap_or(0).into());
+    let mut members = statuses(&mut cluster)?;
+    while !leader(&members).is_some_and(|it| it.is_ready) && os::clock::now_mono() < deadline {
+        cluster.wait(WAIT_INTERVAL)?;
+        members = statuses(&mut cluster)?;
+    }
+    let all = cluster.endpoints().iter().zip(&members);
+    let text = if arguments.json {
+        let all = all.map(|(at, it)| {
+            json!({"endpoint": at, "status": it.as_ref().ok(), "error": it.as_ref().err()})
+        });
+        format!("{}\n", json!({"members": all.collect::<Vec<_>>()}))
+    } else {
+        all.map(|(at, it)| description(at, it)).collect::<Vec<_>>().join("\n")
+    };
+    let printed = output::print(format_args!("{text}"));
+    match &leader(&members).ok_or("not ready: no member answers as the leader")?.problem {
+        Some(problem) if arguments.check || arguments.wait.is_some() => {
+            Err(format!("not ready: {}", printable(problem)).into())
+        }
+        _ => printed,
+    }
+}
+
+fn leader(members: &[Result<Status, String>]) -> Option<&Status> {
+    members.iter().flatten().find(|it| it.consensus().is_some_and(|it| it.is_leader))
+}
+
+fn description(endpoint: &str, status: &Result<Status, String>) -> String {
+    let status = match status {
+        Ok(status) => status,
+        Err(cause) => return format!("member     at {endpoint}: {}\n", printable(cause)),
+    };
+    let id = status.member.as_ref().and_then(|it| it.member_id).unwrap_or(-1);
+    let state = status.consensus().map_or_else(|| "\n".into(), |it| counters(it) + &leadership(it));
+    format!("member     {id} at {endpoint}{state}{}{}", health(status), encryption(status))
+}

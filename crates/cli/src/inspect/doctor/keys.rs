@@ -1,0 +1,39 @@
+//! Checks the key of a node, and whether it protects the wire.
+
+use coracle::driver::config::Encryption;
+use coracle::node::Config;
+use coracle::os;
+
+use super::Verdict;
+use crate::control::keys::WARNING_S;
+
+/// A standby may have the key of a backup.
+pub(super) fn check(config: &Config, is_member: bool) -> Verdict {
+    let (now, mode) = (os::clock::now(), config.driver.encryption.mode());
+    let key = os::ports(None)
+        .map_err(|it| it.to_string())
+        .and_then(|ports| config.check_key(is_member, &ports, now).map_err(|it| it.to_string()));
+    let holder = match key {
+        Err(error) => return Verdict::Failure(error),
+        Ok(None) => "the secret, without roles".to_string(),
+        Ok(Some(key)) => {
+            let text = format!(
+                "the key of {}, which expires at {}",
+                key.identity.name(),
+                key.expiry_text()
+            );
+            if key.expiry_s - now.epoch_millis() / 1000 < WARNING_S {
+                return Verdict::Warning(format!("{text}: run `coracle keys renew` in time"));
+            }
+            text
+        }
+    };
+    match mode {
+        Encryption::Off => Verdict::Ok("off; a shared network needs `coracle keys init`".into()),
+        Encryption::Require => Verdict::Ok(format!("required, with {holder}")),
+        _ => Verdict::Warning(format!(
+            "with {holder}, but clear text is accepted too: set encryption = \"require\" once all \
+             peers encrypt"
+        )),
+    }
+}

@@ -1,0 +1,145 @@
+//! Executes a command by the inputs and counters that an operator on this host uses too.
+
+use consensus::{Control, Halt, Input, MemberId, ModuleState, Toggle};
+use runtime::Now;
+use wire::cluster::operator::{Command, Outcome};
+use wire::position::Position;
+
+use crate::features::retention::counters::{FOLLOWER_RESULT, FOLLOWER_TOGGLE, TOGGLE_REQUESTED};
+use crate::features::{Member, transfer};
+
+pub(super) type Answer = (Outcome, String);
+
+/// A command that is under way, with the state at its beginning.
+pub(super) struct Execution {
+    command: Command,
+    elections: u64,
+    snapshots: u64,
+    position: Position,
+}
+
+fn answer(outcome: Outcome, text: &str) -> Answer {
+    (outcome, text.to_string())
+}
+
+impl Execution {
+    /// The error is the answer to a command that needs no execution, or does not get one.
+    pub(super) fn begin(
+        member: &mut Member,
+        command: Command,
+        successor: i32,
+        now: Now,
+    ) -> Result<Self, Answer> {
+        let status = member.core.status();
+        let (elections, snapshots) = (status.counters().elections, status.counters().snapshots);
+        let this = Self { command, elections, snapshots, position: status.commit_position() };
+        let is_suspended = status.module_state() == ModuleState::Suspended;
+        let refuse = |text| Err(answer(Outcome::Refused, text));
+        let busy = "the leader is busy with another request: try again later";
+        let control = match command {
+            Command::Describe => {
+                let Some(desk) = &member.config.operator_desk else {
+                    return refuse("this member has no monitor");
+                };
+                desk.ask_for_status();
+                return Ok(this);
+            }
+            _ if !status.is_leading() => {
+                return Err(answer(Outcome::NotLeader, "this member does not lead"));
+            }
+            Command::FindLeader => return Err(answer(Outcome::Done, "")),
+            Command::TransferLeadership if member.counters.get(transfer::CONTROL) > 0 => {
+                return refuse(busy);
+            }
+            Command::TransferLeadership => {
+                let request =
+                    transfer::encode_request((successor >= 0).then_some(MemberId(successor)));
+                member.counters.set(transfer::CONTROL, request.unwrap_or_default());
+                return Ok(this);
+            }
+            Command::Resume if is_suspended => Control::Resume,
+            Command::Resume => return refuse("the cluster is not suspended"),
+            _ if is_suspended => return refuse("the cluster is suspended: resume it first"),
+            Command::FollowerSnapshot => {
+                member.counters.set(FOLLOWER_TOGGLE, TOGGLE_REQUESTED);
+                return Ok(this);
+            }
+            // The members would end even if their snapshots failed again.
+            Command::Shutdown if status.snapshot_result().is_some_and(|it| !it.is_taken) => {
+                return refuse("the last snapshot has failed: take a snapshot first, or abort");
+            }
+            Command::Snapshot => Control::Snapshot,
+            Command::Suspend => Control::Suspend,
+            Command::Shutdown => Control::Shutdown,
+            Command::Abort => Control::Abort,
+            _ => return refuse("this member does not know the command: upgrade it"),
+        };
+        let before = status.toggle();
+        member.core.handle(now, Input::Control(control));
+        if member.core.status().toggle() == before { refuse(busy) } else { Ok(this) }
+    }
+
+    /// `None` while the command is under way.
+    pub(super) fn poll(&self, member: &Member) -> Option<Answer> {
+        let status = member.core.status();
+        let done = |text: &str| Some(answer(Outcome::Done, text));
+        let failed = |text: &str| Some(answer(Outcome::Failed, text));
+        let no_snapshot =
+            "the snapshot failed: `coracle errors` prints the causes on each member's host";
+        let snapshot = status.snapshot_result().filter(|it| it.position > self.position);
+        let has_ended = status.halted() == Some(&Halt::Terminated);
+        let is_settled = status.toggle() == Toggle::Neutral && member.is_steady();
+        match self.command {
+            Command::Describe => done(&member.config.operator_desk.as_ref()?.status()?),
+            Command::Abort if has_ended => done("the cluster has ended"),
+            Command::Shutdown if has_ended => {
+                if status.counters().snapshots > self.snapshots
+                    && snapshot.is_none_or(|it| it.is_taken)
+                {
+                    return done("the cluster has ended after a snapshot");
+                }
+                failed(
+                    "the cluster has ended, but its snapshot has failed: start the members with \
+                     the same version of the services",
+                )
+            }
+            _ if status.halted().is_some() => {
+                failed("the member ended before the request was done")
+            }
+            Command::TransferLeadership => {
+                match transfer::decode_result(member.counters.get(transfer::CONTROL))? {
+                    Ok(leader) => done(&format!("member {} leads the cluster", leader.0)),
+                    Err(error) => failed(&format!("leadership is not transferred: {error}")),
+                }
+            }
+            Command::Shutdown | Command::Abort
+                if status.module_state() == ModuleState::Terminating =>
+            {
+                None
+            }
+            _ if status.counters().elections != self.elections || !status.is_leading() => {
+                failed("an election has begun: check the cluster's state, and repeat the request")
+            }
+            Command::Suspend if status.module_state() == ModuleState::Suspended => {
+                done("the cluster is suspended")
+            }
+            Command::Resume if status.toggle() != Toggle::Resume => done("the cluster is active"),
+            Command::Snapshot if is_settled => match snapshot? {
+                it if it.is_taken => done(&format!("snapshot at {} taken", it.position.0)),
+                _ => failed(no_snapshot),
+            },
+            Command::FollowerSnapshot
+                if member.counters.get(FOLLOWER_TOGGLE) != TOGGLE_REQUESTED =>
+            {
+                match member.counters.get(FOLLOWER_RESULT) {
+                    position @ 1.. => done(&format!("snapshot at {position} taken")),
+                    _ => failed(no_snapshot),
+                }
+            }
+            Command::Suspend | Command::Shutdown | Command::Abort if is_settled => {
+                failed("the leader has dropped the request: repeat it")
+            }
+            _ => None,
+        }
+    }
+}

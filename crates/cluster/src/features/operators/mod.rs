@@ -1,0 +1,227 @@
+//! Serves operators on other hosts (docs/operating/remote.md), if the member has a key.
+
+mod desk;
+mod execution;
+
+use client::{CorrelationId, ExclusivePublication, OfferError, Resource, Subscription};
+use runtime::identity::Role;
+use runtime::{Halt, Nanos, Now, Work};
+use wire::cluster::operator::{Command, OperatorRequest, OperatorResponse, Outcome, STREAM};
+use wire::cluster::query::encode_into;
+use wire::message::Message as _;
+use wire::uri::key;
+
+pub use desk::OperatorDesk;
+
+use crate::features::{Feature, Member, Rows};
+use crate::member::SHORT_TICK_INTERVAL;
+use crate::options::channels;
+use execution::{Answer, Execution};
+
+/// Maximum number of operators at a time. The requests of further ones wait.
+const CONNECTIONS_MAX: usize = 32;
+/// Time limit for reaching an operator. No request begins before its answer can be sent.
+const CONNECT_TIMEOUT: Nanos = Nanos::from_secs(5);
+const EXECUTION_TIMEOUT: Nanos = Nanos::from_secs(3600);
+/// Time between two polls for requests.
+const POLL_INTERVAL: Nanos = Nanos::from_millis(1);
+
+wire::counters! {
+    const COUNTERS;
+    /// Requests of operators on other hosts that were logged as events.
+    REQUESTS = 871, "Cluster operator requests" => "member_operator_requests_total";
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Event {
+    #[error("cannot receive the requests of operators: {0}")]
+    NoSubscription(client::AddError),
+    #[error("dropped a request for operators: it is invalid, or its sender has no operator's key")]
+    Dropped,
+}
+
+pub(crate) struct Operators {
+    requests: Option<Resource<Subscription>>,
+    connections: Vec<Connection>,
+    next_poll: Nanos,
+}
+
+/// One run of a command. Its next request waits in the image until this one is answered.
+struct Connection {
+    image: CorrelationId,
+    /// The name of the key, and the address.
+    operator: String,
+    responses: Resource<ExclusivePublication>,
+    request: Option<Request>,
+    /// Only the first request for the status is an event, because `top` repeats it each second.
+    has_described: bool,
+}
+
+struct Request {
+    id: i64,
+    command: Command,
+    member_id: i32,
+    arrived: Nanos,
+    execution: Option<Execution>,
+}
+
+impl Feature for Operators {
+    const COUNTERS: Rows = COUNTERS;
+
+    fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
+        if self.requests.is_none() || now.mono < self.next_poll {
+            return Ok(Work::NONE);
+        }
+        self.next_poll = now.mono + POLL_INTERVAL;
+        let count = self.receive(member, now.mono);
+        self.connections.iter_mut().for_each(|it| it.advance(member, now));
+        let is_busy = self.connections.iter().any(|it| it.request.is_some());
+        Ok(Work::done(count).due(if is_busy { now.mono + SHORT_TICK_INTERVAL } else { Nanos::MAX }))
+    }
+
+    /// Answers in the last pass of a member that ends.
+    #[inline]
+    fn after_actions(&mut self, member: &mut Member, now: Now) -> Work {
+        if !self.connections.is_empty() && member.core.status().halted().is_some() {
+            self.connections.iter_mut().for_each(|it| it.advance(member, now));
+        }
+        Work::NONE
+    }
+}
+
+impl Operators {
+    pub(super) fn new(member: &Member) -> Self {
+        let Member { handle, settings, .. } = member;
+        let requests = handle.has_key().then(|| {
+            let channel = channels::consensus_subscription(&settings.peers, &settings.own);
+            let channel = channel.with(key::PEER, Role::Operator.word()).to_string();
+            Resource::Requested(handle.add_subscription(&channel, STREAM))
+        });
+        Self { requests, connections: Vec::new(), next_poll: Nanos(i64::MIN) }
+    }
+
+    fn receive(&mut self, member: &mut Member, now: Nanos) -> usize {
+        let subscription = match self.requests.as_mut().map(Resource::poll) {
+            Some(Ok(Some(subscription))) => subscription,
+            Some(Err(error)) => {
+                member.errors.report(Event::NoSubscription(error));
+                self.requests = None;
+                return 0;
+            }
+            _ => return 0,
+        };
+        let connections = &mut self.connections;
+        let is_open = |id| subscription.images().any(|image| image.correlation_id() == id);
+        connections.retain(|it| it.request.is_some() || is_open(it.image));
+        subscription.poll_images(CONNECTIONS_MAX, |image, _| {
+            let id = image.correlation_id();
+            let known = connections.iter().position(|it| it.image == id);
+            let is_full = connections.len() >= CONNECTIONS_MAX;
+            let mut bytes = Vec::new();
+            if known.map_or(is_full, |index| connections[index].request.is_some())
+                || member.config.operator_desk.as_ref().is_some_and(OperatorDesk::is_full)
+                || image.poll(1, |fragment| bytes.extend(fragment.payload())) == 0
+            {
+                return 0;
+            }
+            let key = image.sender().filter(|it| it.role() == Role::Operator);
+            let checked = key.zip(OperatorRequest::decode(&bytes).ok()).and_then(|(key, it)| {
+                Some((
+                    key,
+                    it,
+                    channels::confine(str::from_utf8(it.response_channel).ok()?, Some(key))?,
+                ))
+            });
+            let Some((key, OperatorRequest { request_id, command, member_id, .. }, channel)) =
+                checked
+            else {
+                member.errors.report(Event::Dropped);
+                return 1;
+            };
+            let request =
+                Some(Request { id: request_id, command, member_id, arrived: now, execution: None });
+            let address = image.source_identity().split(' ').next().unwrap_or_default();
+            match known {
+                Some(index) => connections[index].request = request,
+                None => connections.push(Connection {
+                    image: id,
+                    operator: format!("{} at {address}", key.name()),
+                    responses: Resource::Requested(
+                        member.handle.add_exclusive_publication(&channel, STREAM),
+                    ),
+                    request,
+                    has_described: false,
+                }),
+            }
+            1
+        })
+    }
+}
+
+impl Connection {
+    fn advance(&mut self, member: &mut Member, now: Now) {
+        let is_connected =
+            self.responses.poll().is_ok_and(|it| it.is_some_and(|it| it.is_connected()));
+        let Some(mut request) = self.request.take() else { return };
+        let after = |timeout, outcome, text: &str| {
+            (now.mono - request.arrived >= timeout).then(|| (outcome, text.to_string()))
+        };
+        let answer = match &request.execution {
+            Some(execution) => execution
+                .poll(member)
+                .or_else(|| after(EXECUTION_TIMEOUT, Outcome::Failed, "no result within an hour")),
+            None if !is_connected => {
+                after(CONNECT_TIMEOUT, Outcome::Refused, "the operator cannot be reached")
+            }
+            None => {
+                let begun = Execution::begin(member, request.command, request.member_id, now);
+                if begun.is_ok() && request.command != Command::Describe {
+                    self.log(member, &request, "begun");
+                }
+                begun.map(|it| request.execution = Some(it)).err()
+            }
+        };
+        match answer {
+            Some(answer) => self.answer(member, &request, &answer),
+            None => self.request = Some(request),
+        }
+    }
+
+    fn answer(&mut self, member: &mut Member, request: &Request, (outcome, text): &Answer) {
+        let result = match (request.command, outcome) {
+            (Command::FindLeader, _) => None,
+            (Command::Describe, Outcome::Done) => {
+                (!std::mem::replace(&mut self.has_described, true)).then(|| "done".to_string())
+            }
+            (_, Outcome::Done) => Some(format!("done: {text}")),
+            (_, Outcome::Failed) => Some(format!("failed: {text}")),
+            _ => Some(format!("refused: {text}")),
+        };
+        if let Some(result) = result {
+            member.counters.add(REQUESTS, 1);
+            self.log(member, request, &result);
+        }
+        let leader_member_id = member.core.status().leader().map_or(-1, |it| it.0);
+        let (request_id, outcome, text) = (request.id, *outcome, text.as_bytes());
+        let mut bytes = Vec::new();
+        encode_into(&OperatorResponse { request_id, outcome, leader_member_id, text }, &mut bytes);
+        // Only an operator who has gone, or reads no answers, causes other errors.
+        if let Resource::Created(responses) = &mut self.responses
+            && responses.offer(&bytes) == Err(OfferError::AdminAction)
+        {
+            let _ = responses.offer(&bytes);
+        }
+    }
+
+    fn log(&self, member: &Member, request: &Request, result: &str) {
+        let command = match (request.command, request.member_id) {
+            (Command::FollowerSnapshot, _) => "snapshot --follower".to_string(),
+            (Command::TransferLeadership, id @ 0..) => format!("transfer-leadership --to {id}"),
+            (Command::TransferLeadership, _) => "transfer-leadership".to_string(),
+            (command, _) => format!("{command:?}").to_lowercase(),
+        };
+        if let Some(desk) = &member.config.operator_desk {
+            desk.log(format!("{}: {command}: {result}", self.operator));
+        }
+    }
+}

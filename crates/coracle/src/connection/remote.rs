@@ -1,0 +1,200 @@
+//! [`RemoteCluster`]: operates a cluster from any host.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use cluster_client::operator::OperatorClient;
+use runtime::identity::Role;
+use runtime::{Nanos, Ports};
+use wire::cluster::operator::{Command, Outcome};
+
+use super::media_driver::MediaDriver;
+use super::members::{self, LocalEndpoint};
+use super::{ConnectOptions, ConnectionError};
+
+/// How long the members get to say who leads, before they are asked again.
+const ROUND: Nanos = Nanos::from_millis(500);
+/// After this time, refusals are taken as the reason why no member has answered.
+const REFUSAL_PATIENCE: Nanos = Nanos::from_secs(1);
+
+/// The answer of a member.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct Response {
+    pub outcome: Outcome,
+    pub leader_member_id: i32,
+    pub text: String,
+}
+
+/// A connection to all members, with an operator's key. Its driver runs only during its calls.
+pub struct RemoteCluster {
+    endpoints: Vec<String>,
+    operator: OperatorClient,
+    client: client::Client,
+    driver: MediaDriver,
+    ports: Ports,
+    responses: BTreeMap<i64, Response>,
+}
+
+fn failed(error: impl ToString) -> ConnectionError {
+    ConnectionError::Failed(error.to_string())
+}
+
+impl RemoteCluster {
+    /// `members` has the form that clients use, but a port in it is a consensus port.
+    pub fn connect(
+        members: &str,
+        base_port: u16,
+        key_file: &Path,
+    ) -> Result<Self, ConnectionError> {
+        // The consensus port follows the ingress port.
+        let members = members::parse(members, base_port.saturating_add(1))?;
+        let (ports, now) = (os::ports(None).map_err(failed)?, os::clock::now());
+        let mut driver = MediaDriver::new(&ConnectOptions::new().key_file(key_file))?;
+        if let Some(key) = driver.key(&ports, now)?.filter(|it| it.role() != Role::Operator) {
+            let path = key_file.display();
+            return Err(failed(format!("{path} has the key of {key}: expected the role operator")));
+        }
+        let local = LocalEndpoint::new(&members, None)?.current().map_err(failed)?;
+        let directory = driver.find(&ports, now)?.map_err(failed)?;
+        let config = client::Config { directory, ..client::Config::default() };
+        let mut connecting = client::Client::connect(config, &ports, now);
+        // `poll` fails after the driver timeout.
+        let client = loop {
+            let _work = driver.do_work(os::clock::now())?;
+            if let Some(client) = connecting.poll(os::clock::now()).map_err(failed)? {
+                break client;
+            }
+        };
+        let endpoints: Vec<_> = members.iter().map(members::Member::endpoint).collect();
+        let operator = OperatorClient::new(&client.handle(), &endpoints, &local);
+        Ok(Self { endpoints, operator, client, driver, ports, responses: BTreeMap::new() })
+    }
+
+    /// The consensus endpoints of the members.
+    #[must_use]
+    pub fn endpoints(&self) -> &[String] {
+        &self.endpoints
+    }
+
+    /// Keeps the connection alive for this long.
+    pub fn wait(&mut self, span: Nanos) -> Result<(), ConnectionError> {
+        let deadline = os::clock::now_mono() + span;
+        while self.step()? < deadline {}
+        Ok(())
+    }
+
+    /// For each member its status as JSON, or why there is none.
+    pub fn describe(
+        &mut self,
+        timeout: Nanos,
+    ) -> Result<Vec<Result<String, String>>, ConnectionError> {
+        let answers = self.ask_all(Command::Describe, timeout)?.into_iter();
+        let text =
+            |it: Response| if it.outcome == Outcome::Done { Ok(it.text) } else { Err(it.text) };
+        Ok(answers.map(|answer| answer.and_then(text)).collect())
+    }
+
+    /// Why members refuse this operator, or are refused.
+    #[must_use]
+    pub fn refusals(&self) -> Option<String> {
+        self.driver.refusals()
+    }
+
+    /// Has the leader execute a command. A command that may have begun is never sent again.
+    pub fn execute(
+        &mut self,
+        command: Command,
+        member_id: Option<i32>,
+        timeout: Nanos,
+    ) -> Result<Response, ConnectionError> {
+        let (deadline, seconds) = (os::clock::now_mono() + timeout, timeout.as_millis() / 1000);
+        loop {
+            let leader = self.find_leader(deadline)?;
+            let sent = self.operator.send(leader, command, member_id.unwrap_or(-1));
+            let Some(id) = sent.map_err(failed)? else { continue };
+            while !self.responses.contains_key(&id) {
+                if !self.operator.is_connected(leader) {
+                    return Err(failed("the leader is gone, and may have executed the request"));
+                } else if self.step()? >= deadline {
+                    return Err(failed(format!(
+                        "the request is not done after {seconds} s, but the leader may still \
+                         execute it"
+                    )));
+                }
+            }
+            if let Some(it) =
+                self.responses.remove(&id).filter(|it| it.outcome != Outcome::NotLeader)
+            {
+                return Ok(it);
+            }
+        }
+    }
+
+    fn find_leader(&mut self, deadline: Nanos) -> Result<usize, ConnectionError> {
+        let (start, mut round) = (os::clock::now_mono(), ROUND);
+        loop {
+            let answers = self.ask_all(Command::FindLeader, round)?;
+            let now = os::clock::now_mono();
+            if let Some(index) = answers.iter().position(is_done) {
+                return Ok(index);
+            }
+            let refusals = self.refusals().filter(|_| now - start >= REFUSAL_PATIENCE);
+            if now >= deadline || refusals.is_some() && answers.iter().all(Result::is_err) {
+                let texts = answers.into_iter().map(|it| it.map_or_else(|it| it, |it| it.text));
+                let states = self.endpoints.iter().zip(texts).map(|(at, it)| format!("{at}: {it}"));
+                let states: Vec<_> = states.chain(refusals).collect();
+                return Err(failed(format!("no leader was found: {}", states.join("; "))));
+            }
+            // A distant cluster needs longer.
+            round = (round + round).min(deadline - now).min(Nanos::from_secs(2));
+            self.wait(Nanos::from_millis(50))?;
+        }
+    }
+
+    fn ask_all(
+        &mut self,
+        command: Command,
+        timeout: Nanos,
+    ) -> Result<Vec<Result<Response, String>>, ConnectionError> {
+        let deadline = os::clock::now_mono() + timeout;
+        let mut ids = vec![None; self.endpoints.len()];
+        let mut answers = vec![Err("no answer".to_string()); ids.len()];
+        self.responses.clear();
+        while self.step()? < deadline && answers.iter().any(Result::is_err) {
+            for (index, (id, answer)) in ids.iter_mut().zip(&mut answers).enumerate() {
+                if id.is_none() {
+                    match self.operator.send(index, command, -1) {
+                        Ok(sent) => *id = sent,
+                        Err(error) => *answer = Err(error.to_string()),
+                    }
+                } else if let Some(response) = id.and_then(|id| self.responses.remove(&id)) {
+                    *answer = Ok(response);
+                }
+            }
+            if command == Command::FindLeader && answers.iter().any(is_done) {
+                break;
+            }
+        }
+        Ok(answers)
+    }
+
+    fn step(&mut self) -> Result<Nanos, ConnectionError> {
+        let now = os::clock::now();
+        let work = self.driver.do_work(now)?.and(self.client.do_work(now).map_err(failed)?);
+        self.client.poll_events(drop);
+        let received = self.operator.poll(|it| {
+            let (outcome, leader_member_id) = (it.outcome, it.leader_member_id);
+            let text = String::from_utf8_lossy(it.text).into_owned();
+            self.responses.insert(it.request_id, Response { outcome, leader_member_id, text });
+        });
+        if work.done + received == 0 {
+            self.ports.network.wait(Nanos::from_millis(2));
+        }
+        Ok(now.mono)
+    }
+}
+
+fn is_done(answer: &Result<Response, String>) -> bool {
+    answer.as_ref().is_ok_and(|it| it.outcome == Outcome::Done)
+}

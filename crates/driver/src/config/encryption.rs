@@ -1,0 +1,104 @@
+//! The options for encryption (docs/operating/security.md).
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use runtime::config::Setting;
+use runtime::identity::Audience;
+use runtime::secret::Secret;
+
+use super::Rule;
+
+runtime::config! {
+    /// Keys, and who may do without them.
+    #[non_exhaustive]
+    pub struct EncryptionConfig {
+        /// File of `coracle keys` with the driver's key. Changes take effect within two seconds.
+        key_file: Option<PathBuf> = None, "coracle.key.file";
+        /// File with a secret for encryption without roles. With a key, it counts only in the mode
+        /// `accept`.
+        secret: Secret = Secret::default(), "coracle.encryption.secret.file";
+        /// File with a secret that is accepted too, while a cluster changes its secret.
+        second_secret: Secret = Secret::default(), "coracle.second.secret.file";
+        /// `off`, `accept` or `require`. The default is `require` with a key, `accept` with only a
+        /// secret, and otherwise `off`.
+        mode: Option<Encryption> = None, "coracle.encryption.mode";
+        /// IP addresses that may use clear text in the mode `require`, joined by commas.
+        exempt_hosts: HostList = HostList::default(), "coracle.encryption.exempt.hosts";
+        /// The keys, besides the driver's own, that may be at the other end of a channel without
+        /// the parameter `peer`: `any`, or a list such as `member,client:alice`.
+        peers: Audience = Audience::default(), "coracle.encryption.peers";
+    }
+}
+
+impl EncryptionConfig {
+    /// The mode in force.
+    #[must_use]
+    pub fn mode(&self) -> Encryption {
+        match self.mode {
+            Some(mode) => mode,
+            None if self.key_file.is_some() => Encryption::Require,
+            None if self.secret.is_set() => Encryption::Accept,
+            None => Encryption::Off,
+        }
+    }
+
+    pub(super) fn rules(&self) -> [Rule; 2] {
+        let has_keys = self.key_file.is_some() || self.secret.is_set();
+        [
+            (
+                has_keys || self.mode() == Encryption::Off,
+                "coracle.encryption.mode",
+                "coracle.key.file",
+                "encryption needs a key file or a secret file",
+            ),
+            (
+                self.secret.is_set() || !self.second_secret.is_set(),
+                "coracle.second.secret.file",
+                "coracle.encryption.secret.file",
+                "a second secret needs a first one",
+            ),
+        ]
+    }
+}
+
+/// Whether a driver encrypts its datagrams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Encryption {
+    /// Everything is clear text.
+    Off,
+    /// Encrypts for each peer that can, and uses clear text with the others. That stops those who
+    /// only listen, but not those who pose as a peer without keys.
+    Accept,
+    /// Neither sends nor accepts clear text.
+    Require,
+}
+
+impl Setting for Encryption {
+    fn parse(text: &str) -> Result<Self, String> {
+        let mut all = [Self::Off, Self::Accept, Self::Require].into_iter();
+        let mode = all.find(|mode| mode.show().eq_ignore_ascii_case(text));
+        mode.ok_or_else(|| "expected off, accept or require".to_string())
+    }
+
+    fn show(&self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+}
+
+/// The value of an option that lists IP addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostList(pub(crate) Vec<IpAddr>);
+
+impl Setting for HostList {
+    fn parse(text: &str) -> Result<Self, String> {
+        let words = text.split([',', ' ']).filter(|word| !word.is_empty());
+        let hosts: Result<_, _> = words.map(|word| word.trim_matches(['[', ']']).parse()).collect();
+        hosts.map(Self).map_err(|_| "expected IP addresses without ports, joined by commas".into())
+    }
+
+    fn show(&self) -> String {
+        self.0.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(",")
+    }
+}
