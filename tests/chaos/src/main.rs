@@ -30,6 +30,7 @@ mod network;
 mod nodes;
 mod operator;
 mod orders;
+mod security;
 mod world;
 
 use std::path::PathBuf;
@@ -85,6 +86,8 @@ enum Mode {
     Measure(lasting::MeasureOptions),
     /// Inject no faults, and fail if the leader changes.
     Steady(lasting::SteadyOptions),
+    /// Introduce and change keys under load, capture the wire, and try wrong keys and roles.
+    Security,
     /// Run one member. The other modes start this.
     #[command(hide = true)]
     Member { file: PathBuf },
@@ -144,6 +147,7 @@ fn run(arguments: &Arguments, network: Rc<Network>) -> Result<String, String> {
     let random_seed = coracle::os::ports(None).map_err(|error| error.to_string())?.seed;
     let seed = arguments.seed.unwrap_or(random_seed);
     match &arguments.mode {
+        Some(Mode::Security) => security::run(&network, &setup.program),
         Some(Mode::Measure(options)) => lasting::measure(&network, &setup, seed, options),
         Some(Mode::Steady(options)) => {
             lasting::steady(network, &setup, Nanos::from_secs(arguments.seconds().into()), options)
