@@ -71,7 +71,8 @@ final class ClusterPeer implements EgressListener {
         final long stretch = count / (peer.number("marks", 1) + 1);
         final IdleStrategy idle = new YieldingIdleStrategy();
         final ExpandableArrayBuffer buffer = new ExpandableArrayBuffer();
-        try (MediaDriver driver = MediaDriver.launch(TransportPeer.driverContext(peer));
+        final boolean isOwn = peer.text("driver", "own").equals("own");
+        try (MediaDriver driver = isOwn ? MediaDriver.launch(TransportPeer.driverContext(peer)) : null;
             Aeron aeron = TransportPeer.connect(peer);
             AeronCluster cluster = AeronCluster.connect(patientContext()
                 .aeron(aeron)

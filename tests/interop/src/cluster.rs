@@ -63,17 +63,18 @@ pub(crate) enum Knows {
     AllMembers,
 }
 
-/// Starts Aeron's cluster client, which has its own driver and connects to `endpoints`. The client
-/// sends `count` messages. Meanwhile it prints `marks` lines that begin with MARK. At each of these
-/// lines the test kills the leader.
+/// Starts Aeron's cluster client, whose `driver` is `own` or `running`. It connects to `endpoints`.
+/// The client sends `count` messages. Meanwhile it prints `marks` lines that begin with MARK. At
+/// each of these lines the test kills the leader.
 fn start_aeron_client(
     context: &TestContext,
-    endpoints: String,
+    (driver, endpoints): (&str, String),
     (content, count): (Content, u64),
     marks: usize,
 ) -> Result<Peer, String> {
     let options = [
         ("dir", context.work.join("client").display().to_string()),
+        ("driver", driver.to_string()),
         ("ingress", endpoints),
         ("count", count.to_string()),
         ("marks", marks.to_string()),
@@ -93,14 +94,22 @@ pub(crate) fn aeron_client_on_coracle_cluster(
     kills: usize,
     knows: Knows,
 ) -> Result<String, String> {
-    let plan = Plan::new(&context.work, 3);
+    aeron_client_on((context, &Plan::new(&context.work, 3), "own"), (content, count), kills, knows)
+}
+
+pub(crate) fn aeron_client_on(
+    (context, plan, driver): (&TestContext, &Plan, &str),
+    (content, count): (Content, u64),
+    kills: usize,
+    knows: Knows,
+) -> Result<String, String> {
     let mut nodes = plan.start_all(context, &[Side::Coracle; 3])?;
     let leader = members::wait_for_leader(&nodes)?;
     let endpoints = match knows {
         Knows::Follower => plan.endpoints([(leader + 1) % plan.count()]),
         Knows::AllMembers => plan.endpoints(0..plan.count()),
     };
-    let mut client = start_aeron_client(context, endpoints, (content, count), kills)?;
+    let mut client = start_aeron_client(context, (driver, endpoints), (content, count), kills)?;
     let session = client.expect("SESSION")?;
     if !session.ends_with(&format!("leader {leader}")) {
         return Err(format!("member {leader} is the leader, but the client has session {session}"));

@@ -22,6 +22,7 @@ mod content;
 mod coracle_side;
 mod driver_pair;
 mod echo;
+mod encryption;
 mod feedback;
 mod java;
 mod java_examples;
@@ -114,7 +115,7 @@ fn all() -> impl Iterator<Item = &'static Test> {
     let cluster = cluster::TESTS.iter().chain(cluster_tools::TESTS).chain(mixed_clusters::TESTS);
     let cluster = cluster.chain(backups::TESTS).chain(restores::TESTS).chain(probes::TESTS);
     let cluster = cluster.chain(cluster_options::TESTS).chain(java_examples::TESTS);
-    let cluster = cluster.chain(snapshot_joins::TESTS);
+    let cluster = cluster.chain(snapshot_joins::TESTS).chain(encryption::TESTS);
     transport.chain(archive).chain(cluster).chain(older_release::TESTS).chain(c_programs::TESTS)
 }
 

@@ -100,6 +100,14 @@ impl Options {
         let mut config = driver::Config::at(self.path("aeron")?);
         config.terms.term_length = TERM_LENGTH;
         config.terms.ipc_term_length = TERM_LENGTH;
+        if let Ok(keys) = self.path("keys") {
+            let (id, exempt) = (
+                self.text("aeron.cluster.member.id")?,
+                self.text("exempt-hosts").unwrap_or_default(),
+            );
+            config.encryption.key_file = Some(keys.join(format!("member-{id}.key")));
+            config.set("coracle.encryption.exempt.hosts", exempt).map_err(|it| it.to_string())?;
+        }
         Ok(config)
     }
 
