@@ -17,6 +17,8 @@ const INTERVAL_BESIDE_CLEAR: Nanos = Nanos::from_secs(1);
 const TIMEOUT: Nanos = Nanos::from_secs(10);
 /// Maximum number of frames that wait for a handshake.
 const HELD_MAX: usize = 4;
+/// An older setup would begin an image so far behind its stream that it could not catch up.
+const HELD_AGE_MAX: Nanos = Nanos::from_millis(100);
 /// Maximum number of links that are searched for an answer from an unexpected address.
 const SEARCHED_MAX: usize = 64;
 
@@ -29,7 +31,7 @@ pub(super) struct Attempt {
     sent_at: Option<Nanos>,
     /// Frames without payload that follow the finish, so that a stream need not wait for its next
     /// setup.
-    held: Vec<(Vec<u8>, Option<Audience>)>,
+    held: Vec<(Vec<u8>, Option<Audience>, Nanos)>,
 }
 
 enum Phase {
@@ -73,11 +75,12 @@ impl Links {
         let Some(attempt) = link.attempt.as_mut().filter(|it| it.sent_index().is_some()) else {
             return;
         };
-        if let Some((frame, audience)) = frame
-            && attempt.held.iter().all(|(held, _)| held != frame)
-        {
+        if let Some((frame, audience)) = frame {
+            attempt.held.retain(|(held, ..)| held != frame);
             attempt.held.truncate(HELD_MAX - 1);
-            attempt.held.insert(0, (frame.to_vec(), audience.cloned()));
+            attempt.held.insert(0, (frame.to_vec(), audience.cloned(), now));
+        } else if link.is_clear {
+            attempt.held.clear();
         }
         let interval = match link.failure {
             _ if link.is_clear && frame.is_none() => INTERVAL_BESIDE_CLEAR,
@@ -163,8 +166,9 @@ impl Links {
         };
         let mut session = Session::new((address, source), (handshake, peer), remote_index, now);
         output.datagrams.push((address, finish.clone()));
-        for (frame, audience) in attempt.held.drain(..).rev() {
-            if audience.is_none_or(|it| it.includes(session.identity())) {
+        for (frame, audience, at) in attempt.held.drain(..).rev() {
+            if now - at <= HELD_AGE_MAX && audience.is_none_or(|it| it.includes(session.identity()))
+            {
                 output.datagrams.push((address, session.sealer.sealed(&frame)));
             }
         }

@@ -313,6 +313,17 @@ fn a_stream_in_clear_text_is_sealed_once_the_peer_has_a_key() {
 }
 
 #[test]
+fn a_frame_follows_the_finish_only_while_it_is_fresh() {
+    for (delay_ms, count) in [(50, 3), (500, 2)] {
+        let mut pair = Pair::new();
+        pair.send(0);
+        pair.now = Nanos::from_millis(delay_ms);
+        pair.settle();
+        assert_eq!(pair.capture.iter().filter(|(side, _)| *side == 0).count(), count);
+    }
+}
+
+#[test]
 fn both_sides_connect_after_any_loss_repetition_and_reordering_and_expose_nothing() {
     for seed in 0..200 {
         let (mut pair, mut rng) = (Pair::new(), Rng::new(seed, "links"));
