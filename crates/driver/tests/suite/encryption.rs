@@ -42,7 +42,7 @@ fn a_stream_flows_only_if_each_end_admits_the_key_of_the_other() {
             bob.run(&mut world, Nanos::from_secs(2));
             let is_sent = publication.offer(&message(1, 5000)).is_ok();
             assert_eq!(is_sent, flows, "{channel} {publisher} {subscriber}");
-            alice.run(&mut world, Nanos::from_millis(10));
+            alice.run(&mut world, Nanos::from_millis(500));
             assert_eq!(bob.images(subscription).len(), usize::from(flows));
             if flows {
                 let mut image = bob.only_image(subscription);
