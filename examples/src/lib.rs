@@ -1,4 +1,5 @@
-//! Layer 8 of ARCHITECTURE.md: example services and clients, in `src/bin`.
+//! Layer 8 of ARCHITECTURE.md: example services and clients, in `src/bin`. The modules of this
+//! library are typed services.
 //!
 //! | program | description |
 //! |---|---|
@@ -12,3 +13,7 @@
 //! `docs/reference/configuration.md` describes its options.
 
 #![forbid(unsafe_code)]
+
+pub mod hello;
+pub mod payments;
+pub mod queue;

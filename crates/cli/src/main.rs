@@ -33,6 +33,10 @@ enum Command {
     New(develop::new::Arguments),
     /// Make, renew and revoke the keys with which a cluster encrypts.
     Keys(control::keys::Arguments),
+    /// Show the rules of a typed service on all members, or switch to later ones.
+    Rules(control::rules::Arguments),
+    /// Let a typed service pass the event at which it has panicked.
+    Skip(control::skip::Arguments),
     /// Run a media driver until SIGINT or SIGTERM.
     Driver(run::driver::Arguments),
     /// Run an archive until SIGINT or SIGTERM. It needs a running driver.
@@ -118,6 +122,8 @@ fn main() -> ExitCode {
         Command::Demo(arguments) => showcase::demo::run(&arguments),
         Command::New(arguments) => develop::new::run(&arguments),
         Command::Keys(arguments) => control::keys::run(&arguments),
+        Command::Rules(arguments) => control::rules::run(&arguments),
+        Command::Skip(arguments) => control::skip::run(&arguments),
         Command::TransferLeadership(arguments) => {
             terminal::output::Report::print(false, |report| {
                 control::cluster_commands::transfer::run(&arguments, report)

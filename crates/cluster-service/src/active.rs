@@ -165,7 +165,10 @@ impl Active {
         }
         let mut done = 0;
         if let Some(command) = cycle.link.poll()? {
-            self.on_command(command);
+            match (command, cycle.host.managed()) {
+                (ModuleCommand::Skip(all), Some(it)) => all.into_iter().for_each(|at| it.skip(at)),
+                (command, _) => self.on_command(command),
+            }
             done += 1;
         }
         let (opened, channel_error) = cycle.host.sessions.poll(cycle.handle, now.mono);
@@ -229,6 +232,7 @@ impl Active {
             ModuleCommand::Terminate { position, ack_required } => {
                 self.termination = Some((position, ack_required));
             }
+            ModuleCommand::Skip(_) => {}
             ModuleCommand::Acknowledge { position } => self.requested_ack = Some(position),
             ModuleCommand::TakeSnapshot { position, rate } => {
                 self.commanded_snapshot =

@@ -148,6 +148,14 @@ impl<'a> Cluster<'a> {
         Self { event, requests, egress, gauges, failure, aeron: None }
     }
 
+    /// The same handle with a shorter lifetime.
+    #[doc(hidden)]
+    #[inline]
+    pub fn reborrow(&mut self) -> Cluster<'_> {
+        let Self { event, requests, egress, gauges, failure, aeron } = self;
+        Cluster::new(event, requests, *egress, gauges, failure).with_aeron(*aeron)
+    }
+
     /// Sets the client of the media driver that [`Cluster::aeron`] returns.
     #[must_use]
     pub fn with_aeron(self, aeron: Option<&'a Handle>) -> Self {

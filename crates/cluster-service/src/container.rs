@@ -27,6 +27,7 @@ use crate::counters::{
 use crate::event_log::{Activity, ServiceEvents};
 use crate::host::Host;
 use crate::link::ModuleLink;
+use crate::managed::read_skips;
 use crate::mark::{MarkFileError, ServiceMark};
 use crate::service::ClusteredService;
 use crate::service_client::ServiceClient;
@@ -439,6 +440,12 @@ impl Container {
         handle: &Handle,
         now: Now,
     ) -> Result<(Stage, Work), StopReason> {
+        if let Some(service) = self.host.managed() {
+            match read_skips(&*self.ports.files, &self.config.directory) {
+                Ok(positions) => positions.into_iter().for_each(|it| service.skip(it)),
+                Err(cause) => return self.fail_start(cause, running, now),
+            }
+        }
         self.host.on_start();
         if let Some(cause) = self.host.take_failure() {
             return self.fail_start(format!("service did not start: {cause}"), running, now);

@@ -7,6 +7,7 @@
 use std::any::Any;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
 
 use client::Handle;
 use runtime::{Now, Work};
@@ -15,6 +16,7 @@ use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::log::{
     ClusterAction, ClusterActionRequest, Log, NewLeadershipTermEvent, SessionOpenEvent,
 };
+use wire::cluster::rules::Signal;
 use wire::cluster::state_hash::StateHash;
 use wire::cluster::{Role, TimeUnit};
 use wire::numbered::batch::Batch;
@@ -22,6 +24,7 @@ use wire::position::{Position, SessionId};
 
 use crate::cluster::{Cluster, Event, Gauges};
 use crate::config::Config;
+use crate::managed::{self, Managed};
 use crate::query::{Query, QueryError};
 use crate::requests::Requests;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
@@ -63,6 +66,7 @@ pub(crate) struct Host {
     next_hash_time: i64,
     /// Buffer for one message of a batch; `None` if the service does not accept batches.
     batched_message: Option<Vec<u8>>,
+    directory: PathBuf,
 }
 
 impl Host {
@@ -91,6 +95,7 @@ impl Host {
             is_responder: config.is_responder,
             app_version: SemanticVersion(config.app_version),
             next_hash_time: i64::MIN,
+            directory: config.directory.clone(),
         }
     }
 
@@ -139,7 +144,11 @@ impl Host {
     #[cold]
     fn on_panic(&mut self, method: &dyn Display, panic: &(dyn Any + Send)) {
         let (position, text) = (self.event.position.0, panic_text(panic));
-        let cause = format!("panicked in {method} at log position {position}: {text}");
+        let mut cause = format!("panicked in {method} at log position {position}: {text}");
+        if let Some(position) = self.managed().and_then(|it| it.failed_at()) {
+            cause += "; if all members end here, pass it on each with ";
+            cause += &managed::skip_command(&self.directory, position);
+        }
         self.failure.get_or_insert(cause);
     }
 
@@ -173,6 +182,17 @@ impl Host {
     pub(crate) fn on_start(&mut self) {
         self.call_without_requests("on_start", |service, cluster| service.on_start(cluster));
         self.is_running = true;
+        self.report_rules();
+    }
+
+    pub(crate) fn managed(&mut self) -> Option<&mut dyn Managed> {
+        self.service.as_managed()
+    }
+
+    fn report_rules(&mut self) {
+        if let (Some(service), None) = (self.service.as_managed(), &self.failure) {
+            managed::report(service, self.event.position, &mut self.requests);
+        }
     }
 
     /// Informs the service of its end. Does nothing if the service has not started, has failed, or
@@ -295,6 +315,7 @@ impl Host {
         let log_position = position.0;
         let message = StateHash { log_position, hash, service_id, member_id, cluster_id: -1 };
         self.requests.report_state_hash(&message);
+        self.report_rules();
     }
 
     /// Handles every message that [`SessionMessageHeader::split`] does not decode. That function is
@@ -321,6 +342,9 @@ impl Host {
                 self.call(format_args!("on_timer (timer {})", timer.0), |service, cluster| {
                     service.on_timer(cluster, timer)
                 });
+                if Signal::of(timer.0).is_some_and(|signal| signal != Signal::Alarm) {
+                    self.report_rules();
+                }
             }
             Log::SessionOpenEvent(event) => self.on_session_open(&event, handle)?,
             Log::SessionCloseEvent(event) => {

@@ -21,6 +21,8 @@ mod event_log;
 mod host;
 mod link;
 mod log_reader;
+#[doc(hidden)]
+pub mod managed;
 mod mark;
 mod message_claim;
 pub mod outbox;

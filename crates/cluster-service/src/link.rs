@@ -9,6 +9,7 @@ use client::{
 };
 use wire::cluster::Role;
 use wire::cluster::retention::SnapshotCommand;
+use wire::cluster::rules::RulesReport;
 use wire::cluster::service::{ServiceAck, ToService, reserved_value_of};
 use wire::counters::{CounterTypeId, StreamKey};
 use wire::message::Message;
@@ -72,6 +73,8 @@ pub(crate) enum ModuleCommand {
     },
     /// Abort the snapshot of `TakeSnapshot` and report it as failed, unless it is complete.
     CancelSnapshot,
+    /// The log confirms that the cluster has skipped these positions.
+    Skip(Vec<i64>),
 }
 
 /// The log that the module tells a container to read.
@@ -282,6 +285,10 @@ fn is_consumed(publication: &Publication, handle: &Handle) -> bool {
 
 fn decode_command(message: &[u8]) -> Result<Option<ModuleCommand>, String> {
     let invalid = |error| format!("invalid message from the consensus module: {error}");
+    if let Ok(report) = RulesReport::decode(message) {
+        let confirmed = report.skips().filter(|(_, is_confirmed)| *is_confirmed);
+        return Ok(Some(ModuleCommand::Skip(confirmed.map(|(at, _)| at).collect())));
+    }
     let decoded = ToService::decode(message).map_err(invalid)?;
     Ok(match decoded {
         Some(ToService::JoinLog(join)) => Some(ModuleCommand::Join(LogToJoin {

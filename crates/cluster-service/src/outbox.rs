@@ -83,6 +83,11 @@ impl Outbox {
         Self { limits, ..Self::default() }
     }
 
+    /// Changes the limits, which must happen at the same event on all members. Deletes nothing.
+    pub const fn set_limits(&mut self, limits: OutboxLimits) {
+        (self.limits, self.is_fill_outdated) = (limits, true);
+    }
+
     /// Keeps a report until the recipient acknowledges it, and sends it as soon as a client of the
     /// recipient is connected and keeps up. Returns the number of the report.
     ///

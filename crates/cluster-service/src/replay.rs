@@ -97,6 +97,11 @@ impl Replayer {
         Ok(())
     }
 
+    /// Lets a typed service skip the event at this position, as the cluster has.
+    pub fn skip(&mut self, position: Position) {
+        lock(&self.shared).service.as_managed().into_iter().for_each(|it| it.skip(position.0));
+    }
+
     /// Starts the service, and makes it the leader.
     ///
     /// # Errors

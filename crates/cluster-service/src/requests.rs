@@ -133,7 +133,7 @@ impl Requests {
         Ok(())
     }
 
-    fn push<'m>(&mut self, message: &impl Message<'m>, at: Position) {
+    pub(crate) fn push<'m>(&mut self, message: &impl Message<'m>, at: Position) {
         self.encode(message);
         self.ends.push((self.bytes.len(), at));
     }

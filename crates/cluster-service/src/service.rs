@@ -220,4 +220,10 @@ pub trait ClusteredService: Send {
         let _ = payload;
         None
     }
+
+    /// For typed services.
+    #[doc(hidden)]
+    fn as_managed(&mut self) -> Option<&mut dyn crate::managed::Managed> {
+        None
+    }
 }

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use wire::cluster::CloseReason;
+use wire::cluster::rules::Signal;
 use wire::numbered::batch::Batch;
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
@@ -25,6 +26,8 @@ pub enum Payload<'a> {
     ServiceMessage(&'a [u8]),
     /// A message of the service's snapshot.
     SnapshotRecord(&'a [u8]),
+    /// A query.
+    Query(&'a [u8]),
 }
 
 /// An event of the log, with the arguments that the service receives for it.
@@ -58,6 +61,7 @@ impl Payload<'_> {
     #[must_use]
     pub fn text(self, service: &dyn ClusteredService) -> String {
         let (Self::Request(bytes)
+        | Self::Query(bytes)
         | Self::Answer(bytes)
         | Self::ServiceMessage(bytes)
         | Self::SnapshotRecord(bytes)) = self;
@@ -89,7 +93,15 @@ impl LogEvent {
                 format!("a service sends {}", Payload::ServiceMessage(bytes).text(service))
             }
             Self::SessionClose(id, reason) => format!("session {} closes ({reason:?})", id.0),
-            Self::Timer(timer) => format!("timer {} expires", timer.0),
+            Self::Timer(timer) => match Signal::of(timer.0) {
+                Some(Signal::Alarm) => "timers are due".to_string(),
+                Some(Signal::Begin(rules)) => {
+                    format!("the leader proposes rules {rules} as the first")
+                }
+                Some(Signal::Switch(rules)) => format!("an operator switches to rules {rules}"),
+                Some(Signal::Skipped(position)) => format!("the leader has skipped {position}"),
+                _ => format!("timer {} expires", timer.0),
+            },
             Self::NewTerm(term) => {
                 format!("member {} leads in term {}", term.leader_member_id, term.id)
             }
@@ -104,7 +116,11 @@ impl Output {
     pub fn text(&self, service: &dyn ClusteredService) -> String {
         match self {
             Self::Send(session, bytes) => send_text(session.0, bytes, service),
-            Self::ScheduleTimer(timer, deadline) => format!("sets timer {} to {deadline}", timer.0),
+            Self::ScheduleTimer(timer, deadline) => match Signal::of(timer.0) {
+                Some(Signal::Alarm) => format!("has its next timer at {deadline}"),
+                Some(Signal::Skipped(position)) => format!("skips {position}"),
+                _ => format!("sets timer {} to {deadline}", timer.0),
+            },
             Self::CancelTimer(timer) => format!("cancels timer {}", timer.0),
             Self::CloseSession(session) => format!("closes session {}", session.0),
             Self::Offer(bytes) => {

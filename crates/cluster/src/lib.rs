@@ -22,6 +22,8 @@ mod snapshots;
 mod testing;
 mod transport;
 
+#[doc(hidden)]
+pub use features::rules;
 pub use features::{retention, statistics, transfer};
 pub use member::counters;
 pub use member::launch::{ConsensusModule, LaunchError, launch};

@@ -7,63 +7,41 @@
 //! [configuration file](NodeOptions) that has `directory`, `member_id` and `hosts`:
 //!
 //! ```no_run
-//! use std::process::ExitCode;
+//! use coracle::typed::{Client, ClientError, Context, QueryContext, Service, State, Table};
 //!
-//! use coracle::service::{
-//!     Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, SnapshotWriter, Step,
-//! };
+//! #[derive(Default, State)]
+//! pub struct Visits(Table<String, u64>);
 //!
-//! #[derive(Default)]
-//! struct Hello(Deduplication);
+//! impl Service for Visits {
+//!     type Command = String;
+//!     type Query = String;
+//!     type Answer = u64;
 //!
-//! impl ClusteredService for Hello {
-//!     fn on_session_message(
-//!         &mut self,
-//!         cluster: &mut Cluster<'_>,
-//!         session: Option<ClusterSessionId>,
-//!         message: &[u8],
-//!     ) {
-//!         let answer = match self.0.admit_numbered(cluster, message) {
-//!             Admission::Execute { header, payload } => {
-//!                 self.0.answer(header, &[b"hello, ", payload].concat())
-//!             }
-//!             Admission::Reply(answer) => answer,
-//!             Admission::Ignore => return,
-//!         };
-//!         // A client that does not get the answer sends its message again.
-//!         let _ = session.map(|session| cluster.send(session, answer));
+//!     fn execute(&mut self, _: &mut Context<'_, Self>, name: String) -> u64 {
+//!         self.0.update_or_default(name, |visits| { *visits += 1; *visits })
 //!     }
 //!
-//!     fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {
-//!         self.0.records().for_each(|record| writer.write(&record));
-//!         Step::Done
-//!     }
-//!
-//!     fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, record: &[u8]) {
-//!         if let Err(error) = self.0.restore(record) {
-//!             cluster.fail(error.to_string());
-//!         }
+//!     fn query(&self, _: &QueryContext<'_>, name: String) -> u64 {
+//!         self.0.get(&name).copied().unwrap_or(0)
 //!     }
 //! }
 //!
-//! fn main() -> ExitCode {
-//!     coracle::run_service(|| Box::<Hello>::default())
+//! fn main() -> std::process::ExitCode {
+//!     coracle::typed::run::<Visits>()
 //! }
-//! ```
 //!
-//! Its client finds the leader, and the next one after a failure. Each request is executed once:
-//!
-//! ```no_run
-//! let cluster = coracle::ClusterConnection::connect("host1,host2,host3")?;
-//! assert_eq!(cluster.request(b"world")?, b"hello, world");
-//! # Ok::<(), coracle::ConnectionError>(())
+//! // A client finds the leader, and the next one after a failure. Each command is executed once.
+//! fn visit() -> Result<u64, ClientError> {
+//!     Client::<Visits>::connect("host1,host2,host3")?.execute(&"world".into())
+//! }
 //! ```
 //!
 //! # What you need
 //!
 //! | to | use |
 //! |---|---|
-//! | write a service | [`service::ClusteredService`], and the rest of [`service`] |
+//! | write a service and its client | [`typed`] |
+//! | handle the bytes yourself | [`service::ClusteredService`], and the rest of [`service`] |
 //! | test it on a simulated cluster under faults | the module `testkit` |
 //! | run it | [`run_service`], [`run_services`] or [`ServiceProgram`] as `main`; [`run_service_container`] beside a node in another process |
 //! | embed a node in a larger program | [`NodeConfiguration`], [`Node`], [`ServiceContainer`]. Its events go to `tracing` |
@@ -102,6 +80,8 @@ mod reference;
 #[doc(hidden)]
 pub mod replay;
 mod run;
+#[cfg(feature = "node")]
+pub mod typed;
 
 pub use blocking::cluster_session::{ClusterSession, ClusterSessionError};
 pub use blocking::wait::Wait;

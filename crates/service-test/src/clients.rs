@@ -5,14 +5,18 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use client::{Client, Connecting, Handle};
+use cluster_client::reports::ReportReceiver;
 use cluster_client::{
-    ClusterClient, ExactlyOnce, ExactlyOnceError, ExactlyOnceOptions, NoCredentials, OfferError,
-    SubmitError,
+    ClusterClient, ExactlyOnce, ExactlyOnceError, ExactlyOnceEvent, ExactlyOnceOptions,
+    NoCredentials, OfferError, QueryClient, QueryOptions, SubmitError,
 };
 use runtime::{Agent, Halt, Nanos, Now, Work};
 
+use crate::history::History;
 use crate::lock;
 use crate::problem::{FailureKind, Problem};
+use crate::readers::{self, Queries};
+use crate::setup::Setup;
 
 /// Maximum number of fragments that a client reads in one pass.
 const FRAGMENT_LIMIT: usize = 64;
@@ -30,6 +34,10 @@ pub(crate) struct Mailbox {
     /// Set by the run to make the client close its session and open a new one.
     pub(crate) must_reconnect: bool,
     pub(crate) is_connected: bool,
+    /// Only the first client sends queries, and takes reports.
+    pub(crate) queries: Vec<Vec<u8>>,
+    pub(crate) awaits_queries: bool,
+    pub(crate) reports: Vec<Vec<u8>>,
     /// Why the client cannot continue.
     pub(crate) problem: Option<Problem>,
 }
@@ -37,7 +45,10 @@ pub(crate) struct Mailbox {
 pub(crate) struct Clients {
     stage: Stage,
     config: cluster_client::Config,
-    is_exactly_once: bool,
+    setup: Arc<Setup>,
+    queries: Option<Queries>,
+    reports: Option<ReportReceiver>,
+    history: Arc<Mutex<History>>,
     mailboxes: Arc<Mutex<Vec<Mailbox>>>,
 }
 
@@ -55,15 +66,18 @@ impl Clients {
     pub(crate) fn new(
         connecting: Connecting,
         config: cluster_client::Config,
-        is_exactly_once: bool,
+        setup: Arc<Setup>,
+        history: Arc<Mutex<History>>,
         mailboxes: Arc<Mutex<Vec<Mailbox>>>,
     ) -> Self {
-        Self { stage: Stage::Connecting(Box::new(connecting)), config, is_exactly_once, mailboxes }
+        let reports = setup.consumer.as_ref().map(|it| ReportReceiver::new(it.recipient, 0));
+        let stage = Stage::Connecting(Box::new(connecting));
+        Self { stage, config, setup, queries: None, reports, history, mailboxes }
     }
 
     fn open_session(&self, name: i64, handle: &Handle, now: Now) -> Session {
         let cluster = connect(&self.config, handle, now);
-        if !self.is_exactly_once {
+        if !self.setup.is_exactly_once {
             return Session::Plain(Box::new(cluster));
         }
         let options =
@@ -87,18 +101,31 @@ impl Agent for Clients {
                 };
                 let names = (1..).take(lock(&self.mailboxes).len());
                 let sessions = names.map(|it| self.open_session(it, &client, now)).collect();
+                if self.setup.queries.is_some() {
+                    let (options, none) = (QueryOptions::new(1), Box::new(NoCredentials));
+                    let it =
+                        QueryClient::connect(&self.config, options, none, client.handle(), now);
+                    self.queries = Some(Queries::new(it.map_err(|it| failed(&it))?));
+                }
                 self.stage = Stage::Running(Box::new(client), sessions);
                 return Ok(Work::done(1));
             }
         };
-        let mut work = Work::NONE;
+        let (mut work, mut reports) = (Work::NONE, self.reports.as_mut());
+        if let Some(queries) = &mut self.queries {
+            let history = &mut *lock(&self.history);
+            match queries.step(&mut lock(&self.mailboxes)[0], history, now) {
+                Ok(done) => work = done,
+                Err(problem) => history.report(problem),
+            }
+        }
         for (session, mailbox) in sessions.iter_mut().zip(lock(&self.mailboxes).iter_mut()) {
             if std::mem::take(&mut mailbox.must_reconnect) {
                 session.replace(connect(&self.config, client, now));
             }
             let result = match session {
                 Session::Plain(cluster) => step_plain(cluster, mailbox, now),
-                Session::Numbered(client) => step_numbered(client, mailbox, now),
+                Session::Numbered(client) => step_numbered(client, reports.take(), mailbox, now),
             };
             match result {
                 Ok(done) => work = work.and(done),
@@ -146,6 +173,7 @@ fn step_plain(
 
 fn step_numbered(
     client: &mut ExactlyOnce,
+    mut reports: Option<&mut ReportReceiver>,
     mailbox: &mut Mailbox,
     now: Now,
 ) -> Result<Work, Problem> {
@@ -161,7 +189,13 @@ fn step_numbered(
         _ => Problem::new(FailureKind::Cluster, format!("a client cannot continue: {error}")),
     };
     let work = client.do_work(now).map_err(to_problem)?;
-    let done = client.poll(FRAGMENT_LIMIT, now, |_, _| {}).map_err(to_problem)?;
+    let polled = client.poll_events(FRAGMENT_LIMIT, now, |event| {
+        if let (ExactlyOnceEvent::Message { payload, .. }, Some(it)) = (event, &mut reports) {
+            readers::on_message(it, payload, mailbox);
+        }
+    });
+    let done = polled.map_err(to_problem)?;
+    let work = reports.map_or(work, |it| work.and(it.do_work(client.cluster_mut(), now.mono)));
     mailbox.is_connected = client.cluster().is_connected();
     mailbox.unanswered = client.unanswered().next().map(|(_, payload)| payload.to_vec());
     Ok(work.and(Work::done(done)))

@@ -6,7 +6,7 @@
 //! event. If the two differ, the changed condition is the cause. The difference is found even if
 //! none of the faults that were injected in the run revealed it.
 
-use cluster_service::{Role, SendError};
+use cluster_service::{Query, Role, SendError};
 use runtime::{EpochNanos, Nanos, Now};
 
 use crate::answers;
@@ -45,19 +45,22 @@ pub(crate) enum Experiment {
 pub(crate) struct Baseline<'a> {
     pub(crate) log: &'a [Entry],
     pub(crate) observations: Vec<Observation>,
+    /// The instance after the last entry.
+    pub(crate) last: Option<Instance>,
 }
 
 impl<'a> Baseline<'a> {
     pub(crate) fn new(log: &'a [Entry], comparer: &Comparer) -> Result<Self, Problem> {
-        let mut observations = Vec::new();
+        let (mut observations, mut last) = (Vec::new(), None);
         if let Some(first) = log.first() {
             let mut offline = comparer.start(Conditions::LEADER, first)?;
             for entry in log {
                 let observed = observe(&mut offline, entry, true);
                 observations.push(observed.map_err(|it| it.at_event(entry, comparer.formatter()))?);
             }
+            last = Some(offline.instance);
         }
-        Ok(Self { log, observations })
+        Ok(Self { log, observations, last })
     }
 
     /// Runs all experiments except [`Experiment::LaterWallClock`].
@@ -131,6 +134,9 @@ fn observe(
     offline.with_cluster(entry, |instance, cluster| {
         let mut observation = instance.on_event(cluster, &entry.event)?;
         observation.state = reads_state.then(|| instance.state(cluster)).transpose()?;
+        for (query, _) in &entry.queries {
+            observation.answers.push(instance.query(&Query::new(query))?.unwrap_or_default());
+        }
         Ok(observation)
     })
 }

@@ -26,6 +26,8 @@ pub(crate) struct Entry {
     /// The response channel and stream of each session, in the same order.
     pub(crate) channels: Vec<(String, StreamId)>,
     pub(crate) longest_message: usize,
+    /// The queries that members have answered after this event, with the answers.
+    pub(crate) queries: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Entry {
@@ -37,7 +39,7 @@ impl Entry {
         };
         let channels = sessions.iter().map(channel_of).collect();
         let (context, longest_message) = (cluster.event(), cluster.longest_message());
-        Self { event, context, sessions, channels, longest_message }
+        Self { event, context, sessions, channels, longest_message, queries: Vec::new() }
     }
 }
 
@@ -62,6 +64,7 @@ pub(crate) struct History {
     pub(crate) problem: Option<Problem>,
     /// How often a member has started from a snapshot.
     pub(crate) restore_count: u64,
+    pub(crate) query_count: u64,
     /// The error for the last message that was too long for its client.
     pub(crate) last_too_long_error: Option<SendError>,
 }
@@ -76,8 +79,21 @@ impl History {
             comparer: Comparer::new(setup),
             problem: None,
             restore_count: 0,
+            query_count: 0,
             last_too_long_error: None,
         }
+    }
+
+    pub(crate) fn on_query(&mut self, member: usize, query: &[u8], answer: &[u8]) {
+        let index = self.members[member].and_then(|it| it.executed.checked_sub(1));
+        if let Some(entry) = index.and_then(|it| self.log.get_mut(it)) {
+            entry.queries.push((query.to_vec(), answer.to_vec()));
+        }
+    }
+
+    /// Whether reports wait for the consumer after the newest event.
+    pub(crate) fn has_reports(&self) -> bool {
+        self.first_observations.last().is_some_and(|(_, it)| it.has_reports)
     }
 
     pub(crate) fn report(&mut self, problem: Problem) {
@@ -132,10 +148,13 @@ impl History {
             .at_event(known, self.comparer.formatter())
             .with_lines(describe_member(*other, expected), one)
             .with_lines(describe_member(member, &observation), two)
-            .with_advice(
+            .with_advice(if expected.is_old != observation.is_old {
+                "Until the switch, both programs must do the same. Leave the version that \
+                 Service::previous names as it was shipped."
+            } else {
                 "The service must depend on nothing but the log. Look for clocks, random numbers, \
-                 threads, static variables, and the iteration order of HashMap and HashSet.",
-            );
+                 threads, static variables, and the iteration order of HashMap and HashSet."
+            });
         self.report(problem);
     }
 }
@@ -143,5 +162,6 @@ impl History {
 fn describe_member(member: usize, observation: &Observation) -> String {
     let role = if observation.is_leader { "leader" } else { "follower" };
     let origin = if observation.is_restored { ", started from a snapshot" } else { "" };
-    format!("member {member} ({role}{origin})")
+    let program = if observation.is_old { ", old program" } else { "" };
+    format!("member {member} ({role}{origin}{program})")
 }

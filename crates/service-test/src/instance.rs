@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use cluster_service::snapshot::PendingSnapshot;
 use cluster_service::trace::{LogEvent, Output};
-use cluster_service::{Cluster, ClusteredService, Role, SendError, SnapshotWriter, Step};
+use cluster_service::{
+    Cluster, ClusteredService, Query, QueryError, Role, SendError, SnapshotWriter, Step,
+};
 
 use crate::panics;
 use crate::problem::{FailureKind, Problem};
@@ -20,7 +22,9 @@ const SNAPSHOT_LENGTH_MAX: usize = 64 << 20;
 
 pub(crate) struct Instance {
     setup: Arc<Setup>,
-    service: Box<dyn AnyService>,
+    pub(crate) service: Box<dyn AnyService>,
+    /// Whether it is the program from before an upgrade.
+    is_old: bool,
     /// Whether the service has started from a snapshot.
     is_restored: bool,
 }
@@ -32,13 +36,30 @@ pub(crate) struct Observation {
     pub(crate) send_error: Option<SendError>,
     pub(crate) is_leader: bool,
     pub(crate) is_restored: bool,
+    pub(crate) is_old: bool,
+    pub(crate) has_reports: bool,
+    pub(crate) hash: Option<u64>,
+    /// The answers to the queries of the entry, if they were asked.
+    pub(crate) answers: Vec<Vec<u8>>,
     /// `None` if the state was not read.
     pub(crate) state: Option<State>,
 }
 
 impl Instance {
     pub(crate) fn new(setup: &Arc<Setup>) -> Self {
-        Self { setup: Arc::clone(setup), service: (setup.service)(), is_restored: false }
+        Self::of_program(setup, true)
+    }
+
+    pub(crate) fn of_program(setup: &Arc<Setup>, is_new: bool) -> Self {
+        let old = setup.upgrade.as_ref().filter(|_| !is_new);
+        let service = old.map_or(&setup.service, |it| &it.0)();
+        Self { setup: Arc::clone(setup), service, is_old: old.is_some(), is_restored: false }
+    }
+
+    pub(crate) fn query(&self, query: &Query<'_>) -> Result<Result<Vec<u8>, QueryError>, Problem> {
+        let mut answer = Vec::new();
+        let result = panics::catch(|| self.service.query(query, &mut answer));
+        Ok(result.map_err(|panic| Problem::failed("query", &panic))?.map(|()| answer))
     }
 
     pub(crate) fn service(&self) -> &dyn ClusteredService {
@@ -94,7 +115,12 @@ impl Instance {
                     .with_lines("the invariant", vec![panic])
             })?;
         }
+        let hash = panics::catch(|| self.service.state_hash());
         Ok(Observation {
+            is_old: self.is_old,
+            has_reports: self.setup.consumer.iter().any(|it| (it.is_behind)(&*self.service)),
+            hash: hash.map_err(|panic| Problem::failed("state_hash", &panic))?,
+            answers: Vec::new(),
             outputs: recording.outputs,
             send_error: recording.send_error,
             is_leader: cluster.role() == Role::Leader,

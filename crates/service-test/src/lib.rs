@@ -29,12 +29,14 @@ mod offline;
 mod panics;
 mod plan;
 mod problem;
+mod readers;
 mod report;
 mod run;
 mod setup;
 mod simulation;
 mod state;
 mod sweep;
+mod typed_simulation;
 
 pub use answers::Request;
 pub use plan::Fault;

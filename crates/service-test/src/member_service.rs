@@ -1,13 +1,12 @@
 //! [`MemberService`]: the service that a simulated node runs. It passes calls on to the user's
-//! service, and reports to the [`History`]. It does not pass on `query`, `state_hash`,
-//! `new_instance` and `describe`.
+//! service, and reports to the [`History`]. It does not pass on `new_instance` and `describe`.
 
 use std::sync::{Arc, Mutex};
 
 use cluster_service::trace::LogEvent;
 use cluster_service::{
-    CloseReason, Cluster, ClusterSessionId, ClusteredService, LeadershipTerm, Role, SnapshotWriter,
-    Step, TimerId,
+    CloseReason, Cluster, ClusterSessionId, ClusteredService, LeadershipTerm, Query, QueryError,
+    Role, SnapshotWriter, Step, TimerId,
 };
 use runtime::{Now, Work};
 
@@ -81,6 +80,23 @@ impl ClusteredService for MemberService {
         message: &[u8],
     ) {
         self.on_event(cluster, LogEvent::Message(session, message.to_vec()));
+    }
+
+    fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        let history = &mut *lock(&self.history);
+        let result = self.instance.query(query).map_err(|problem| history.report(problem));
+        let bytes = result.unwrap_or(Err(QueryError::Unsupported))?;
+        history.on_query(self.member, query.message(), &bytes);
+        answer.extend(bytes);
+        Ok(())
+    }
+
+    fn state_hash(&self) -> Option<u64> {
+        self.instance.service.state_hash()
+    }
+
+    fn as_managed(&mut self) -> Option<&mut dyn cluster_service::managed::Managed> {
+        self.instance.service.as_managed()
     }
 
     fn accepts_batches(&self) -> bool {

@@ -10,12 +10,13 @@ use cluster::authentication::AcceptAll;
 use cluster::counters::Gauge;
 use consensus::Toggle;
 use memory::buffer::AtomicBuffer;
-use memory::counters::CountersReader;
+use memory::counters::{Counter, CountersReader};
 use node::{Members, Settings};
 use runtime::random::Rng;
 use runtime::{Nanos, Ports};
 use sim::{HostId, Image, LinkFaults, ProcessId, World};
 use wire::cnc;
+use wire::counters::CounterTypeId;
 
 use crate::clients::{Clients, Mailbox};
 use crate::history::History;
@@ -40,7 +41,9 @@ pub(crate) struct Nodes {
     pub(crate) client_host: HostId,
     /// Why a member ended by itself or failed to start. Only the latest cause is kept.
     pub(crate) last_halt: Option<String>,
-    setup: Arc<Setup>,
+    pub(crate) setup: Arc<Setup>,
+    /// Which members have the new program, in a test of an upgrade.
+    pub(crate) upgraded: [bool; MEMBERS],
     /// The host of each member, and its process while it runs.
     members: Vec<(HostId, Option<ProcessId>)>,
 }
@@ -60,6 +63,7 @@ impl Nodes {
             mailboxes: Arc::new(Mutex::new(mailboxes)),
             client_host,
             last_halt: None,
+            upgraded: [false; MEMBERS],
             setup: Arc::clone(setup),
             members,
         };
@@ -93,7 +97,8 @@ impl Nodes {
             let mut config = config.map_err(|error| Problem::setup(error.to_string()))?;
             // Small buffers make a start cheap.
             config.driver.buffers = driver::Config::small(DRIVER_DIRECTORY).buffers;
-            let (instance, history) = (Instance::new(&self.setup), Arc::clone(&self.history));
+            let instance = Instance::of_program(&self.setup, self.upgraded[member]);
+            let history = Arc::clone(&self.history);
             let service = Box::new(MemberService { member, instance, history });
             let (now, mut launch_error) = (self.world.now(host), None);
             let process = self.world.spawn(host, |ports| {
@@ -126,12 +131,13 @@ impl Nodes {
         let mut driver = driver::Config::small(DRIVER_DIRECTORY);
         driver.terms.term_length = self.setup.term_length;
         let aeron = client::Config { directory: DRIVER_DIRECTORY.into(), ..Default::default() };
-        let (is_exactly_once, mailboxes) = (self.setup.is_exactly_once, self.mailboxes.clone());
+        let (setup, history, mailboxes) =
+            (self.setup.clone(), self.history.clone(), self.mailboxes.clone());
         let (now, mut result) = (self.world.now(self.client_host), Ok(()));
         self.world.spawn(self.client_host, |ports| match driver::launch(driver, ports, now) {
             Ok(driver) => {
                 let connecting = Client::connect(aeron, ports, now);
-                let clients = Clients::new(connecting, config, is_exactly_once, mailboxes);
+                let clients = Clients::new(connecting, config, setup, history, mailboxes);
                 vec![Box::new(driver.together()), Box::new(clients)]
             }
             Err(error) => {
@@ -208,12 +214,24 @@ impl Nodes {
                 span_ms = 20;
             }
             Fault::Snapshot => {
-                let process = self.members[leader].1;
-                process.and_then(|process| request_snapshot(&self.world.ports(process)));
+                // As `coracle snapshot` does.
+                let toggle = self.counter(leader, Gauge::ControlToggle.type_id());
+                toggle.map(|mut it| it.replace(Toggle::Neutral as i64, Toggle::Snapshot as i64));
                 span_ms = 50;
             }
         }
         Nanos::from_millis(span_ms.cast_signed())
+    }
+
+    pub(crate) fn install(&mut self, member: usize, is_new: bool) -> Result<(), Problem> {
+        self.upgraded[member] = is_new;
+        self.end(member, World::stop);
+        self.start_members()
+    }
+
+    /// A counter of a running member, as an operator's command has it.
+    pub(crate) fn counter(&self, member: usize, type_id: CounterTypeId) -> Option<Counter> {
+        find_counter(&self.world.ports(self.members[member].1?), type_id)
     }
 
     /// Ends the faults of links and disks, and starts the members that are down.
@@ -228,9 +246,7 @@ fn address(member: usize) -> IpAddr {
     IpAddr::from([10, 0, 0, 1 + u8::try_from(member).unwrap_or_default()])
 }
 
-/// Requests a snapshot through the member's control toggle, as `coracle snapshot` does. Returns
-/// `None` if the toggle is missing or not neutral.
-fn request_snapshot(ports: &Ports) -> Option<()> {
+fn find_counter(ports: &Ports, type_id: CounterTypeId) -> Option<Counter> {
     let mapping = ports.files.map(&Path::new(DRIVER_DIRECTORY).join(cnc::FILE_NAME)).ok()?;
     let file = AtomicBuffer::new(mapping.region().clone());
     let mut header = [0; cnc::HEADER_LENGTH];
@@ -239,7 +255,6 @@ fn request_snapshot(ports: &Ports) -> Option<()> {
     let part = |section: cnc::Section| file.slice(section.offset, section.length);
     let counters =
         CountersReader::new(part(sections.counters_metadata), part(sections.counters_values));
-    let toggle = counters.records().find(|it| it.type_id == Gauge::ControlToggle.type_id())?;
-    let mut writer = counters.writer_unchecked(toggle.id).ok()?;
-    (toggle.value == Toggle::Neutral as i64).then(|| writer.set_release(Toggle::Snapshot as i64))
+    let record = counters.records().find(|it| it.type_id == type_id)?;
+    counters.writer_unchecked(record.id).ok()
 }

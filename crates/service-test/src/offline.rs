@@ -6,7 +6,7 @@ use std::sync::Arc;
 use client::Handle;
 use cluster_service::cluster::{Egress, Event, Gauges};
 use cluster_service::requests::Requests;
-use cluster_service::trace::Output;
+use cluster_service::trace::{Output, Payload};
 use cluster_service::{Cluster, ClusterSessionId, ClusteredService, MessageClaim, Role, SendError};
 use wire::position::{Position, StreamId};
 
@@ -36,7 +36,7 @@ impl Conditions {
 
 /// An instance of the service, and what a container would keep for it.
 pub(crate) struct OfflineInstance {
-    instance: Instance,
+    pub(crate) instance: Instance,
     conditions: Conditions,
     gauges: Gauges,
     aeron: Option<Handle>,
@@ -146,16 +146,24 @@ impl Comparer {
             return Some([one, two].map(|it| output_lines(&it.outputs, common, self.formatter())));
         }
         let (first, second) = (one.state.as_ref()?, two.state.as_ref()?);
-        if first.equals(second) {
-            return None;
-        }
-        if let (State::Snapshot(first), State::Snapshot(second)) = (first, second)
-            && self.may_be_same_state(entry, [first, second], one.is_restored || two.is_restored)
-        {
-            return None;
-        }
+        let is_same = first.equals(second)
+            || matches!((first, second), (State::Snapshot(a), State::Snapshot(b))
+                if self.may_be_same_state(entry, [a, b], one.is_restored || two.is_restored));
         let service = self.formatter();
-        Some([first.lines_not_in(second, service), second.lines_not_in(first, service)])
+        if !is_same {
+            return Some([
+                first.lines_not_in(second, service),
+                second.lines_not_in(first, service),
+            ]);
+        }
+        if let Some(index) = one.answers.iter().zip(&two.answers).position(|(a, b)| a != b) {
+            let query = Payload::Query(&entry.queries[index].0).text(service);
+            let answers = [one, two].map(|it| Payload::Answer(&it.answers[index]).text(service));
+            return Some(answers.map(|it| vec![format!("then answers the query {query}: {it}")]));
+        }
+        let hashes = [one.hash?, two.hash?];
+        (hashes[0] != hashes[1])
+            .then(|| hashes.map(|it| vec![format!("has the state hash {it:x}")]))
     }
 
     /// Whether two different snapshots may stand for one state. A correct service may write a hash

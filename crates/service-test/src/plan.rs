@@ -5,6 +5,7 @@ use std::fmt;
 use runtime::Nanos;
 use runtime::random::Rng;
 
+use crate::nodes::MEMBERS;
 use crate::setup::Setup;
 
 /// A plan has one fault for this many messages.
@@ -94,8 +95,17 @@ pub(crate) struct PlanStep {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    Send { client: usize, payload: Vec<u8> },
+    Send {
+        client: usize,
+        payload: Vec<u8>,
+    },
     Inject(Fault),
+    Query(Vec<u8>),
+    /// A member starts with the new or the old program. Then an operator tries to switch.
+    Install {
+        member: usize,
+        is_new: bool,
+    },
 }
 
 /// The complete plan of a seed. `next_message` is the user's generator.
@@ -115,6 +125,19 @@ pub(crate) fn generate(
         .collect();
     for fault in generate_faults(setup, &mut rng) {
         actions.insert(random_index(&mut rng, actions.len()), Action::Inject(fault));
+    }
+    if let Some(mut next) = setup.queries.as_ref().map(|create| create()) {
+        for _ in 0..setup.message_count.div_ceil(2) {
+            let query = Action::Query(next(&mut message_rng));
+            actions.insert(random_index(&mut rng, actions.len()), query);
+        }
+    }
+    if setup.upgrade.is_some() {
+        let (first, mut at) = (random_index(&mut rng, MEMBERS), 0);
+        for (turn, is_new) in [(0, true), (1, true), (0, false), (2, true), (0, true)] {
+            at = actions.len().min(at + 1 + random_index(&mut rng, actions.len() / 5));
+            actions.insert(at, Action::Install { member: (first + turn) % MEMBERS, is_new });
+        }
     }
     let step = |(number, action)| {
         let longest_micros = if rng.chance(0.05) { 100_000 } else { 3_000 };

@@ -27,6 +27,12 @@ pub struct Summary {
     pub messages: u64,
     /// Answers that were compared with the expected ones from `Simulation::model`.
     pub answers_compared: u64,
+    /// Queries whose answers were checked.
+    pub queries: u64,
+    /// Reports that arrived.
+    pub reports: u64,
+    /// Switches to new rules.
+    pub switches: u64,
     /// Timers that expired.
     pub timers: u64,
     /// Faults that were injected. A request for a snapshot also counts as a fault.
@@ -48,6 +54,9 @@ impl Summary {
         self.events += other.events;
         self.messages += other.messages;
         self.answers_compared += other.answers_compared;
+        self.queries += other.queries;
+        self.reports += other.reports;
+        self.switches += other.switches;
         self.timers += other.timers;
         self.faults += other.faults;
         self.elections += other.elections;
@@ -68,6 +77,11 @@ impl fmt::Display for Summary {
             self.simulated_time.as_millis() / 1_000,
             self.starts_from_snapshots
         )?;
+        let more =
+            [(self.queries, "queries"), (self.reports, "reports"), (self.switches, "switches")];
+        more.iter()
+            .filter(|it| it.0 > 0)
+            .try_for_each(|(count, name)| write!(f, ", {count} {name}"))?;
         if self.has_unstable_snapshots {
             f.write_str(
                 "\nStates were not compared, because the service writes different snapshots for \
@@ -111,6 +125,13 @@ impl Failure {
                 // sessions.
                 let name = ('A'..='Z').nth(*client).unwrap_or('?');
                 format!("{:>4}  client {name} sends {request}", step.number)
+            }
+            Action::Query(query) => {
+                format!("{:>4}  a client asks {}", step.number, Payload::Query(query).text(service))
+            }
+            Action::Install { member, is_new } => {
+                let age = if *is_new { "new" } else { "old" };
+                format!("{:>4}  member {member} gets the {age} program", step.number)
             }
             Action::Inject(fault) => format!("{:>4}  {fault}", step.number),
         };

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use cluster::rules::{CONTROL, SwitchError};
 use cluster_service::trace::{LogEvent, Payload};
 use runtime::Nanos;
 use runtime::random::Rng;
@@ -17,6 +18,7 @@ use crate::answers;
 use crate::experiments::{Baseline, Experiment};
 use crate::lock;
 use crate::nodes::Nodes;
+use crate::panics;
 use crate::plan::{Action, Fault, PlanStep};
 use crate::problem::{FailureKind, Problem};
 use crate::report::Summary;
@@ -26,6 +28,7 @@ use crate::setup::Setup;
 const RECOVERY_TIMEOUT: Nanos = Nanos::from_secs(30);
 /// Simulated time between two checks of the cluster while the run waits.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
+const SWITCH_ATTEMPTS: usize = 20;
 
 /// Runs a plan. With `waits_for_clock`, also runs [`Experiment::LaterWallClock`], which first waits
 /// for the next second of the wall clock.
@@ -55,6 +58,14 @@ pub(crate) fn run(
     }
     summary.answers_compared = answers::check(setup, &baseline, history.comparer.formatter())?;
     cluster_result?;
+    let reports = std::mem::take(&mut lock(&run.nodes.mailboxes)[0].reports);
+    if let (Some(consumer), Some(last)) = (&setup.consumer, &baseline.last) {
+        panics::catch(|| (consumer.check)(&*last.service, &reports)).map_err(|panic| {
+            Problem::new(FailureKind::Invariant, "the reports do not pass the check of the test")
+                .with_lines("the check", vec![panic])
+        })?;
+    }
+    (summary.queries, summary.reports) = (history.query_count, reports.len() as u64);
     let count = |is_counted: fn(&LogEvent) -> bool| {
         history.log.iter().filter(|entry| is_counted(&entry.event)).count() as u64
     };
@@ -91,6 +102,8 @@ impl Run {
                 Action::Send { client, payload } => {
                     lock(&self.nodes.mailboxes)[*client].unsent.push_back(payload.clone());
                 }
+                Action::Query(query) => lock(&self.nodes.mailboxes)[0].queries.push(query.clone()),
+                Action::Install { member, is_new } => self.install(*member, *is_new)?,
                 Action::Inject(fault) => {
                     let leader = self.await_recovery()?;
                     let mut rng = self.nodes.world.rng(&format!("step {}", step.number));
@@ -104,6 +117,34 @@ impl Run {
         self.await_recovery()?;
         self.advance(idle_time)?;
         self.await_recovery().map(drop)
+    }
+
+    /// Changes the program of a member. Then a switch must succeed if and only if all are new.
+    fn install(&mut self, member: usize, is_new: bool) -> Result<(), Problem> {
+        self.await_recovery()?;
+        self.nodes.install(member, is_new)?;
+        let rules = self.nodes.setup.upgrade.as_ref().map_or(0, |it| it.1);
+        let (is_due, mut result) = (self.nodes.upgraded.iter().all(|it| *it), None);
+        for _ in 0..SWITCH_ATTEMPTS {
+            let leader = self.await_recovery()?;
+            let Some(mut control) = self.nodes.counter(leader, CONTROL.type_id) else { break };
+            control.set_release(rules.into());
+            self.advance(Nanos::from_millis(100))?;
+            result = SwitchError::result_of(control.get());
+            match (result, is_due) {
+                (Some(Ok(())), true) | (Some(Err(_)), false) => {
+                    self.summary.switches += u64::from(is_due);
+                    return Ok(());
+                }
+                (Some(Ok(())), false) => break,
+                _ => {}
+            }
+        }
+        let state = format!("has the new program: {:?}", self.nodes.upgraded);
+        let headline = format!("a switch to rules {rules} has the result {result:?}");
+        Err(Problem::new(FailureKind::Cluster, headline)
+            .with_lines("each member", vec![state])
+            .with_advice("Check that the new program has higher RULES than the old one."))
     }
 
     /// Runs the world for `span`, and begins and ends the fault when that is due.
@@ -172,7 +213,12 @@ impl Run {
         // are clients.
         let has_started = (0..mailboxes.len()).all(has_connected)
             || lock(&self.nodes.history).log.len() > mailboxes.len();
-        has_started && mailboxes.iter().all(|it| it.unsent.is_empty() && it.unanswered.is_none())
+        let is_reading = mailboxes[0].awaits_queries
+            || !mailboxes[0].queries.is_empty()
+            || lock(&self.nodes.history).has_reports();
+        has_started
+            && !is_reading
+            && mailboxes.iter().all(|it| it.unsent.is_empty() && it.unanswered.is_none())
     }
 
     /// Returns the leader if no other member acts as leader, and every member has executed at least

@@ -32,6 +32,10 @@ pub(crate) type Model = Box<dyn FnMut(&Request<'_>) -> Vec<u8>>;
 pub(crate) struct Setup {
     pub(crate) service: Factory<Box<dyn AnyService>>,
     pub(crate) generator: Option<Factory<Generator>>,
+    pub(crate) queries: Option<Factory<Generator>>,
+    pub(crate) consumer: Option<Consumer>,
+    /// The old program, and the rules of the new one.
+    pub(crate) upgrade: Option<(Factory<Box<dyn AnyService>>, u32)>,
     pub(crate) model: Option<Factory<Model>>,
     pub(crate) state: Option<Reader<Arc<dyn StateValue>>>,
     pub(crate) invariants: Vec<Reader<()>>,
@@ -43,4 +47,15 @@ pub(crate) struct Setup {
     pub(crate) idle_time: Nanos,
     pub(crate) term_length: i32,
     pub(crate) properties: Vec<(String, String)>,
+}
+
+type ReportCheck = Arc<dyn Fn(&dyn Any, &[Vec<u8>]) + Send + Sync>;
+
+/// The client that takes reports.
+#[derive(Clone)]
+pub(crate) struct Consumer {
+    pub(crate) recipient: i64,
+    /// Whether the service keeps reports for it.
+    pub(crate) is_behind: Reader<bool>,
+    pub(crate) check: ReportCheck,
 }

@@ -12,7 +12,7 @@ use runtime::random::Rng;
 use crate::answers::Request;
 use crate::plan::Fault;
 use crate::report::{Failure, Summary};
-use crate::setup::Setup;
+use crate::setup::{Factory, Generator, Setup};
 use crate::sweep::{self, Selection};
 
 /// Runs a service on three simulated nodes under faults, with many seeds.
@@ -30,7 +30,7 @@ use crate::sweep::{self, Selection};
 /// docs/services/testing.md lists the checks, and shows what a failure looks like.
 #[must_use = "a simulation does nothing until `run` or `check` is called"]
 pub struct Simulation<S> {
-    setup: Setup,
+    pub(crate) setup: Setup,
     service_type: PhantomData<fn() -> S>,
 }
 
@@ -41,6 +41,9 @@ impl<S: ClusteredService + 'static> Simulation<S> {
         let setup = Setup {
             service: Arc::new(move || Box::new(service())),
             generator: None,
+            queries: None,
+            consumer: None,
+            upgrade: None,
             model: None,
             state: None,
             invariants: Vec::new(),
@@ -64,10 +67,17 @@ impl<S: ClusteredService + 'static> Simulation<S> {
         mut self,
         next: impl FnMut(&mut Rng) -> M + Clone + Send + Sync + 'static,
     ) -> Self {
-        self.setup.generator = Some(Arc::new(move || {
-            let mut next = next.clone();
-            Box::new(move |random| next(random).into())
-        }));
+        self.setup.generator = Some(generator(next));
+        self
+    }
+
+    /// Sends one query for two messages. Each answer must be linearizable, and the same on a member
+    /// that has started from a snapshot.
+    pub fn query_messages<M: Into<Vec<u8>>>(
+        mut self,
+        next: impl FnMut(&mut Rng) -> M + Clone + Send + Sync + 'static,
+    ) -> Self {
+        self.setup.queries = Some(generator(next));
         self
     }
 
@@ -201,6 +211,15 @@ impl<S: ClusteredService + 'static> Simulation<S> {
     }
 }
 
-fn downcast<S: 'static>(service: &dyn Any) -> &S {
+pub(crate) fn downcast<S: 'static>(service: &dyn Any) -> &S {
     service.downcast_ref().expect("the simulation has created the service as an S")
+}
+
+fn generator<M: Into<Vec<u8>>>(
+    next: impl FnMut(&mut Rng) -> M + Clone + Send + Sync + 'static,
+) -> Factory<Generator> {
+    Arc::new(move || {
+        let mut next = next.clone();
+        Box::new(move |random| next(random).into())
+    })
 }

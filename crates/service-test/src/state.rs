@@ -47,9 +47,17 @@ impl State {
         let mut lines = match (self, other) {
             (Self::Value(value), Self::Value(other)) => value_lines(&**value, &**other),
             (Self::Snapshot(records), Self::Snapshot(other)) => {
-                let text = |record: &Vec<u8>| Payload::SnapshotRecord(record).text(service);
-                let records = multiset_difference(records, other).into_iter().map(text);
-                records.map(|text| format!("has the snapshot record {text}")).collect()
+                // A record of a table has a line for each row.
+                let rows = |records: &Records, removed| -> Vec<String> {
+                    let records = multiset_difference(records, removed).into_iter();
+                    let texts = records.map(|record| Payload::SnapshotRecord(record).text(service));
+                    texts.flat_map(|text| Vec::from_iter(text.lines().map(String::from))).collect()
+                };
+                let (mut own, theirs) = (rows(records, other), rows(other, records));
+                if own != theirs {
+                    own.retain(|row| !theirs.contains(row));
+                }
+                own.iter().map(|text| format!("has the snapshot record {text}")).collect()
             }
             _ => Vec::new(),
         };

@@ -43,6 +43,7 @@ pub mod proof;
 pub mod query;
 pub mod recording_log;
 pub mod retention;
+pub mod rules;
 pub mod service;
 pub mod snapshot;
 pub mod snapshot_join;

@@ -4,11 +4,11 @@
 
 use std::error::Error;
 
-use coracle::ClusterConnection;
+use coracle_examples::hello::Visits;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let members = std::env::args().nth(1).ok_or("give the members: host1,host2,host3")?;
-    let answer = ClusterConnection::connect(&members)?.request(b"world")?;
-    println!("{}", String::from_utf8_lossy(&answer));
+    let visits = coracle::typed::Client::<Visits>::connect(&members)?.execute(&"world".into())?;
+    println!("hello, world: visit {visits}");
     Ok(())
 }

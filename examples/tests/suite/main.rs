@@ -1,4 +1,7 @@
 //! The integration tests of this crate, in one program.
 
 mod ledger;
+mod payments;
+mod queue;
 mod run;
+mod versions;

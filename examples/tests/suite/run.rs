@@ -79,14 +79,18 @@ fn a_client_receives_its_echo() {
 }
 
 #[test]
-fn the_client_of_the_readme_gets_an_answer_from_the_service_of_the_readme() {
+fn the_service_of_the_readme_answers_its_client_and_survives_a_restart() {
     let port = free_ports(28_250);
-    let _node = node(env!("CARGO_BIN_EXE_hello"), port);
+    let program = env!("CARGO_BIN_EXE_hello");
+    let mut node = node(program, port);
     let mut client = Command::new(env!("CARGO_BIN_EXE_hello_client"));
     client.arg(format!("127.0.0.1:{}", port + 2)).stderr(Stdio::inherit());
     // The client fails while the node is still starting, so it is started again.
-    let output = (0..10).map(|_| client.output().unwrap()).find(|it| it.status.success());
-    assert_eq!(lines(&output.unwrap()), ["hello, world"]);
+    let mut visit = || (0..10).map(|_| client.output().unwrap()).find(|it| it.status.success());
+    assert_eq!(lines(&visit().unwrap()), ["hello, world: visit 1"]);
+    node.child.kill().and_then(|()| node.child.wait()).unwrap();
+    node.child = Command::new(program).arg(node.directory.join("node.toml")).spawn().unwrap();
+    assert_eq!(lines(&visit().unwrap()), ["hello, world: visit 2"]);
 }
 
 #[test]
@@ -97,8 +101,10 @@ fn the_code_in_the_readme_and_on_the_start_page_is_that_of_the_examples() {
 
 fn assert_shows_examples(page: &str) {
     let without_spaces = |text: &str| text.split_whitespace().collect::<String>();
-    let sources =
-        [include_str!("../../src/bin/hello.rs"), include_str!("../../src/bin/hello_client.rs")];
+    let sources = [
+        concat!(include_str!("../../src/hello.rs"), include_str!("../../src/bin/hello.rs")),
+        include_str!("../../src/bin/hello_client.rs"),
+    ];
     let blocks = page.split("```rust").skip(1);
     let blocks: Vec<_> = blocks.map(|block| block.split("```").next().unwrap()).collect();
     assert_eq!(blocks.len(), sources.len());

@@ -61,6 +61,7 @@ mod records;
 mod recovery;
 mod reports;
 mod retention;
+mod rules;
 mod scenario;
 mod second_service;
 mod service;

@@ -34,7 +34,7 @@ const LAYERS_0_TO_6: [&str; 15] = [
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 30] = [
+const CRATES: [Crate; 32] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -66,6 +66,8 @@ const CRATES: [Crate; 30] = [
         layer: 6,
         imports: &["wire", "memory", "runtime", "cluster-service", "cluster-client"],
     },
+    Crate { name: "derive", layer: 6, imports: &[] },
+    Crate { name: "typed", layer: 6, imports: &["wire", "cluster-service"] },
     // The first 12 crates of the list are those of layers 0 to 5, except `os` and `sim`.
     Crate { name: "node", layer: 6, imports: LAYERS_0_TO_6.split_at(12).0 },
     Crate {
@@ -84,6 +86,7 @@ const CRATES: [Crate; 30] = [
             "cluster-service",
             "cluster-client",
             "node",
+            "typed",
             "order-book",
         ],
     },
@@ -105,6 +108,8 @@ const CRATES: [Crate; 30] = [
             "cluster-service",
             "cluster-client",
             "node",
+            "derive",
+            "typed",
             "service-test",
         ],
     },

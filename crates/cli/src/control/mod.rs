@@ -4,6 +4,8 @@ pub(crate) mod cluster_commands;
 mod ending;
 pub(crate) mod keys;
 pub(crate) mod remote;
+pub(crate) mod rules;
+pub(crate) mod skip;
 
 use coracle::cluster::counters::Gauge;
 use coracle::cluster_control::ClusterControl;
@@ -38,6 +40,7 @@ pub(crate) struct SnapshotArguments {
     #[command(flatten)]
     request: Arguments,
     /// Let one follower take the snapshot while the others serve. They then copy the snapshot.
+    /// With a typed service, that is always so.
     #[arg(long)]
     follower: bool,
 }
@@ -77,10 +80,14 @@ pub(crate) fn run(arguments: &Arguments, request: Toggle) -> Result<(), Failure>
 
 pub(crate) fn snapshot(arguments: &SnapshotArguments) -> Result<(), Failure> {
     let SnapshotArguments { request, follower } = arguments;
-    if !follower {
+    let is_typed = |member: Member| {
+        let control = ClusterControl::open(&member.aeron_directory, member.cluster_id);
+        control.is_ok_and(|it| it.value_of_type(coracle::cluster::rules::RULES.type_id).is_some())
+    };
+    if !follower && !request.member.find().is_ok_and(is_typed) {
         return run(request, Toggle::Snapshot);
     }
-    if let Some(text) = execute_remotely(request, Command::FollowerSnapshot)? {
+    if let Some(text) = execute_remotely(request, Command::FollowerSnapshot, None)? {
         return output::print(format_args!("{text}\n"));
     }
     let member = request.member.find()?;
@@ -94,11 +101,15 @@ pub(crate) fn snapshot(arguments: &SnapshotArguments) -> Result<(), Failure> {
 }
 
 /// `None` if the request is for the member on this host.
-fn execute_remotely(arguments: &Arguments, command: Command) -> Result<Option<String>, Failure> {
+fn execute_remotely(
+    arguments: &Arguments,
+    command: Command,
+    number: Option<i32>,
+) -> Result<Option<String>, Failure> {
     let Some(mut cluster) = arguments.remote.connect(&arguments.member.path)? else {
         return Ok(None);
     };
-    let response = cluster.execute(command, None, Nanos::from_secs(arguments.timeout.into()))?;
+    let response = cluster.execute(command, number, Nanos::from_secs(arguments.timeout.into()))?;
     match response.outcome {
         operator::Outcome::Done => Ok(Some(response.text)),
         operator::Outcome::Refused => Err(Refused(response.text).into()),
@@ -115,7 +126,7 @@ pub(crate) fn execute(arguments: &Arguments, request: Toggle) -> Result<String, 
         Toggle::Abort => Command::Abort,
         _ => Command::Snapshot,
     };
-    if let Some(text) = execute_remotely(arguments, command)? {
+    if let Some(text) = execute_remotely(arguments, command, None)? {
         return Ok(text);
     }
     let member = arguments.member.find()?;

@@ -6,13 +6,17 @@ use wire::counters::table::CounterRow;
 use super::{Cluster, GaugeId};
 
 impl Cluster<'_> {
-    pub(crate) fn add_to_counter(&mut self, counter: &CounterRow, occurrences: usize) {
+    #[doc(hidden)]
+    #[inline]
+    pub fn add_to_counter(&mut self, counter: &CounterRow, occurrences: usize) {
         if occurrences > 0 {
             self.change_counter(counter, |value| value + occurrences as i64);
         }
     }
 
-    pub(crate) fn set_counter(&mut self, counter: &CounterRow, value: usize) {
+    #[doc(hidden)]
+    #[inline]
+    pub fn set_counter(&mut self, counter: &CounterRow, value: usize) {
         self.change_counter(counter, |_| value as i64);
     }
 

@@ -1,6 +1,7 @@
 //! [`Cluster::record`]: records what a service does during one call.
 
 use wire::cluster::ingress::SessionMessageHeader;
+use wire::cluster::rules::Signal;
 use wire::cluster::service::ToModule;
 use wire::position::StreamId;
 
@@ -49,7 +50,7 @@ impl Cluster<'_> {
         let mut outputs: Vec<_> =
             sent.into_iter().map(|(session, bytes)| Output::Send(session, bytes)).collect();
         requests.drain(|request, _| {
-            outputs.extend(self.repeat_request(request));
+            outputs.extend(self.repeat_request(request).filter(|it| !is_proposal(it)));
             true
         });
         if let Some(error) = requests.take_refused() {
@@ -89,6 +90,14 @@ impl Cluster<'_> {
             _ => return None,
         })
     }
+}
+
+/// Each program proposes its own rules for a new log, so that is no difference between two.
+fn is_proposal(output: &Output) -> bool {
+    let (Output::ScheduleTimer(timer, _) | Output::CancelTimer(timer)) = output else {
+        return false;
+    };
+    matches!(Signal::of(timer.0), Some(Signal::Begin(_)))
 }
 
 /// Passes messages on to `inner`, and keeps a copy of each.

@@ -15,6 +15,8 @@ pub(crate) mod progress;
 pub(crate) mod queries;
 pub(crate) mod replacement;
 pub mod retention;
+#[doc(hidden)]
+pub mod rules;
 mod snapshot_check;
 pub(crate) mod snapshot_join;
 mod state_hash;
@@ -48,6 +50,7 @@ features! { |member, start|
     snapshot_check: snapshot_check::SnapshotValidation => default();
     transfer: transfer::Transfer => new(member, start.now);
     state_hash: state_hash::StateHashes => default();
+    rules: rules::Rules => default();
     replacement: replacement::ReplacementExchange => from(start.replacements);
     snapshot_join: snapshot_join::Join => new(member, start.ports, start.join, &start.archive);
     progress: progress::ProgressWatch => default();

@@ -23,6 +23,12 @@ impl CounterSet {
         self.counters.iter().find(|(id, _)| id.0 == row.type_id).map_or(0, |it| it.1.get())
     }
 
+    /// The rest of the key, or 0, and the value of each counter of a type.
+    pub(crate) fn values(&self, row: &CounterRow) -> impl Iterator<Item = (i32, i64)> {
+        let all = self.counters.iter().filter(|(id, _)| id.0 == row.type_id);
+        all.map(|(id, counter)| (id.1.unwrap_or(0), counter.get()))
+    }
+
     pub(crate) fn set(&mut self, row: &CounterRow, value: i64) {
         self.set_detailed(row, None, String::new, value);
     }

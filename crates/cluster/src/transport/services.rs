@@ -12,6 +12,7 @@ use consensus::{Consensus, Outcome, ServiceAction, ServiceId, ServiceInput};
 use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError};
 use wire::cluster::retention::SnapshotCommand;
+use wire::cluster::rules::RulesReport;
 use wire::cluster::state_hash::StateHash;
 use wire::counters::{CounterId, CounterTypeId};
 use wire::message::Message as _;
@@ -120,6 +121,8 @@ pub struct Services {
     queries: Vec<MembersQuery>,
     /// The hashes that [`Services::receive`] has read, and the caller has not taken yet.
     state_hashes: VecDeque<StateHash>,
+    /// The last report of a typed service.
+    rules: Option<Vec<u8>>,
     buffer: Vec<u8>,
 }
 
@@ -134,6 +137,7 @@ impl Services {
             next_watch: Nanos(0),
             queries: Vec::new(),
             state_hashes: VecDeque::new(),
+            rules: None,
             buffer: Vec::new(),
         }
     }
@@ -146,7 +150,7 @@ impl Services {
         mut on_input: impl FnMut(ServiceInput<'_>),
         mut on_error: impl FnMut(ServicesError),
     ) -> usize {
-        let Self { assembler, containers, queries, state_hashes, .. } = self;
+        let Self { assembler, containers, queries, state_hashes, rules, .. } = self;
         state_hashes.drain(..state_hashes.len().saturating_sub(STATE_HASHES_MAX));
         self.subscription.controlled_poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment_controlled(fragment, |message| {
@@ -160,6 +164,9 @@ impl Services {
                     Ok(Some(FromService::MembersQuery { correlation_id, is_extended })) => {
                         queries.push(MembersQuery { correlation_id, is_extended });
                     }
+                    Ok(None) if RulesReport::decode(message.payload()).is_ok() => {
+                        *rules = Some(message.payload().to_vec());
+                    }
                     Ok(None) => state_hashes.extend(StateHash::decode(message.payload())),
                     Err(error) => on_error(error.into()),
                 }
@@ -171,6 +178,17 @@ impl Services {
     /// Removes and returns the oldest state hash that [`Services::receive`] has read.
     pub(crate) fn next_state_hash(&mut self) -> Option<StateHash> {
         self.state_hashes.pop_front()
+    }
+
+    /// `None` unless a typed service has started.
+    #[inline]
+    pub(crate) fn rules(&self) -> Option<RulesReport<'_>> {
+        RulesReport::decode(self.rules.as_ref()?).ok()
+    }
+
+    /// Gives the services a message that another member repeats, so it may be lost.
+    pub(crate) fn pass_on(&self, message: &[u8]) {
+        let _ = offer(&self.publication, message);
     }
 
     /// Reports each container that has died: the heartbeat counter of its client is gone. Returns

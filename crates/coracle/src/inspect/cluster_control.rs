@@ -119,15 +119,22 @@ impl ClusterControl {
     }
 
     fn record_of_type(&self, type_id: CounterTypeId) -> Option<CounterRecord> {
+        self.records_of_type(type_id).pop()
+    }
+
+    /// The newest comes last. The counter of a killed module stays until the module's Aeron client
+    /// has timed out.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn records_of_type(&self, type_id: CounterTypeId) -> Vec<CounterRecord> {
         let key = self.cluster_id.to_le_bytes();
-        let records = self.directory.counters().records().filter(|record| {
+        let mut records = Vec::from_iter(self.directory.counters().records().filter(|record| {
             record.type_id == type_id
                 && record.key.starts_with(&key)
                 && record.state == wire::counters::state::ALLOCATED
-        });
-        // The counter of a killed module stays until the module's Aeron client has timed out. So
-        // several counters may match, and the newest one is used.
-        records.max_by_key(|record| record.registration_id)
+        }));
+        records.sort_by_key(|record| record.registration_id);
+        records
     }
 
     /// Sends a request to this member. The member must be the leader, and must not be executing

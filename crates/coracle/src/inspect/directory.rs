@@ -58,7 +58,7 @@ impl DriverDirectory {
 
     /// Like [`DriverDirectory::open`], but the counters can be written.
     #[cfg(feature = "node")]
-    pub(crate) fn open_writable(directory: &Path) -> Result<Self, DirectoryError> {
+    pub fn open_writable(directory: &Path) -> Result<Self, DirectoryError> {
         use runtime::files::Files as _;
 
         Self::open_with(|path| os::files::OsFiles.map(path), directory)

@@ -118,6 +118,7 @@ keys! {
     /// Take a snapshot when the log has grown by this many bytes, such as 1g.
     snapshot_log_length: u64 = "never", "SIZE", sets &[retention::LOG_LENGTH];
     /// Which members take these snapshots: `all`, or only one `follower` while the others serve.
+    /// A typed service has `follower` by default.
     snapshot_by: SnapshotBy = "all", "all|follower", sets &[retention::BY];
     /// Keep this many snapshots. Remove older ones, and the log before the oldest kept one.
     keep_snapshots: u32 = "keep everything", "COUNT", sets &[retention::KEEP];

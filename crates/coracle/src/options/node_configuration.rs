@@ -11,6 +11,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
+use cluster::retention::config::{BY, SnapshotBy};
 use cluster_service::ClusteredService;
 use node::{Config, Profile, Threads};
 use runtime::config::OptionRow;
@@ -162,12 +163,16 @@ impl NodeConfiguration {
     /// # Errors
     /// See [`NodeStartError`].
     pub fn launch_unless(
-        self,
-        services: Vec<Box<dyn ClusteredService>>,
+        mut self,
+        mut services: Vec<Box<dyn ClusteredService>>,
         stop: &AtomicBool,
     ) -> Result<Node, NodeStartError> {
         let standby_of = self.standby_of().map(str::to_string);
+        let is_chosen = self.keys().snapshot_by.is_some() || self.given().last(BY).is_some();
         let Self { mut config, run, .. } = self;
+        if !is_chosen && services.iter_mut().any(|it| it.as_managed().is_some()) {
+            config.cluster.snapshots.by = SnapshotBy::Follower;
+        }
         config.read_secrets(&os::read_only::read)?;
         exposed_secret(&config).iter().for_each(|warning| standby::report(warning));
         config

@@ -97,6 +97,7 @@ impl Server {
                     body.split_first_chunk().ok_or("an event is too short")?;
                 self.on_event(i64::from_le_bytes(*position), message);
             }
+            request::SKIP => self.replayer.skip(Position(i64::from_le_bytes(body.try_into()?))),
             request::START => {
                 let result = self.error.take().map_or_else(|| self.replayer.start(), Err);
                 reply(socket, &result)?;
@@ -155,11 +156,19 @@ impl Server {
         self.replayer.state(|record| records.push(record.to_vec()))?;
         let records = self.replayer.with_service(|service| {
             let text = |record: &[u8]| Payload::SnapshotRecord(record).text(service);
-            records.iter().map(|record| (protocol::hash(0, record), text(record))).collect()
+            records.iter().flat_map(|record| entries(record, text(record))).collect()
         });
         let gauges = self.replayer.gauges().map(|(label, value)| (label.into(), value)).collect();
         Ok(StateText { gauges, records })
     }
+}
+
+/// A record of a table has a line for each row, and the rows are compared by themselves.
+fn entries(record: &[u8], text: String) -> Vec<(u64, String)> {
+    if !text.contains('\n') {
+        return vec![(protocol::hash(0, record), text)];
+    }
+    text.lines().map(|line| (protocol::hash(0, line.as_bytes()), line.to_string())).collect()
 }
 
 fn reply<T: Serialize>(

@@ -81,6 +81,11 @@ impl Worker {
         Ok(protocol::write_request(&mut self.requests, request::SNAPSHOT, &[message])?)
     }
 
+    /// Lets a typed service skip the event at this position.
+    pub fn skip(&mut self, position: i64) -> Result<(), WorkerError> {
+        self.send(request::SKIP, &position.to_le_bytes())
+    }
+
     /// Starts the service.
     pub fn start(&mut self) -> Result<(), WorkerError> {
         self.call(request::START, &[])

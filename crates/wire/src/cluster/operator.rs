@@ -29,6 +29,8 @@ open_enum! {
         Abort = 7,
         /// Hands the leadership to `member_id`, or with -1 to any follower.
         TransferLeadership = 8,
+        /// Shows the rules of a typed service. If `member_id` is positive, switches to those first.
+        Rules = 9,
     }
 }
 

@@ -5,6 +5,7 @@
 
 use coracle_wire::cluster::identity::MemberIdentity;
 use coracle_wire::cluster::progress::MemberProgress;
+use coracle_wire::cluster::rules::RulesMessage;
 use coracle_wire::cluster::state_hash::StateHashMessage;
 
 fn assert_fields(file: &str, decode: impl Fn(&[u8]) -> String) {
@@ -33,4 +34,11 @@ fn a_progress_report_is_decoded_to_its_fields() {
 fn an_identity_report_is_decoded_to_its_fields() {
     let file = include_str!("data/identity.txt");
     assert_fields(file, |bytes| format!("{:?}", MemberIdentity::decode(bytes)));
+}
+
+#[test]
+fn a_rules_report_is_decoded_to_its_fields() {
+    assert_fields(include_str!("data/rules.txt"), |bytes| {
+        format!("{:?}", RulesMessage::decode(bytes))
+    });
 }

@@ -81,6 +81,7 @@ impl SimulationRun {
             FaultKind::TransferLeadership => self.request_transfer(rng),
             FaultKind::Sigterm => self.begin_shutdown(member, rng),
             FaultKind::ReplaceMachine => self.replace_machine(member, rng),
+            FaultKind::SwitchRules => self.request_switch(rng),
             FaultKind::ChangeKeys => self.change_keys(rng),
             FaultKind::RestartBackup => self.restart_backup(rng),
             FaultKind::DeposeLeader => self.depose_leader(event.number),

@@ -112,6 +112,8 @@ pub(super) struct Oracle {
     pub(super) has_reports: bool,
     /// Whether the services accept batches.
     pub(super) has_batches: bool,
+    /// The newest rules of the program of each member, in a run with switches.
+    pub(super) programs: Vec<u32>,
     /// The principal of all sessions, if the clients have a key.
     pub(super) principal: Option<&'static str>,
     /// Whether the main service has a state hash.
@@ -165,6 +167,7 @@ impl Oracle {
             has_reports: false,
             has_batches: false,
             principal: None,
+            programs: Vec::new(),
             has_state_hashes: false,
             standby: None,
             executed_messages: BTreeMap::new(),

@@ -187,6 +187,8 @@ named! {
         Starved: "starved",
         /// A key is revoked and replaced, or the authority changes.
         ChangeKeys: "change-keys",
+        /// An operator asks for rules that all programs have, or not all.
+        SwitchRules: "switch-rules",
     }
 }
 
@@ -214,6 +216,7 @@ impl FaultKind {
         Self::Fork,
         Self::DistantFollower,
         Self::ChangeKeys,
+        Self::SwitchRules,
     ];
 
     /// Lasting faults: they begin when the cluster has recovered from all other faults, and the
@@ -254,7 +257,7 @@ impl FaultKind {
         match self {
             Self::ReplaceDisk | Self::DeposeLeader => 2,
             Self::FailSnapshot | Self::TransferLeadership | Self::Sigterm | Self::ChangeKeys => 3,
-            Self::DistantFollower => 4,
+            Self::DistantFollower | Self::SwitchRules => 4,
             _ => 1,
         }
     }

@@ -9,15 +9,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use cluster_service::cluster::GaugeId;
+use cluster_service::managed::Managed;
 use cluster_service::{
     Admission, CloseReason, Cluster, ClusterSessionId, ClusteredService, Deduplication,
     DeduplicationLimits, Outbox, Query, QueryError, Role, SnapshotWriter, Step, TimerId,
 };
+use wire::cluster::rules::Signal;
 use wire::numbered::{Marked, OpenEpoch, RequestHeader};
 
 use super::contents::LONGEST_MESSAGE;
 use super::oracle::{AppliedEvent, Event, Oracle};
 use super::queries::BARRED_ANSWER;
+use super::rules::Program;
 use super::service_faults::SnapshotFault;
 use crate::lock;
 
@@ -36,6 +39,7 @@ pub(super) struct HashChainService {
     member: usize,
     oracle: Arc<Mutex<Oracle>>,
     state: State,
+    program: Option<Program>,
     deduplication: Deduplication,
     outbox: Outbox,
     gauge: Option<GaugeId>,
@@ -144,7 +148,9 @@ impl State {
 
 impl HashChainService {
     pub(super) fn new(member: usize, oracle: Arc<Mutex<Oracle>>) -> Self {
+        let program = lock(&oracle).next_program(member);
         Self {
+            program,
             member,
             oracle,
             state: State::default(),
@@ -454,7 +460,14 @@ impl ClusteredService for HashChainService {
         self.apply(cluster, Event::Closed { session: session.0 }, &[]);
     }
 
+    fn as_managed(&mut self) -> Option<&mut dyn Managed> {
+        Some(self.program.as_mut()?)
+    }
+
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
+        if let Some(Signal::Switch(rules)) = Signal::of(timer.0) {
+            return lock(&self.oracle).on_switch(self.program.as_mut(), rules);
+        }
         let (id, time) = (timer.0, cluster.time());
         let deadline = self.state.timers.get(&id).copied();
         let was_set = deadline.is_some_and(|deadline| deadline <= time);

@@ -91,12 +91,17 @@ pub(super) struct SimulationRun {
     pub(super) voter_rng: Rng,
 }
 
-fn new_oracle(seed: u64, plan: &Plan) -> Oracle {
+fn new_oracle(scenario: &Scenario, plan: &Plan) -> Oracle {
     let has_standby = plan.backup == Some(BackupKind::Standby);
-    let mut oracle = Oracle::new(seed, plan.members + usize::from(has_standby));
+    let mut oracle = Oracle::new(scenario.seed, plan.members + usize::from(has_standby));
     (oracle.has_reports, oracle.has_state_hashes) = (plan.has_reports, plan.has_state_hashes);
     (oracle.has_batches, oracle.standby) = (plan.has_batches, has_standby.then_some(plan.members));
     oracle.principal = (plan.wire == Some(Wire::Keys)).then_some(CLIENT);
+    let has = |kind| scenario.fault_events.iter().any(|event| event.kind == kind);
+    // The leader asks only the members in its list.
+    if has(FaultKind::SwitchRules) && !has(FaultKind::ChangeMembers) && !plan.is_hostile {
+        oracle.programs = vec![1; plan.members];
+    }
     oracle
 }
 
@@ -142,7 +147,7 @@ impl SimulationRun {
             .for_each(|member| member.start_at = Nanos::MAX);
         let clients = (0..plan.client_hosts * plan.clients)
             .map(|index| ClientSlot::new(index % plan.client_hosts));
-        let oracle = Arc::new(Mutex::new(new_oracle(seed, &plan)));
+        let oracle = Arc::new(Mutex::new(new_oracle(scenario, &plan)));
         let votes = Arc::new(Mutex::new(Votes::default()));
         let disk_ports = members.iter().map(|member| world.ports(member.observer)).collect();
         arm_failpoints(seed, &plan);

@@ -84,6 +84,8 @@ totals! {
     sealed: "sealed",
     /// Runs in which all drivers required encryption.
     encrypted_runs: "runs that require encryption",
+    /// Switches of the rules, each time that a member has applied one.
+    switches: "switches of rules applied",
     /// Datagrams lost outside of bursts.
     lost: "lost",
     /// Datagrams lost in bursts.

@@ -60,7 +60,9 @@ impl<'a> Pass<'a> {
     pub(super) fn begin(source: &'a Source, builds: &'a [Build]) -> Result<Self, Failure> {
         let mut workers = Vec::new();
         for build in builds {
-            let worker = Worker::spawn(build.command()?, &source.start);
+            let worker = Worker::spawn(build.command()?, &source.start).and_then(|mut worker| {
+                source.skipped.iter().try_for_each(|at| worker.skip(*at)).map(|()| worker)
+            });
             workers.push(worker.map_err(|error| format!("{build}: {error}"))?);
         }
         let position = source.start.position.0;

@@ -1,5 +1,6 @@
 //! [`Source`]: the recordings that a replay reads, and the part of the log that it covers.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -11,11 +12,13 @@ use coracle::archive::tools::{self, FrameReader};
 use coracle::archive::writer::Store;
 use coracle::cluster::identity;
 use coracle::cluster::recording_log::{FILE_NAME, RecordingLog};
+use coracle::cluster_service::managed::read_skips;
 use coracle::consensus::SnapshotEntry;
 use coracle::replay::ReplayStart;
 use coracle::runtime::files::Files;
 use coracle::wire::archive::catalog::RecordingState;
 use coracle::wire::cluster::log::Log;
+use coracle::wire::cluster::rules::Signal;
 use coracle::wire::cluster::snapshot::SnapshotRecord;
 use coracle::wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, flags};
 
@@ -66,6 +69,7 @@ pub(super) struct Source {
     range: Range<i64>,
     snapshot: Option<Recording>,
     pub(super) start: ReplayStart,
+    pub(super) skipped: BTreeSet<i64>,
 }
 
 impl Source {
@@ -109,9 +113,24 @@ impl Source {
             snapshot.as_ref().map_or((0, -1), |(entry, _)| (entry.timestamp, entry.term.0));
         start.term_length = log.term_buffer_length;
         let snapshot = snapshot.map(|(_, recording)| recording);
-        let mut source = Self { store, log, range: from..to, snapshot, start };
+        let skipped = read_skips(&ReadOnlyFiles, &cluster)?;
+        let mut source = Self { store, log, range: from..to, snapshot, start, skipped };
+        source.skipped.extend(source.confirmed_skips(from..end));
         source.start.app_version = source.app_version()?;
         Ok(source)
+    }
+
+    /// The log confirms a skip only later. The replay itself reports damage, if it gets that far.
+    fn confirmed_skips(&self, range: Range<i64>) -> Vec<i64> {
+        let (mut log, mut found) = (self.messages("log", &self.log, range), Vec::new());
+        while let Ok(Ok(Some((_, message)))) = log.as_mut().map(Messages::next) {
+            if let Ok(Some(Log::TimerEvent(event))) = Log::decode(message)
+                && let Some(Signal::Skipped(position)) = Signal::of(event.correlation_id)
+            {
+                found.push(position);
+            }
+        }
+        found
     }
 
     /// The version of the application, from the first message of the snapshot or of the log.

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::Path;
 
 use coracle::properties::Sources;
+use coracle::typed::Typed;
 use coracle::{NodeConfiguration, NodeOptions};
 use service::Ledger;
 
@@ -13,8 +14,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     for file in ["member0.toml", "member1.toml", "member2.toml"].map(Path::new) {
         let options =
             NodeConfiguration::read(Some(file), NodeOptions::default(), &Sources::default());
-        let node =
-            options.map_err(|error| error.to_string())?.launch(vec![Box::<Ledger>::default()]);
+        let service = Box::<Typed<Ledger>>::default();
+        let node = options.map_err(|error| error.to_string())?.launch(vec![service]);
         nodes.push(node.map_err(|error| format!("{}: {error}", file.display()))?);
     }
     eprintln!("Three members run. In another terminal: cargo run --bin client deposit ann 100");

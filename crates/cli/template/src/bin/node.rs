@@ -5,5 +5,5 @@ use std::process::ExitCode;
 use service::Ledger;
 
 fn main() -> ExitCode {
-    coracle::run_service(|| Box::<Ledger>::default())
+    coracle::typed::run::<Ledger>()
 }

@@ -6,7 +6,8 @@ use wire::cluster::operator::{Command, Outcome};
 use wire::position::Position;
 
 use crate::features::retention::counters::{FOLLOWER_RESULT, FOLLOWER_TOGGLE, TOGGLE_REQUESTED};
-use crate::features::{Member, transfer};
+use crate::features::rules::SwitchError;
+use crate::features::{Member, rules, transfer};
 
 pub(super) type Answer = (Outcome, String);
 
@@ -22,15 +23,24 @@ fn answer(outcome: Outcome, text: &str) -> Answer {
     (outcome, text.to_string())
 }
 
+fn rules_overview(Member { counters, .. }: &Member) -> Answer {
+    (Outcome::Done, rules::overview(counters.get(rules::RULES), counters.values(rules::NEWEST)))
+}
+
 impl Execution {
     /// The error is the answer to a command that needs no execution, or does not get one.
     pub(super) fn begin(
         member: &mut Member,
         command: Command,
-        successor: i32,
+        argument: i32,
         now: Now,
     ) -> Result<Self, Answer> {
-        let status = member.core.status();
+        let (status, is_typed) = (member.core.status(), member.services.rules().is_some());
+        let command = if command == Command::Snapshot && is_typed {
+            Command::FollowerSnapshot
+        } else {
+            command
+        };
         let (elections, snapshots) = (status.counters().elections, status.counters().snapshots);
         let this = Self { command, elections, snapshots, position: status.commit_position() };
         let is_suspended = status.module_state() == ModuleState::Suspended;
@@ -53,8 +63,15 @@ impl Execution {
             }
             Command::TransferLeadership => {
                 let request =
-                    transfer::encode_request((successor >= 0).then_some(MemberId(successor)));
+                    transfer::encode_request((argument >= 0).then_some(MemberId(argument)));
                 member.counters.set(transfer::CONTROL, request.unwrap_or_default());
+                return Ok(this);
+            }
+            Command::Rules if !is_typed => return refuse("the leader runs no typed service"),
+            Command::Rules if argument <= 0 => return Err(rules_overview(member)),
+            Command::Rules if member.counters.get(rules::CONTROL) > 0 => return refuse(busy),
+            Command::Rules => {
+                member.counters.set(rules::CONTROL, argument.into());
                 return Ok(this);
             }
             Command::Resume if is_suspended => Control::Resume,
@@ -112,6 +129,10 @@ impl Execution {
                     Err(error) => failed(&format!("leadership is not transferred: {error}")),
                 }
             }
+            Command::Rules => match SwitchError::result_of(member.counters.get(rules::CONTROL))? {
+                Ok(()) => Some(rules_overview(member)),
+                Err(error) => failed(&error.to_string()),
+            },
             Command::Shutdown | Command::Abort
                 if status.module_state() == ModuleState::Terminating =>
             {

@@ -193,7 +193,7 @@ impl Connection {
             (Command::Describe, Outcome::Done) => {
                 (!std::mem::replace(&mut self.has_described, true)).then(|| "done".to_string())
             }
-            (_, Outcome::Done) => Some(format!("done: {text}")),
+            (_, Outcome::Done) => Some(format!("done: {}", text.lines().next().unwrap_or(""))),
             (_, Outcome::Failed) => Some(format!("failed: {text}")),
             _ => Some(format!("refused: {text}")),
         };
@@ -218,6 +218,7 @@ impl Connection {
             (Command::FollowerSnapshot, _) => "snapshot --follower".to_string(),
             (Command::TransferLeadership, id @ 0..) => format!("transfer-leadership --to {id}"),
             (Command::TransferLeadership, _) => "transfer-leadership".to_string(),
+            (Command::Rules, rules @ 1..) => format!("rules --switch {rules}"),
             (command, _) => format!("{command:?}").to_lowercase(),
         };
         if let Some(desk) = &member.config.operator_desk {

@@ -22,4 +22,8 @@ crate::counters! {
     TOO_LONG_ANSWERS = 944, "Service too long answer count" => "service_too_long_answers_total";
     /// How much of `kept_bytes` the fullest recipient of reports uses.
     OUTBOX_FILL = 945, "Service outbox fill in percent" => "service_outbox_fill_percent";
+    /// Commands of a typed service that were answered with a `Refusal`.
+    REFUSALS = 876, "Service refused command count" => "service_refused_commands_total";
+    /// Memory of the answers that a typed service keeps for keys.
+    KEY_BYTES = 877, "Service bytes kept for keys" => "service_key_bytes";
 }

@@ -1,0 +1,128 @@
+//! Three processes with keys and otherwise the default options, and the commands of their operator.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+use coracle::typed::Client;
+use coracle::{ConnectOptions, os};
+
+use crate::service::{PROGRAM, Sum};
+
+const HOSTS: &str = "127.0.0.1,127.0.0.1,127.0.0.1";
+const BASE_PORT: u16 = 21_640;
+
+pub(crate) struct Members {
+    directory: PathBuf,
+    processes: [Option<Child>; 3],
+}
+
+#[track_caller]
+pub(crate) fn until(mut condition: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !condition() {
+        assert!(start.elapsed() < Duration::from_secs(60), "timed out");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+impl Members {
+    pub(crate) fn new() -> Self {
+        let directory = std::env::temp_dir().join(format!("coracle-typed-{}", std::process::id()));
+        fs::create_dir(&directory).unwrap();
+        for id in 0..3 {
+            let hosts: Vec<_> = HOSTS.split(',').collect();
+            let options = format!(
+                "directory = 'node{id}'\nmember_id = {id}\nhosts = {hosts:?}\n\
+                 base_port = {BASE_PORT}\nkey_file = 'keys/member-{id}.key'"
+            );
+            fs::write(directory.join(format!("{id}.toml")), options).unwrap();
+        }
+        let members = Self { directory, processes: Default::default() };
+        members
+            .tool("keys init")
+            .and_then(|_| members.tool("keys issue op --role operator"))
+            .unwrap();
+        members
+    }
+
+    pub(crate) fn connect(&self) -> Client<Sum> {
+        let options = ConnectOptions::new().key_file(self.directory.join("keys/op.key"));
+        Client::connect_with(HOSTS, options.base_port(BASE_PORT)).unwrap()
+    }
+
+    pub(crate) fn tool(&self, line: &str) -> Result<String, String> {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_coracle"));
+        command.current_dir(&self.directory).env(PROGRAM, "fixed").args(line.split(' '));
+        let output = command.output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        if output.status.success() { Ok(text) } else { Err(text) }
+    }
+
+    pub(crate) fn remotely(&self, line: &str) -> Result<String, String> {
+        self.tool(&format!("{line} --key-file keys/op.key --base-port {BASE_PORT} {HOSTS}"))
+    }
+
+    pub(crate) fn stop(&mut self, id: usize) {
+        if let Some(mut process) = self.processes[id].take() {
+            let _ = os::process::terminate(&mut process).and_then(|()| process.wait());
+        }
+    }
+
+    pub(crate) fn start(&mut self, id: usize, program: &str) {
+        self.stop(id);
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.current_dir(&self.directory).arg(format!("{id}.toml")).env(PROGRAM, program);
+        command.stderr(File::create(self.directory.join(format!("{id}.log"))).unwrap());
+        os::process::bind_to_parent(command.env("RUST_BACKTRACE", "0"));
+        self.processes[id] = Some(command.spawn().unwrap());
+    }
+
+    /// Starts a member, and waits until it serves.
+    pub(crate) fn restart(&mut self, id: usize, program: &str) {
+        self.start(id, program);
+        until(|| self.tool(&format!("describe node{id} --check")).is_ok());
+    }
+
+    pub(crate) fn wipe(&mut self, id: usize) {
+        self.stop(id);
+        fs::remove_dir_all(self.directory.join(format!("node{id}"))).unwrap();
+    }
+
+    pub(crate) fn log(&self, id: usize) -> String {
+        fs::read_to_string(self.directory.join(format!("{id}.log"))).unwrap()
+    }
+
+    /// The last line of a member that has ended by itself.
+    pub(crate) fn failure(&mut self, id: usize) -> Option<String> {
+        assert!(!self.processes[id].as_mut()?.try_wait().unwrap()?.success());
+        self.processes[id] = None;
+        self.log(id).lines().last().map(String::from)
+    }
+
+    #[track_caller]
+    pub(crate) fn await_failure(&mut self, id: usize) -> String {
+        let mut line = None;
+        until(|| self.failure(id).map(|it| line = Some(it)).is_some());
+        line.unwrap()
+    }
+
+    pub(crate) fn counter(&self, id: usize, type_id: i32) -> i64 {
+        let place = coracle::monitor::Place::find(&self.directory.join(format!("node{id}")));
+        let driver = coracle::directory::DriverDirectory::open(&place.unwrap().aeron_directory);
+        driver.unwrap().counters().records().find(|it| it.type_id.0 == type_id).unwrap().value
+    }
+}
+
+impl Drop for Members {
+    fn drop(&mut self) {
+        for id in 0..3 {
+            if std::thread::panicking() {
+                eprintln!("member {id}:\n{}", self.log(id));
+            }
+            self.stop(id);
+        }
+        let _ = fs::remove_dir_all(&self.directory);
+    }
+}

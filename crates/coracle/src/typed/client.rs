@@ -1,0 +1,176 @@
+//! [`Client`]: a connection that knows the types of its service.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use typed::{Codec, Data, Refusal, Reports, Service};
+
+use crate::connection::{PendingAnswer, Received, block_on};
+use crate::{ClusterConnection, ConnectOptions, ConnectionError};
+
+type Result<T> = std::result::Result<T, ClientError>;
+
+/// Why a call of a [`Client`] has no answer of the service.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs)] // The messages explain the variants.
+pub enum ClientError {
+    #[error(transparent)]
+    Connection(#[from] ConnectionError),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error("the request was not sent: {0}")]
+    Encode(String),
+    #[error("the service has sent something of another type: {0}")]
+    Decode(String),
+    #[error("the service has discarded {count} reports, up to number {last}")]
+    ReportsLost { count: u64, last: u64 },
+}
+
+/// A client of the service `S`. Clones share one [`ClusterConnection`], whose rules hold here too:
+/// each command is executed once, blocking methods time out, and `_async` ones do not.
+pub struct Client<S> {
+    connection: ClusterConnection,
+    codec: Codec,
+    service: PhantomData<fn() -> S>,
+}
+
+impl<S: Service> Client<S> {
+    /// See [`ClusterConnection::connect`].
+    pub fn connect(members: &str) -> Result<Self> {
+        Self::connect_with(members, ConnectOptions::new())
+    }
+
+    /// See [`ClusterConnection::connect_with`].
+    pub fn connect_with(members: &str, options: ConnectOptions) -> Result<Self> {
+        Ok(ClusterConnection::connect_with(members, options)?.into())
+    }
+
+    /// See [`ClusterConnection::connect_async`].
+    pub async fn connect_async(members: &str, options: ConnectOptions) -> Result<Self> {
+        Ok(ClusterConnection::connect_async(members, options).await?.into())
+    }
+
+    /// The same client with another codec.
+    #[must_use]
+    pub fn with_codec(self, codec: Codec) -> Self {
+        Self { codec, ..self }
+    }
+
+    /// For `close`, `acknowledge` and `status`.
+    #[must_use]
+    pub const fn connection(&self) -> &ClusterConnection {
+        &self.connection
+    }
+
+    /// Executes a command. After a timeout it may still be executed.
+    pub fn execute(&self, command: &S::Command) -> Result<S::Answer> {
+        decode(&self.connection.request(&self.encode(None, command)?)?)
+    }
+
+    /// Like [`Client::execute`].
+    pub async fn execute_async(&self, command: &S::Command) -> Result<S::Answer> {
+        decode(&self.connection.request_async(&self.encode(None, command)?).await?)
+    }
+
+    /// Executes a command, unless any client with this principal has sent `key` before: then
+    /// returns the earlier answer. So it is safe to repeat after any error, for
+    /// [`key_time`](super::Options::key_time). A key has 1 to 255 bytes.
+    pub fn execute_once(&self, key: impl AsRef<[u8]>, command: &S::Command) -> Result<S::Answer> {
+        decode(&self.connection.request(&self.encode(Some(key.as_ref()), command)?)?)
+    }
+
+    /// Like [`Client::execute_once`].
+    pub async fn execute_once_async(
+        &self,
+        key: impl AsRef<[u8]>,
+        command: &S::Command,
+    ) -> Result<S::Answer> {
+        decode(&self.connection.request_async(&self.encode(Some(key.as_ref()), command)?).await?)
+    }
+
+    /// Sends a command without waiting for its answer, so that one thread has many in flight.
+    pub fn start(&self, command: &S::Command) -> Result<Pending<S>> {
+        Ok(Pending(self.connection.start_request(&self.encode(None, command)?)?, PhantomData))
+    }
+
+    /// Reads the state, linearizably and without the log.
+    pub fn query(&self, query: &S::Query) -> Result<S::Answer> {
+        decode(&self.connection.query(&self.encode(None, query)?)?)
+    }
+
+    /// Like [`Client::query`].
+    pub async fn query_async(&self, query: &S::Query) -> Result<S::Answer> {
+        decode(&self.connection.query_async(&self.encode(None, query)?).await?)
+    }
+
+    fn encode(&self, key: Option<&[u8]>, value: &impl Data) -> Result<Vec<u8>> {
+        typed::encode_request(self.codec, key, value).map_err(ClientError::Encode)
+    }
+}
+
+impl<S: Reports> Client<S> {
+    /// The next report of the connection's [recipient](ConnectOptions::recipient), with its number.
+    /// Acknowledges the earlier ones, unless [`ConnectOptions::auto_acknowledge`] is false.
+    pub fn next_report(&self, timeout: Duration) -> Result<Option<(u64, S::Report)>> {
+        block_on(pin!(self.next_report_async()), timeout).transpose()
+    }
+
+    /// Like [`Client::next_report`]. If the future is dropped, nothing is lost.
+    pub async fn next_report_async(&self) -> Result<(u64, S::Report)> {
+        loop {
+            return match self.connection.receive_async().await? {
+                Received::Report { number, payload } => Ok((number, decode(&payload)?)),
+                Received::ReportsLost { count, last } => {
+                    Err(ClientError::ReportsLost { count, last })
+                }
+                _ => continue,
+            };
+        }
+    }
+}
+
+fn decode<T: Data>(bytes: &[u8]) -> Result<T> {
+    let refusal = || Refusal::of_answer(bytes).map(ClientError::Refused);
+    typed::decode(bytes).map_err(|cause| refusal().unwrap_or(ClientError::Decode(cause)))
+}
+
+impl<S> From<ClusterConnection> for Client<S> {
+    fn from(connection: ClusterConnection) -> Self {
+        Self { connection, codec: Codec::default(), service: PhantomData }
+    }
+}
+
+impl<S> Clone for Client<S> {
+    fn clone(&self) -> Self {
+        Self { connection: self.connection.clone(), ..*self }
+    }
+}
+
+impl<S> fmt::Debug for Client<S> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.connection.fmt(formatter)
+    }
+}
+
+/// The future answer to a command. Await it, or call [`Pending::wait`].
+#[must_use = "dropping it discards the answer"]
+pub struct Pending<S>(PendingAnswer, PhantomData<fn() -> S>);
+
+impl<S: Service> Pending<S> {
+    /// See [`PendingAnswer::wait`].
+    pub fn wait(&mut self) -> Result<S::Answer> {
+        decode(&self.0.wait()?)
+    }
+}
+
+impl<S: Service> Future for Pending<S> {
+    type Output = Result<S::Answer>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0).poll(context).map(|answer| decode(&answer?))
+    }
+}

@@ -1,0 +1,45 @@
+//! Services that consist only of their types and rules, and their clients. The
+//! [front page](crate) has an example, and docs/services/typed.md is the manual.
+//!
+//! State is made of [`Table`]s, [`Timers`] and [`Data`]:
+//!
+//! ```
+//! # use coracle::typed::{Data, State, Table};
+//! #[derive(serde::Serialize, serde::Deserialize, Data)]
+//! struct User(std::collections::BTreeSet<String>);
+//!
+//! #[derive(Default, State)]
+//! struct Users(Table<u64, User>);
+//! ```
+//!
+//! A type whose order depends on chance does not compile, at any depth:
+//!
+//! ```compile_fail,E0277
+//! #[derive(serde::Serialize, serde::Deserialize, coracle::typed::Data)]
+//! struct User(std::collections::HashSet<String>);
+//! ```
+//! ```compile_fail,E0277
+//! #[derive(Default, coracle::typed::State)]
+//! struct Users(std::collections::HashMap<u64, String>);
+//! ```
+
+mod client;
+
+use std::process::ExitCode;
+
+pub use client::{Client, ClientError, Pending};
+pub use cluster_service::OutboxError;
+pub use derive::{Data, State};
+#[doc(hidden)]
+pub use typed::Field;
+pub use typed::{
+    Codec, Context, Data, OnTimer, Options, Previous, QueryContext, Refusal, Reports, Service,
+    State, Table, TestService, Timers, Typed,
+};
+
+/// The `main` function of a member that runs `S`. It takes the arguments of
+/// [`run_service`](crate::run_service).
+#[must_use]
+pub fn run<S: Service>() -> ExitCode {
+    crate::run_service(|| Box::<Typed<S>>::default())
+}

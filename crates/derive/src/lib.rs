@@ -1,0 +1,126 @@
+//! Layer 6 of ARCHITECTURE.md: the derive macros of `coracle::typed`. They only list fields.
+
+#![forbid(unsafe_code)]
+
+use proc_macro2::{TokenStream, TokenTree};
+use quote::{quote, quote_spanned};
+use syn::spanned::Spanned as _;
+use syn::{Data, DeriveInput, Error, ExprPath, Field, LitStr, Result, parse_quote};
+
+/// Gives a struct snapshots in steps, a restore, a running hash and a description.
+///
+/// | attribute of a field | effect |
+/// |---|---|
+/// | `#[state(name = "old")]` | keeps this name in snapshots |
+/// | `#[state(rebuild = Self::index)]` | stores nothing, and calls `index(&self)` after a restore |
+#[proc_macro_derive(State, attributes(state))]
+pub fn derive_state(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    syn::parse(input).and_then(state).unwrap_or_else(Error::into_compile_error).into()
+}
+
+/// Checks that no field of a type depends on chance. `#[data(trusted)]` exempts a field whose type
+/// is of another crate.
+#[proc_macro_derive(Data, attributes(data))]
+pub fn derive_data(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    syn::parse(input).and_then(data).unwrap_or_else(Error::into_compile_error).into()
+}
+
+fn state(input: DeriveInput) -> Result<TokenStream> {
+    let Data::Struct(body) = &input.data else {
+        return Err(Error::new(input.ident.span(), "the state of a service is a struct"));
+    };
+    let (mut names, mut stored, mut rebuilt) = (Vec::new(), Vec::new(), Vec::new());
+    for (field, member) in body.fields.iter().zip(body.fields.members()) {
+        let (mut name, mut rebuild) = (quote!(#member).to_string(), None::<ExprPath>);
+        for attribute in field.attrs.iter().filter(|it| it.path().is_ident("state")) {
+            attribute.parse_nested_meta(|meta| {
+                match meta.path.require_ident()?.to_string().as_str() {
+                    "name" => name = meta.value()?.parse::<LitStr>()?.value(),
+                    "rebuild" => rebuild = Some(meta.value()?.parse()?),
+                    _ => return Err(meta.error("expected `name` or `rebuild`")),
+                }
+                Ok(())
+            })?;
+        }
+        if let Some(rebuild) = rebuild {
+            let check = check_data(field);
+            rebuilt.push(quote!(#check self.#member = #rebuild(self);));
+        } else if names.contains(&name) {
+            return Err(Error::new(field.span(), format!("two fields have the name {name}")));
+        } else {
+            stored.push(quote_spanned! { field.ty.span() => ::coracle::typed::Field {
+                name: #name,
+                get: |state| &state.#member,
+                get_mut: |state| &mut state.#member,
+            }});
+            names.push(name);
+        }
+    }
+    let (name, (parameters, arguments, bounds)) = (&input.ident, input.generics.split_for_impl());
+    Ok(quote! {
+        impl #parameters ::coracle::typed::State for #name #arguments #bounds {
+            const FIELDS: &'static [::coracle::typed::Field<Self>] = &[#(#stored),*];
+            fn rebuild_fields(&mut self) { #(#rebuilt)* }
+        }
+    })
+}
+
+fn data(mut input: DeriveInput) -> Result<TokenStream> {
+    let fields: Vec<_> = match &input.data {
+        Data::Struct(body) => body.fields.iter().collect(),
+        Data::Enum(body) => body.variants.iter().flat_map(|it| &it.fields).collect(),
+        Data::Union(_) => return Err(Error::new(input.span(), "expected a struct or an enum")),
+    };
+    let mut checks = Vec::new();
+    for field in fields {
+        if let Some(word) = words(field, "data").find(|word| word != "trusted") {
+            return Err(Error::new(word.span(), "expected `trusted`"));
+        } else if words(field, "data").next().is_some() {
+            continue;
+        }
+        let skips = ["skip", "skip_serializing", "skip_deserializing"];
+        if let Some(word) = words(field, "serde").find(|word| skips.iter().any(|it| word == it)) {
+            let text = "a member that starts from a snapshot would lack this field: store it, or \
+                        move it to a field of the state with #[state(rebuild = ...)]";
+            return Err(Error::new(word.span(), text));
+        }
+        checks.push(check_data(field));
+    }
+    for parameter in input.generics.type_params_mut() {
+        parameter.bounds.push(parse_quote!(::coracle::typed::Data));
+    }
+    let (name, (parameters, arguments, bounds)) = (&input.ident, input.generics.split_for_impl());
+    // As bounds, the checks would be circular for a recursive type.
+    Ok(quote! {
+        impl #parameters ::coracle::typed::Data for #name #arguments #bounds {
+            fn check_fields() { #(#checks)* }
+        }
+    })
+}
+
+fn check_data(Field { ty, .. }: &Field) -> TokenStream {
+    quote_spanned!(ty.span() => let _ = <#ty as ::coracle::typed::Data>::check_fields;)
+}
+
+fn words(field: &Field, attribute: &str) -> impl Iterator<Item = syn::Ident> {
+    let attributes = field.attrs.iter().filter(move |it| it.path().is_ident(attribute));
+    let tokens = attributes.flat_map(|it| it.meta.require_list()).flat_map(|it| it.tokens.clone());
+    tokens.filter_map(|token| if let TokenTree::Ident(word) = token { Some(word) } else { None })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn declarations_that_would_lose_state_are_refused() {
+        let parse = |text| syn::parse_str(text).unwrap();
+        for (result, expected) in [
+            (state(parse("struct S { a: u8, #[state(name = \"a\")] b: u8 }")), "two fields"),
+            (state(parse("struct S { #[state(skip)] a: u8 }")), "`rebuild`"),
+            (data(parse("enum E { A(#[serde(default, skip)] u8) }")), "would lack"),
+        ] {
+            assert!(result.unwrap_err().to_string().contains(expected));
+        }
+    }
+}

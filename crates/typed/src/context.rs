@@ -1,0 +1,94 @@
+//! What a service knows and can do besides its state. All of it is equal on all members.
+
+use std::marker::PhantomData;
+
+use cluster_service::{Cluster, ClusterSessionId, Outbox, OutboxError, TimeUnit};
+
+use crate::{Codec, Reports};
+
+/// The circumstances of a command or a timer.
+pub struct Context<'a, S> {
+    scope: Scope<'a>,
+    service: PhantomData<fn() -> S>,
+}
+
+/// A [`Context`] without the type of the service.
+pub(crate) struct Scope<'a> {
+    pub(crate) cluster: Cluster<'a>,
+    pub(crate) session: Option<ClusterSessionId>,
+    pub(crate) outbox: &'a mut Outbox,
+    pub(crate) codec: Codec,
+    pub(crate) buffer: &'a mut Vec<u8>,
+}
+
+impl<'a, S> Context<'a, S> {
+    pub(crate) const fn new(scope: Scope<'a>) -> Self {
+        Self { scope, service: PhantomData }
+    }
+
+    /// The time stamp of the event in the log, in milliseconds since 1970.
+    #[must_use]
+    pub fn time(&self) -> i64 {
+        time_of(&self.scope.cluster)
+    }
+
+    /// The name of the client's key. Empty without one, and for a timer.
+    #[must_use]
+    pub fn principal(&self) -> &str {
+        self.scope.session.map_or("", |session| principal_of(&self.scope.cluster, session))
+    }
+}
+
+impl<S: Reports> Context<'_, S> {
+    /// Keeps a report until the client of `recipient` has acknowledged it. Returns its number.
+    ///
+    /// # Errors
+    /// A [limit](crate::Options::reports) is reached. So report first, and then change the state.
+    ///
+    /// # Panics
+    /// The codec cannot encode the report.
+    pub fn report(&mut self, recipient: i64, report: &S::Report) -> Result<u64, OutboxError> {
+        let Scope { cluster, outbox, codec, buffer, .. } = &mut self.scope;
+        buffer.clear();
+        codec.encode(report, buffer).expect("a report can be encoded");
+        outbox.send(cluster, recipient, buffer).map(i64::cast_unsigned)
+    }
+
+    /// Deletes the kept reports of a recipient. Its client learns how many it has missed.
+    pub fn discard_reports(&mut self, recipient: i64) {
+        self.scope.outbox.discard(&mut self.scope.cluster, recipient);
+    }
+
+    /// Removes a recipient with its reports, to make room for another.
+    pub fn remove_recipient(&mut self, recipient: i64) {
+        self.scope.outbox.remove(recipient);
+    }
+}
+
+/// The circumstances of a query.
+#[derive(Clone, Copy, Debug)]
+pub struct QueryContext<'a>(pub(crate) &'a [u8]);
+
+impl QueryContext<'_> {
+    /// The name of the client's key. Empty without one.
+    #[must_use]
+    pub fn principal(&self) -> &str {
+        str::from_utf8(self.0).unwrap_or_default()
+    }
+}
+
+pub(crate) fn principal_of<'a>(cluster: &'a Cluster<'_>, session: ClusterSessionId) -> &'a str {
+    str::from_utf8(cluster.principal(session).unwrap_or_default()).unwrap_or_default()
+}
+
+pub(crate) fn ticks_per_milli(cluster: &Cluster<'_>) -> i64 {
+    match cluster.time_unit() {
+        TimeUnit::Micros => 1_000,
+        TimeUnit::Nanos => 1_000_000,
+        _ => 1,
+    }
+}
+
+pub(crate) fn time_of(cluster: &Cluster<'_>) -> i64 {
+    cluster.time() / ticks_per_milli(cluster)
+}

@@ -1,0 +1,30 @@
+//! Layer 6 of ARCHITECTURE.md: services that consist only of their types and rules.
+//!
+//! Programs use this crate as `coracle::typed`. A user writes a [`Service`], and [`Typed`] makes a
+//! `ClusteredService` of it. docs/internals/typed.md has the formats.
+
+#![forbid(unsafe_code)]
+
+mod codec;
+mod context;
+mod runner;
+mod service;
+mod state;
+mod testing;
+mod versions;
+
+pub use codec::{Codec, Refusal};
+pub use context::{Context, QueryContext};
+pub use runner::Typed;
+pub use service::{OnTimer, Options, Reports, Service};
+pub use state::State;
+pub use state::data::Data;
+pub use state::table::Table;
+pub use state::timers::Timers;
+pub use testing::TestService;
+pub use versions::Previous;
+#[doc(hidden)]
+pub use {
+    codec::{decode, encode_request},
+    state::{Field, Part, Stored},
+};

@@ -1,0 +1,63 @@
+//! Shows messages and state as JSON, for `coracle replay` and the test kit.
+
+use cluster_service::Payload;
+use wire::numbered::reports::{Acknowledgement, ReportHeader, ReportStatus};
+
+use super::Runner;
+use super::rules::Rules;
+use super::snapshot::{ANSWERS, FIELD, HEAD, KEYS, REPORTS, split_name};
+use crate::Stored;
+use crate::codec::{decode, split_key};
+use crate::state::hash::hash_of;
+
+impl Runner {
+    pub(super) fn describe(&self, payload: Payload<'_>) -> Option<String> {
+        match payload {
+            Payload::Request(bytes) => Some(self.request_text(bytes)),
+            Payload::Query(bytes) => self.in_any_version(|it| it.query_text(bytes).ok()),
+            Payload::Answer(bytes) => {
+                report_text(bytes).or_else(|| self.in_any_version(|it| it.answer_text(bytes).ok()))
+            }
+            Payload::SnapshotRecord([HEAD, rest @ ..]) => lines("(head)", &self.head, rest),
+            Payload::SnapshotRecord([FIELD, rest @ ..]) => self.in_any_version(|version| {
+                let (name, rest) = split_name(rest)?;
+                lines(name, version.fields().iter().find(|it| it.0 == name)?.1, rest)
+            }),
+            Payload::SnapshotRecord([tag, rest @ ..]) => {
+                let names = [(ANSWERS, "answers"), (KEYS, "keys"), (REPORTS, "reports")];
+                let (_, name) = names.iter().find(|it| it.0 == *tag)?;
+                Some(format!("({name}) {} bytes with the hash {:016x}", rest.len(), hash_of(&rest)))
+            }
+            _ => None,
+        }
+    }
+
+    fn request_text(&self, bytes: &[u8]) -> String {
+        if let Some(Acknowledgement { recipient, processed, .. }) = Acknowledgement::decode(bytes) {
+            return format!("that recipient {recipient} has report {processed}");
+        }
+        let (key, command) = split_key(bytes).unwrap_or((&[], bytes));
+        let text = self.in_any_version(|it| it.command_text(command).ok()).unwrap_or_else(|| {
+            let cause = self.service.command_text(command).err().unwrap_or_default();
+            format!("no command: {cause:?}")
+        });
+        if key.is_empty() { text } else { format!("{text} with the key {}", key.escape_ascii()) }
+    }
+
+    /// Tools also ask about events before or after a switch.
+    fn in_any_version(&self, text: impl Fn(&dyn Rules) -> Option<String>) -> Option<String> {
+        text(&*self.service).or_else(|| self.versions.iter().find_map(|it| text(&*(it.new)())))
+    }
+}
+
+fn report_text(bytes: &[u8]) -> Option<String> {
+    let Some((header, report)) = ReportHeader::decode(bytes) else {
+        return ReportStatus::decode(bytes).map(|status| format!("{status:?}"));
+    };
+    Some(format!("report {}: {}", header.number, decode::<serde_json::Value>(report).ok()?))
+}
+
+fn lines(name: &str, field: &dyn Stored, record: &[u8]) -> Option<String> {
+    let lines: Vec<_> = field.describe(record)?.iter().map(|it| format!("{name}{it}")).collect();
+    Some(if lines.is_empty() { format!("{name} is empty") } else { lines.join("\n") })
+}

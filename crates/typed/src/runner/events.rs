@@ -1,0 +1,216 @@
+//! Executes the events of the log: commands, timers, and changes of the rules.
+
+use cluster_service::managed::Managed as _;
+use cluster_service::{Admission, Cluster, ClusterSessionId, TimerId};
+use wire::cluster::rules::Signal;
+use wire::counters::table::service::{KEY_BYTES, REFUSALS};
+
+use super::Runner;
+use super::keys::Keyed;
+use super::rules::Rules;
+use crate::Refusal;
+use crate::codec::split_key;
+use crate::context::{Scope, principal_of, ticks_per_milli, time_of};
+
+/// A timer event has this many bytes in the log, so each of its timers has a position of its own.
+const TIMERS_PER_EVENT: i64 = 64;
+
+impl Runner {
+    pub(super) fn on_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClusterSessionId,
+        message: &[u8],
+    ) {
+        // A client repeats what gets no answer.
+        let has_rules = self.head.rules > 0;
+        let admits = |it: &Cluster<'_>, to| self.service.admits(principal_of(it, session), to);
+        let is_for_reports = match has_rules {
+            true => self.outbox.on_message_if(cluster, session, message, admits),
+            false => wire::numbered::reports::Acknowledgement::decode(message).is_some(),
+        };
+        if is_for_reports {
+            return;
+        }
+        let answer = match self.answers.admit_numbered(cluster, message) {
+            Admission::Execute { header, payload } if has_rules => {
+                let result = self.on_request(cluster, session, payload);
+                cluster.add_to_counter(REFUSALS, usize::from(result.is_err()));
+                self.set_alarm(cluster);
+                self.answers
+                    .answer(header, result.map_or_else(|it| it.bytes(), |()| &self.answer[..]))
+            }
+            Admission::Reply(answer) => answer,
+            _ => return,
+        };
+        let _ = cluster.send(session, answer);
+    }
+
+    fn on_request(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClusterSessionId,
+        request: &[u8],
+    ) -> Result<(), Refusal> {
+        self.answer.clear();
+        if self.keys.bytes() > 0 {
+            self.keys.expire(time_of(cluster), &self.options);
+            cluster.set_counter(KEY_BYTES, self.keys.bytes());
+        }
+        let Some((key, command)) = split_key(request) else {
+            return self.execute(cluster, session, request);
+        };
+        let principal = &cluster.principal(session).unwrap_or_default().to_vec();
+        let keyed = Keyed { principal, key, command, time: time_of(cluster) };
+        if let Some(earlier) = self.keys.admit(&keyed, &self.options)? {
+            self.answer.extend(earlier);
+            return Ok(());
+        }
+        let result = self.execute(cluster, session, command);
+        match result {
+            Ok(()) => self.keys.keep(&keyed, &self.answer),
+            // Later rules may know the command.
+            Err(Refusal::Invalid) => {}
+            // A repetition of a skipped command would end the members again.
+            Err(refusal) => self.keys.keep(&keyed, refusal.bytes()),
+        }
+        result
+    }
+
+    fn execute(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClusterSessionId,
+        command: &[u8],
+    ) -> Result<(), Refusal> {
+        let result = self.unless_skipped(cluster, 0, |this, cluster| {
+            let (service, scope, answer) = this.split(cluster, Some(session));
+            service.on_command(scope, command, answer)
+        });
+        result.unwrap_or(Err(Refusal::Skipped))
+    }
+
+    fn split<'a>(
+        &'a mut self,
+        cluster: &'a mut Cluster<'_>,
+        session: Option<ClusterSessionId>,
+    ) -> (&'a mut dyn Rules, Scope<'a>, &'a mut Vec<u8>) {
+        let Self { service, outbox, report: buffer, answer, options, .. } = self;
+        let (cluster, codec) = (cluster.reborrow(), options.report_codec);
+        (&mut **service, Scope { cluster, session, outbox, codec, buffer }, answer)
+    }
+
+    /// Runs code of the user, whose position is `offset` before that of the event.
+    fn unless_skipped<T>(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        offset: i64,
+        run: impl FnOnce(&mut Self, &mut Cluster<'_>) -> T,
+    ) -> Option<T> {
+        let position = cluster.position().0 - offset;
+        if self.to_skip.contains(&position) {
+            self.head.skipped.insert(position, false);
+            cluster.schedule_timer(TimerId(Signal::Skipped(position).id()), 0);
+            return None;
+        }
+        self.running = Some(position);
+        let result = run(self, cluster);
+        self.running = None;
+        Some(result)
+    }
+
+    /// The leader's proposal reaches the log, so each later program knows how that began.
+    pub(super) fn on_new_term(&self, cluster: &mut Cluster<'_>) {
+        if self.head.rules == 0 {
+            cluster.schedule_timer(TimerId(Signal::Begin(self.newest_rules()).id()), 0);
+        }
+    }
+
+    pub(super) fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
+        let result = match (Signal::of(timer.0), self.head.rules) {
+            (Some(Signal::Begin(rules)), 0) => {
+                cluster.cancel_timer(TimerId(Signal::Begin(self.newest_rules()).id()));
+                self.begin(rules).map(|()| self.service.rebuild())
+            }
+            (_, 0) => return,
+            (Some(Signal::Switch(rules)), present) if rules > present => {
+                self.unless_skipped(cluster, 0, |this, _| this.switch(rules)).unwrap_or(Ok(()))
+            }
+            (Some(Signal::Skipped(position)), _) => self.confirm(position),
+            (Some(Signal::Alarm), _) => return self.on_alarm(cluster),
+            _ => return,
+        };
+        result.unwrap_or_else(|cause| cluster.fail(cause));
+        self.set_alarm(cluster);
+    }
+
+    fn on_alarm(&mut self, cluster: &mut Cluster<'_>) {
+        let time = time_of(cluster);
+        for offset in (0..TIMERS_PER_EVENT).rev() {
+            let Some((_, field)) = self.service.next_timer().filter(|it| it.0 <= time) else {
+                break;
+            };
+            let fired = self.unless_skipped(cluster, offset, |this, cluster| {
+                let (service, scope, _) = this.split(cluster, None);
+                service.fire(field, Some(scope));
+            });
+            fired.unwrap_or_else(|| self.service.fire(field, None));
+        }
+        self.head.alarm = None;
+        self.set_alarm(cluster);
+    }
+
+    /// An alarm that is too early does no harm, so most changes of timers need no request.
+    fn set_alarm(&mut self, cluster: &mut Cluster<'_>) {
+        if let Some((deadline, _)) = self.service.next_timer()
+            && self.head.alarm.is_none_or(|alarm| deadline < alarm)
+        {
+            self.head.alarm = Some(deadline);
+            let deadline = deadline.max(0).saturating_mul(ticks_per_milli(cluster));
+            cluster.schedule_timer(TimerId(Signal::Alarm.id()), deadline);
+        }
+    }
+
+    fn confirm(&mut self, position: i64) -> Result<(), String> {
+        self.head.skipped.get_mut(&position).map(|is_confirmed| *is_confirmed = true).ok_or_else(
+            || {
+                format!(
+                    "this program has executed what the cluster has skipped: run \
+                 `coracle skip PLACE {position} --force`, and start it again"
+                )
+            },
+        )
+    }
+
+    pub(super) fn begin(&mut self, rules: u32) -> Result<(), String> {
+        self.service = (self.versions[self.index_of(rules)?].new)();
+        self.adopt(rules);
+        Ok(())
+    }
+
+    fn switch(&mut self, rules: u32) -> Result<(), String> {
+        for version in &self.versions[self.index_of(self.head.rules)? + 1..=self.index_of(rules)?] {
+            let old = std::mem::replace(&mut self.service, (version.new)());
+            self.service = version.migrate.as_ref().expect("it has a previous version")(old);
+        }
+        self.adopt(rules);
+        Ok(())
+    }
+
+    fn adopt(&mut self, rules: u32) {
+        (self.head.rules, self.options) = (rules, self.service.options());
+        self.outbox.set_limits(self.options.reports);
+    }
+
+    fn index_of(&self, rules: u32) -> Result<usize, String> {
+        self.versions.iter().position(|it| it.number == rules).ok_or_else(|| {
+            let own: Vec<_> = self.versions.iter().map(|it| it.number.to_string()).collect();
+            let remedy = match rules > self.newest_rules() {
+                true => "start a newer program",
+                false => "name them in Service::previous",
+            };
+            let own = own.join(" and ");
+            format!("the log needs rules {rules}, and this program has only rules {own}: {remedy}")
+        })
+    }
+}

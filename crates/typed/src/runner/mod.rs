@@ -1,0 +1,188 @@
+//! [`Typed`]: runs a [`Service`] as a `ClusteredService`.
+
+mod describe;
+mod events;
+mod keys;
+pub(crate) mod rules;
+mod snapshot;
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::marker::PhantomData;
+
+use cluster_service::managed::Managed;
+use cluster_service::{
+    Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
+    LeadershipTerm, Outbox, Payload, Query, QueryError, SnapshotWriter, Step, TimerId,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::versions::{Version, versions_of};
+use crate::{Data, Options, Service};
+use keys::Keys;
+use rules::Rules;
+
+/// A [`Service`] in the form that nodes, containers and the test kit take. A node has at most one.
+pub struct Typed<S> {
+    runner: Runner,
+    service: PhantomData<fn() -> S>,
+}
+
+/// Not generic, so that it is compiled once.
+struct Runner {
+    versions: Vec<Version>,
+    /// Until the log names the first rules, this is the newest version, and no part of the state.
+    service: Box<dyn Rules>,
+    options: Options,
+    head: Head,
+    answers: Deduplication,
+    keys: Keys,
+    outbox: Outbox,
+    /// What an operator or another member has said to skip.
+    to_skip: BTreeSet<i64>,
+    /// While a command, a timer or a migration runs: the position that would skip it.
+    running: Option<i64>,
+    /// The field of the last restored record; `None` before the head.
+    restored: Option<String>,
+    answer: Vec<u8>,
+    report: Vec<u8>,
+}
+
+/// The first record of a snapshot.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Head {
+    /// 0 until the log names them.
+    rules: u32,
+    /// The deadline of the cluster's one timer, which stands for all those of the service.
+    alarm: Option<i64>,
+    /// The skipped positions, and whether the log confirms each.
+    skipped: BTreeMap<i64, bool>,
+}
+
+impl Data for Head {}
+
+impl<S: Service> Default for Typed<S> {
+    fn default() -> Self {
+        Self::running::<S>()
+    }
+}
+
+impl<S: Service> Typed<S> {
+    /// The program of another version, for tests of an upgrade.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn running<Other: Service>() -> Self {
+        let (options, head, keys, outbox, to_skip, answer, report) = Default::default();
+        let runner = Runner {
+            versions: versions_of::<Other>(),
+            service: Box::new(Other::default()),
+            answers: Deduplication::marked_only(DeduplicationLimits::default()),
+            running: None,
+            restored: None,
+            options,
+            head,
+            keys,
+            outbox,
+            to_skip,
+            answer,
+            report,
+        };
+        Self { runner, service: PhantomData }
+    }
+
+    /// The state; `None` until the rules of `S` are in force.
+    #[must_use]
+    pub fn state(&self) -> Option<&S> {
+        (&*self.runner.service as &dyn Any).downcast_ref().filter(|_| self.runner.head.rules > 0)
+    }
+
+    /// The reports that are not acknowledged.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn outbox(&self) -> &Outbox {
+        &self.runner.outbox
+    }
+}
+
+impl<S: Service> ClusteredService for Typed<S> {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClusterSessionId>,
+        message: &[u8],
+    ) {
+        session.into_iter().for_each(|session| self.runner.on_message(cluster, session, message));
+    }
+
+    fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        let start = answer.len();
+        if let Err(it) = self.runner.service.on_query(query.principal(), query.message(), answer) {
+            answer.truncate(start);
+            answer.extend(it.bytes());
+        }
+        Ok(())
+    }
+
+    fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
+        self.runner.on_timer(cluster, timer);
+    }
+
+    fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, _: &LeadershipTerm) {
+        self.runner.on_new_term(cluster);
+    }
+
+    fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {
+        self.runner.write(writer)
+    }
+
+    fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, record: &[u8]) {
+        self.runner.restore(record).unwrap_or_else(|cause| cluster.fail(cause));
+    }
+
+    fn on_start(&mut self, _: &mut Cluster<'_>) {
+        self.runner.service.rebuild();
+    }
+
+    fn state_hash(&self) -> Option<u64> {
+        Some(self.runner.hash())
+    }
+
+    fn describe(&self, payload: Payload<'_>) -> Option<String> {
+        self.runner.describe(payload)
+    }
+
+    fn accepts_batches(&self) -> bool {
+        true
+    }
+
+    fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
+        Some(Box::<Self>::default())
+    }
+
+    fn as_managed(&mut self) -> Option<&mut dyn Managed> {
+        Some(&mut self.runner)
+    }
+}
+
+impl Managed for Runner {
+    fn rules(&self) -> u32 {
+        self.head.rules
+    }
+
+    fn newest_rules(&self) -> u32 {
+        self.versions.last().map_or(0, |it| it.number)
+    }
+
+    fn skip(&mut self, position: i64) {
+        self.to_skip.insert(position);
+    }
+
+    fn skipped(&self) -> &BTreeMap<i64, bool> {
+        &self.head.skipped
+    }
+
+    fn failed_at(&self) -> Option<i64> {
+        self.running
+    }
+}

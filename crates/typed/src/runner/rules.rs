@@ -1,0 +1,85 @@
+//! [`Rules`]: a service without its types, so that a runner can go from one version to the next.
+
+use std::any::Any;
+
+use crate::codec::{decode, text};
+use crate::context::Scope;
+use crate::{Codec, Context, Options, QueryContext, Refusal, Service, Stored};
+
+type Outcome = Result<(), Refusal>;
+
+pub(crate) trait Rules: Any + Send {
+    fn options(&self) -> Options;
+    fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome;
+    fn on_query(&self, principal: &[u8], query: &[u8], answer: &mut Vec<u8>) -> Outcome;
+    fn admits(&self, principal: &str, recipient: i64) -> bool;
+    /// The earliest deadline, and the index of its field.
+    fn next_timer(&self) -> Option<(i64, usize)>;
+    /// Without a scope, only removes the timer.
+    fn fire(&mut self, field: usize, scope: Option<Scope<'_>>);
+    fn fields(&self) -> Vec<(&'static str, &dyn Stored)>;
+    fn field_mut(&mut self, name: &str) -> Option<&mut dyn Stored>;
+    fn rebuild(&mut self);
+    fn command_text(&self, bytes: &[u8]) -> Result<String, String>;
+    fn query_text(&self, bytes: &[u8]) -> Result<String, String>;
+    fn answer_text(&self, bytes: &[u8]) -> Result<String, String>;
+}
+
+impl<S: Service> Rules for S {
+    fn options(&self) -> Options {
+        let mut options = Options::default();
+        S::configure(&mut options);
+        options
+    }
+
+    fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome {
+        let decoded = decode(command).map_err(|_| Refusal::Invalid)?;
+        let result = self.execute(&mut Context::new(scope), decoded);
+        Codec::of(command).encode(&result, answer).map_err(|_| Refusal::Unencodable)
+    }
+
+    fn on_query(&self, principal: &[u8], query: &[u8], answer: &mut Vec<u8>) -> Outcome {
+        let decoded = decode(query).map_err(|_| Refusal::Invalid)?;
+        let result = self.query(&QueryContext(principal), decoded);
+        Codec::of(query).encode(&result, answer).map_err(|_| Refusal::Unencodable)
+    }
+
+    fn admits(&self, principal: &str, recipient: i64) -> bool {
+        self.may_receive(principal, recipient)
+    }
+
+    fn next_timer(&self) -> Option<(i64, usize)> {
+        let fields = S::FIELDS.iter().enumerate();
+        fields.filter_map(|(index, it)| Some(((it.get)(self).next_deadline()?, index))).min()
+    }
+
+    fn fire(&mut self, field: usize, scope: Option<Scope<'_>>) {
+        if let Some((handler, scope)) = (S::FIELDS[field].get_mut)(self).take_timer().zip(scope) {
+            handler(self, &mut Context::new(scope));
+        }
+    }
+
+    fn fields(&self) -> Vec<(&'static str, &dyn Stored)> {
+        S::FIELDS.iter().map(|it| (it.name, (it.get)(self) as &dyn Stored)).collect()
+    }
+
+    fn field_mut(&mut self, name: &str) -> Option<&mut dyn Stored> {
+        Some((S::FIELDS.iter().find(|it| it.name == name)?.get_mut)(self))
+    }
+
+    fn rebuild(&mut self) {
+        self.rebuild_fields();
+    }
+
+    fn command_text(&self, bytes: &[u8]) -> Result<String, String> {
+        decode::<S::Command>(bytes).map(|it| text(&it))
+    }
+
+    fn query_text(&self, bytes: &[u8]) -> Result<String, String> {
+        decode::<S::Query>(bytes).map(|it| text(&it))
+    }
+
+    fn answer_text(&self, bytes: &[u8]) -> Result<String, String> {
+        decode::<S::Answer>(bytes).map(|it| text(&it))
+    }
+}

@@ -1,0 +1,82 @@
+//! The traits that users implement.
+
+use std::time::Duration;
+
+use cluster_service::OutboxLimits;
+
+use crate::{Codec, Context, Data, Previous, QueryContext, State};
+
+/// The rules of a replicated service (docs/services/typed.md).
+///
+/// All members execute the same commands in the same order, each once. So the state must depend on
+/// nothing else: no clock except [`Context::time`], no random numbers, and no files.
+pub trait Service: State {
+    /// What changes the state, through the log.
+    type Command: Data;
+    /// What reads the state, on any member.
+    type Query: Data;
+    /// The answer to either.
+    type Answer: Data;
+
+    /// The version of these rules, from 1. Raise it with each change of types, behaviour or
+    /// options, and name the [previous](Self::previous) version.
+    const RULES: u32 = 1;
+
+    /// Executes a command. A panic ends all members, so answer with an error instead.
+    fn execute(&mut self, context: &mut Context<'_, Self>, command: Self::Command) -> Self::Answer;
+
+    /// Answers a query. It sees every command that was answered before it was sent.
+    fn query(&self, context: &QueryContext<'_>, query: Self::Query) -> Self::Answer;
+
+    /// The version that this program runs until an operator switches to [`Service::RULES`].
+    #[must_use]
+    fn previous() -> Option<Previous<Self>> {
+        None
+    }
+
+    /// Changes the default options. They are part of the rules, so they must be constants.
+    fn configure(options: &mut Options) {
+        let _ = options;
+    }
+
+    /// Whether a client may take and acknowledge the [reports](Reports) of a recipient.
+    fn may_receive(&self, principal: &str, recipient: i64) -> bool {
+        let _ = (principal, recipient);
+        true
+    }
+}
+
+/// What a service does when one of its [`Timers<K>`](crate::Timers) is due.
+#[diagnostic::on_unimplemented(message = "`{Self}` has timers, so it needs `impl OnTimer<{K}>`")]
+pub trait OnTimer<K>: Sized {
+    /// The timer is no longer set. Set it again to repeat it.
+    fn on_timer(&mut self, context: &mut Context<'_, Self>, key: K);
+}
+
+/// A service that sends messages which must arrive: see [`Context::report`].
+pub trait Reports {
+    /// What it sends.
+    type Report: Data;
+}
+
+/// The options of a service: see [`Service::configure`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Options {
+    /// For how long the answer to a command with a key is kept; an hour by default.
+    pub key_time: Duration,
+    /// Memory for these answers; 256 MiB by default. One principal gets up to three quarters of
+    /// what the others leave. Then its new keys are refused, and none is forgotten early.
+    pub key_bytes: usize,
+    /// Limits of the reports that are not acknowledged.
+    pub reports: OutboxLimits,
+    /// The encoding of reports.
+    pub report_codec: Codec,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        let (reports, report_codec) = Default::default();
+        Self { key_time: Duration::from_secs(3600), key_bytes: 256 << 20, reports, report_codec }
+    }
+}

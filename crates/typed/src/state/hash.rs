@@ -1,0 +1,170 @@
+//! Hashes a serde value without encoding it. The result depends on no version of a library.
+
+use std::fmt::Error;
+
+use cluster_service::StateHasher;
+use serde::{Serialize, ser};
+
+/// Ends a sequence, so that `[[1], []]` differs from `[[], [1]]`.
+const END: u64 = 0x656e_6420_6f66_2069;
+
+#[derive(Default)]
+struct Walker {
+    hasher: StateHasher,
+    has_skipped: bool,
+}
+
+/// # Panics
+/// Serde cannot represent the value. No snapshot could have it either.
+#[inline]
+pub(crate) fn hash_of(value: &impl Serialize) -> u64 {
+    let mut walker = Walker::default();
+    value.serialize(&mut walker).expect("serde can represent each value of the state");
+    walker.hasher.finish()
+}
+
+pub(crate) fn skips_fields(value: &impl Serialize) -> bool {
+    let mut walker = Walker::default();
+    value.serialize(&mut walker).is_err() || walker.has_skipped
+}
+
+type Done = Result<(), Error>;
+type Name = &'static str;
+
+macro_rules! numbers {
+    ($($method:ident($value:ident: $type:ty) $word:expr;)*) => {$(
+        #[inline]
+        fn $method(self, $value: $type) -> Done {
+            self.hasher = self.hasher.hash($word);
+            Ok(())
+        }
+    )*};
+}
+
+macro_rules! openings {
+    ($($name:ident $method:ident($($argument:tt: $type:ty),*) $($variant:ident)?;)*) => {$(
+        type $name = Self;
+
+        #[inline]
+        fn $method(self, $($argument: $type),*) -> Result<Self, Error> {
+            $(self.serialize_str($variant)?;)?
+            Ok(self)
+        }
+    )*};
+}
+
+impl ser::Serializer for &mut Walker {
+    type Ok = ();
+    type Error = Error;
+
+    numbers! {
+        serialize_bool(it: bool) it.into();
+        serialize_char(it: char) it.into();
+        serialize_i8(it: i8) it as u64;
+        serialize_i16(it: i16) it as u64;
+        serialize_i32(it: i32) it as u64;
+        serialize_i64(it: i64) it as u64;
+        serialize_i128(it: i128) hash_of(&(it as u128));
+        serialize_u8(it: u8) it.into();
+        serialize_u16(it: u16) it.into();
+        serialize_u32(it: u32) it.into();
+        serialize_u64(it: u64) it;
+        serialize_u128(it: u128) hash_of(&(it as u64, (it >> 64) as u64));
+        serialize_f32(it: f32) hash_of(&f64::from(it));
+        // The bits of a NaN depend on the processor.
+        serialize_f64(it: f64) if it.is_nan() { END } else { it.to_bits() };
+        serialize_str(it: &str) StateHasher::new().bytes(it.as_bytes()).finish();
+        serialize_bytes(it: &[u8]) StateHasher::new().bytes(it).finish();
+        serialize_unit_struct(_name: Name) 0;
+    }
+
+    openings! {
+        SerializeSeq serialize_seq(_: Option<usize>);
+        SerializeMap serialize_map(_: Option<usize>);
+        SerializeTuple serialize_tuple(_: usize);
+        SerializeStruct serialize_struct(_: Name, _: usize);
+        SerializeTupleStruct serialize_tuple_struct(_: Name, _: usize);
+        SerializeTupleVariant serialize_tuple_variant(_: Name, _: u32, it: Name, _: usize) it;
+        SerializeStructVariant serialize_struct_variant(_: Name, _: u32, it: Name, _: usize) it;
+    }
+
+    fn serialize_unit(self) -> Done {
+        self.serialize_u8(0)
+    }
+
+    fn serialize_none(self) -> Done {
+        self.serialize_u8(0)
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Done {
+        (1, value).serialize(self)
+    }
+
+    fn serialize_unit_variant(self, _: Name, _: u32, variant: Name) -> Done {
+        self.serialize_str(variant)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Name, value: &T) -> Done {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_variant<T>(self, _: Name, _: u32, variant: Name, value: &T) -> Done
+    where
+        T: Serialize + ?Sized,
+    {
+        (variant, value).serialize(self)
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+}
+
+macro_rules! compounds {
+    ($($name:ident: $($method:ident($($key:ty)?))+ $(, $skip:ident)?;)*) => {$(
+        impl ser::$name for &mut Walker {
+            type Ok = ();
+            type Error = Error;
+
+            $(#[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Done {
+                value.serialize(&mut **self)
+            })+
+
+            // Like the snapshot, the hash is that of a version without the field.
+            $(fn $skip(&mut self, _: Name) -> Done {
+                self.has_skipped = true;
+                Ok(())
+            })?
+
+            #[inline]
+            fn end(self) -> Done {
+                END.serialize(self)
+            }
+        }
+    )*};
+}
+
+compounds! {
+    SerializeSeq: serialize_element();
+    SerializeMap: serialize_key() serialize_value();
+    SerializeTuple: serialize_element();
+    SerializeStruct: serialize_field(Name), skip_field;
+    SerializeTupleStruct: serialize_field();
+    SerializeTupleVariant: serialize_field();
+    SerializeStructVariant: serialize_field(Name), skip_field;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn similar_values_have_different_hashes() {
+        assert_ne!(hash_of(&[vec![1], vec![]]), hash_of(&[vec![], vec![1]]));
+        assert_ne!(hash_of(&("ab", "c")), hash_of(&("a", "bc")));
+        assert_ne!(hash_of(&Some(None::<u8>)), hash_of(&None::<Option<u8>>));
+        assert_ne!(hash_of(&Ok::<u8, u8>(1)), hash_of(&Err::<u8, u8>(1)));
+        assert_ne!(hash_of(&(1_u128 << 64)), hash_of(&0_u128));
+    }
+}

@@ -1,0 +1,129 @@
+//! [`TestService`]: runs a typed service without a cluster.
+
+use std::time::Duration;
+
+use cluster_service::testing::TestCluster;
+use cluster_service::{ClusteredService as _, Query};
+use wire::cluster::rules::Signal;
+use wire::numbered::reports::{Acknowledgement, ReportHeader};
+use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
+
+use crate::{Codec, Data, Reports, Service, Typed, decode, encode_request};
+
+const SESSION: i64 = 1;
+
+/// Calls a service as a member would, for unit tests. The time begins at 0. Each method panics if
+/// the service fails, or if a message does not survive its encoding.
+pub struct TestService<S> {
+    cluster: TestCluster<Typed<S>>,
+    number: i64,
+}
+
+impl<S: Service> Default for TestService<S> {
+    fn default() -> Self {
+        let mut this = Self { cluster: TestCluster::new(Typed::default()), number: 0 };
+        this.signal(Signal::Begin(S::RULES));
+        this.cluster.open(SESSION);
+        this.cluster.message(SESSION, &OpenEpoch { client: 1, current: 0 }.encode());
+        this
+    }
+}
+
+impl<S: Service> TestService<S> {
+    /// Executes a command.
+    pub fn execute(&mut self, command: &S::Command) -> S::Answer {
+        decoded(&self.request(&encoded(command)))
+    }
+
+    /// Sends the bytes of a command, such as JSON, and returns those of the answer.
+    pub fn request(&mut self, bytes: &[u8]) -> Vec<u8> {
+        let header =
+            RequestHeader { client: 1, number: self.number + 1, acknowledged: self.number };
+        self.number += 1;
+        self.cluster.message(SESSION, &[&Marked { epoch: 1, header }.encode(), bytes].concat());
+        let (_, answer) = self.cluster.sent.pop().expect("the service runs");
+        Marked::<AnswerHeader>::decode(&answer).expect("each command is answered").1.to_vec()
+    }
+
+    /// Answers a query.
+    pub fn query(&self, query: &S::Query) -> S::Answer {
+        let mut answer = Vec::new();
+        let _always = self.cluster.service.query(&Query::new(&encoded(query)), &mut answer);
+        decoded(&answer)
+    }
+
+    /// Lets time pass. Each timer fires at its deadline.
+    pub fn advance(&mut self, span: Duration) {
+        let end = self.cluster.time + i64::try_from(span.as_millis()).expect("the span is finite");
+        while let Some(&due) = self.cluster.timers.values().min().filter(|it| **it <= end) {
+            self.cluster.time = self.cluster.time.max(due);
+            self.cluster.fire_timers();
+            assert_eq!(self.cluster.failure, None);
+        }
+        self.cluster.time = end;
+    }
+
+    /// Takes and acknowledges the reports of a recipient.
+    pub fn reports(&mut self, recipient: i64) -> Vec<S::Report>
+    where
+        S: Reports,
+    {
+        let (mut reports, mut received) = (Vec::new(), 0);
+        while self.cluster.service.outbox().kept(recipient) > 0 {
+            let processed = received;
+            let request = Acknowledgement { recipient, received, processed, wants_resend: true };
+            self.cluster.sent.clear();
+            self.cluster.message(SESSION, &request.encode());
+            for (header, it) in self.cluster.sent.iter().flat_map(|it| ReportHeader::decode(&it.1))
+            {
+                received = header.number;
+                reports.push(decoded(it));
+            }
+            assert!(received > 0, "may_receive refuses recipient {recipient}");
+        }
+        reports
+    }
+
+    /// The state.
+    #[must_use]
+    pub fn state(&self) -> &S {
+        self.cluster.service.state().expect("these rules are in force")
+    }
+
+    /// Continues from a snapshot, and checks that the state hash stays the same.
+    pub fn restart(&mut self) {
+        *self = self.restarted();
+    }
+
+    /// Restarts with the program of a later version, and switches to its rules.
+    #[must_use]
+    pub fn upgrade<New: Service>(mut self) -> TestService<New> {
+        let mut new = self.restarted();
+        new.signal(Signal::Switch(New::RULES));
+        new
+    }
+
+    fn restarted<New: Service>(&mut self) -> TestService<New> {
+        let old = &mut self.cluster;
+        let mut cluster = TestCluster::restore(Typed::default(), &old.snapshot(), old.position());
+        assert_eq!(cluster.failure, None);
+        let hashes = [old.service.state_hash(), cluster.service.state_hash()];
+        assert!(hashes[0] == hashes[1], "a value of the state does not survive its encoding");
+        (cluster.time, cluster.timers) = (old.time, old.timers.clone());
+        cluster.open(SESSION);
+        TestService { cluster, number: self.number }
+    }
+
+    fn signal(&mut self, signal: Signal) {
+        self.cluster.timers.insert(signal.id(), 0);
+        self.advance(Duration::ZERO);
+    }
+}
+
+fn encoded(value: &impl Data) -> Vec<u8> {
+    encode_request(Codec::default(), None, value).expect("the request can be encoded")
+}
+
+fn decoded<T: Data>(bytes: &[u8]) -> T {
+    decode(bytes).unwrap_or_else(|cause| panic!("{}: {cause}", bytes.escape_ascii()))
+}
