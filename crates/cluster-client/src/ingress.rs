@@ -108,7 +108,7 @@ impl Ingress {
         })
     }
 
-    fn route(&self, handle: &Handle, member: Option<&MemberEndpoint>) -> Route {
+    pub(crate) fn route(&self, handle: &Handle, member: Option<&MemberEndpoint>) -> Route {
         let (member_id, endpoint, channel) = match member {
             None => (-1, String::new(), self.channel.to_string()),
             Some(MemberEndpoint { member_id, endpoint }) => {

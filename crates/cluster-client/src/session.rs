@@ -554,6 +554,7 @@ impl Session {
         self.header = session_header(self.id, leadership_term_id);
         self.image = image;
         self.assembler.clear();
+        self.inquiry.iter_mut().for_each(|inquiry| inquiry.greeted = None);
         (self.unsent_ack, self.is_pause_requested) = (None, false);
         let route = self.ingress.route_to(handle, leader_member_id, &endpoints);
         self.state = match route {

@@ -12,6 +12,7 @@ use runtime::{Nanos, Now, Work};
 use wire::position::TERM_LENGTH_MIN;
 use wire::uri::{ChannelUri, key};
 
+use crate::ingress::Route;
 use super::patience::{PATIENCE_MIN, Patience};
 use super::{Session, State};
 use crate::config::Config;
@@ -28,6 +29,9 @@ pub(super) struct Inquiry {
     config: Config,
     patience: Patience,
     phase: Phase,
+    /// Makes the session greet a new leader. One whose address the client did not know could
+    /// otherwise not announce itself through NAT.
+    pub(super) greeted: Option<Route>,
 }
 
 enum Phase {
@@ -49,6 +53,10 @@ impl Session {
         let (work, refusal) = inquiry.poll(handle, leader, now);
         let Some(refusal) = refusal else { return work };
         let (since, answered_at) = (now.mono, Some(now.mono));
+        let member = MemberEndpoint { member_id: leader.0, endpoint: refusal.endpoint };
+        if refusal.leadership_term_id > leader.1 && !member.endpoint.is_empty() {
+            inquiry.greeted = Some(self.ingress.route(handle, Some(&member)));
+        }
         match &mut self.state {
             State::AwaitLeader { answered_at: at, .. } => *at = answered_at,
             state if refusal.leadership_term_id > leader.1 => {
@@ -56,7 +64,6 @@ impl Session {
             }
             // The announced endpoint may have a name that this host cannot resolve now.
             State::AwaitConnection { route, .. } if refusal.leadership_term_id == leader.1 => {
-                let member = MemberEndpoint { member_id: leader.0, endpoint: refusal.endpoint };
                 route.redirect(&self.ingress, handle, &member);
             }
             _ => {}
@@ -78,7 +85,7 @@ impl Inquiry {
             egress_stream_id: session.egress_stream_id.wrapping_add(RESPONSE_STREAM_OFFSET),
             ..session.clone()
         };
-        Self { config, patience: Patience::NEW, phase: Phase::Idle }
+        Self { config, patience: Patience::NEW, phase: Phase::Idle, greeted: None }
     }
 
     /// Called when the client has just lost its leader.

@@ -212,3 +212,20 @@ fn a_member_whose_name_gets_a_new_address_is_reached_again() {
     script.await_equal_services(ALL);
     assert_serves_without(&mut script, 0);
 }
+
+#[test]
+fn a_client_behind_nat_keeps_its_session_when_a_new_machine_leads() {
+    let mut script = Script::serving(2, 3, "nat yes");
+    let leader = script.leader();
+    let (new, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    script.cut_power(new);
+    replace(&mut script, new);
+    script.await_equal_services(ALL);
+    let mut client = script.connect();
+    script.cut_power(other);
+    let count = script.ask(&mut client, b"only the new machine can win");
+    script.cut_power(leader);
+    script.start(other);
+    assert!(script.ask(&mut client, b"hello") > count);
+    assert_eq!(client.leader_member_id(), i32::try_from(new).ok());
+}
