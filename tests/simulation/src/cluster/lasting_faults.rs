@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use archive::config::SyncLevel;
 use runtime::Nanos;
 use runtime::random::Rng;
 use sim::{HostId, LinkFaults, World};
@@ -14,6 +15,7 @@ use super::Failure;
 use super::fixture::Fixture;
 use super::oracle::Phase;
 use super::plan::{FaultKind, Port, draw_index};
+use super::processes::Member;
 use super::scenario::{FaultEvent, Scenario};
 use super::simulation::SimulationRun;
 use crate::lock;
@@ -235,7 +237,11 @@ impl SimulationRun {
             (format!("{} ({} ms)", kind.name(), sync_time.as_millis()), Nanos(20 * sync_time.0))
         };
         self.log(&description);
-        self.expect_same_leader(description, span);
+        // After a change of options, some members may not sync at all.
+        let syncs = |it: &Member| it.options.as_ref().unwrap_or(&self.plan).sync != SyncLevel::None;
+        let are_equal = kind == FaultKind::LongStep
+            || self.members.iter().all(|it| syncs(it) == syncs(&self.members[0]));
+        self.expect_delay(description, span, are_equal);
     }
 
     /// If the sound members share the name server, they know all addresses, and have to elect a

@@ -78,10 +78,11 @@ impl Liveness {
 }
 
 impl SimulationRun {
-    /// Called when all members have become equally slow, which delays answers by up to `delay`.
-    pub(super) fn expect_same_leader(&mut self, description: String, delay: Nanos) {
+    /// Called when all members have become slow, which delays answers by up to `delay`.
+    pub(super) fn expect_delay(&mut self, description: String, delay: Nanos, are_equal: bool) {
         let views = self.checker.views();
-        self.liveness.steady_leader = self.checker.leader().map(|it| (it, views[it].term));
+        self.liveness.steady_leader =
+            self.checker.leader().filter(|_| are_equal).map(|it| (it, views[it].term));
         self.liveness.wait_max = delay + WAIT_MAX;
         self.liveness.faults.push(description);
     }
