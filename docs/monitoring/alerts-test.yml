@@ -114,3 +114,13 @@ tests:
           - {labels: '{alertname="CoracleKeyExpiring", instance="29 days"}', value: 1}
           - {labels: '{alertname="CoracleKeyFileInvalid", instance="cut"}', value: 1}
           - {labels: '{alertname="CoraclePeersRefused", instance="always"}', value: 1}
+  - name: a member has to copy the events that it lacks, and a standby does not
+    interval: 1m
+    input_series:
+      - {series: 'coracle_service_feed_gaps{instance="member"}', values: 1x40}
+      - {series: 'coracle_member_role{instance="member"}', values: 0x40}
+      - {series: 'coracle_service_feed_gaps{instance="standby"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CoracleFeedIncomplete", alertstate="firing"})
+        eval_time: 31m
+        exp_samples: [{labels: '{instance="member"}', value: 1}]

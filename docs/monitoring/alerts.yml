@@ -129,6 +129,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A recipient of reports of cluster {{ $labels.cluster_id }} does not keep up"
+      - alert: CoracleFeedIncomplete
+        expr: coracle_service_feed_gaps > 0 and on (instance) coracle_member_role
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot copy events that it lacks"
       - alert: CoracleKeyExpiring
         expr: coracle_encryption_shortest_validity_seconds < 30 * 86400
         labels: {severity: warning}

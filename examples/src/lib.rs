@@ -15,5 +15,6 @@
 #![forbid(unsafe_code)]
 
 pub mod hello;
+pub mod market;
 pub mod payments;
 pub mod queue;

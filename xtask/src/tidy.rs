@@ -83,7 +83,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
 }
 
 /// Endings of the names of the files that are checked.
-const ENDINGS: [&str; 12] = [
+const ENDINGS: [&str; 17] = [
     "LICENSE-APACHE",
     "LICENSE-MIT",
     ".rs",
@@ -93,6 +93,11 @@ const ENDINGS: [&str; 12] = [
     ".txt",
     ".sh",
     ".svg",
+    ".c",
+    ".go",
+    ".html",
+    ".py",
+    ".ts",
     ".service",
     ".yaml",
     "Dockerfile",
@@ -111,7 +116,10 @@ fn collect(root: &Path, below: &str, files: &mut Vec<File>) -> Result<(), TidyEr
         let name = entry.file_name().to_string_lossy().into_owned();
         let path = if below.is_empty() { name.clone() } else { format!("{below}/{name}") };
         let kind = entry.file_type().map_err(failed(&entry.path()))?;
-        if kind.is_dir() && name != "target" && !name.starts_with('.') {
+        if kind.is_dir()
+            && !["target", "node_modules"].contains(&name.as_str())
+            && !name.starts_with('.')
+        {
             collect(root, &path, files)?;
         } else if kind.is_file() && ENDINGS.iter().any(|ending| name.ends_with(ending)) {
             let bytes = std::fs::read(entry.path()).map_err(failed(&entry.path()))?;

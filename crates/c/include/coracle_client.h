@@ -24,7 +24,7 @@ extern "C" {
  * errors. */
 enum {
     CORACLE_OK = 0,
-    /* coracle_receive: nothing arrived in time. */
+    /* coracle_receive, coracle_read_feed: nothing arrived in time. */
     CORACLE_NOTHING = 1,
     /* The connection cannot continue, or the library has a bug. */
     CORACLE_FAILED = -1,
@@ -50,7 +50,11 @@ enum {
     /* It is safe to repeat the query. */
     CORACLE_QUERY_TIMEOUT = -12,
     /* The message was executed, but its answer is too long to be sent. */
-    CORACLE_ANSWER_TOO_LONG = -13
+    CORACLE_ANSWER_TOO_LONG = -13,
+    /* The next events of the feed are no longer kept. */
+    CORACLE_TOO_LATE = -14,
+    /* The feed never had the event of this place: the cluster was restored, or is another one. */
+    CORACLE_OTHER_HISTORY = -15
 };
 
 /* Values of coracle_received.kind, each with the fields that it sets. Skip unknown kinds. */
@@ -110,6 +114,28 @@ int coracle_request(coracle_connection *connection, const void *message, size_t 
 /* Reads the service's state without a message in the log. After an error, *answer is all zeros. */
 int coracle_query(coracle_connection *connection, const void *query, size_t length,
                   coracle_received *answer);
+
+/* Where a consumer is in a feed: the place of an event, its number, "oldest" or "newest". */
+typedef struct coracle_place {
+    char text[32];
+} coracle_place;
+
+/* An event of the service. It is valid during the callback, and no zero byte ends the payload. */
+typedef struct coracle_event {
+    uint64_t number;
+    int64_t time;
+    const void *payload;
+    size_t length;
+    coracle_place place;
+} coracle_event;
+
+/*
+ * Passes the next events after *place to `on_event`, and moves *place past each for which it
+ * returns 0. Any other value ends the call. The callback must not use *place. If there is no event
+ * within 150 ms, returns CORACLE_NOTHING.
+ */
+int coracle_read_feed(coracle_connection *connection, coracle_place *place,
+                      int (*on_event)(void *context, const coracle_event *event), void *context);
 
 /* Sends a message, whose answer arrives through coracle_receive. `number` may be NULL. */
 int coracle_send(coracle_connection *connection, const void *message, size_t length,

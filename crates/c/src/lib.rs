@@ -7,6 +7,7 @@
 // The exported functions take pointers from C. The header states what the caller must ensure.
 #![allow(unsafe_code)]
 
+mod feed;
 mod received;
 mod result;
 
@@ -17,6 +18,7 @@ use std::time::Duration;
 use coracle::connection::Received;
 use coracle::{ClusterConnection, ConnectOptions, ConnectionError};
 
+pub use feed::{CEvent, coracle_read_feed};
 pub use received::CReceived;
 use result::{NOTHING, OK, catch_errors};
 

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::ffi::{CString, c_char, c_int};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use coracle::ConnectionError;
+use coracle::{ConnectionError, FeedError};
 
 pub(crate) const OK: c_int = 0;
 pub(crate) const NOTHING: c_int = 1;
@@ -22,6 +22,8 @@ const CLOSED: c_int = -10;
 const QUERY_REFUSED: c_int = -11;
 const QUERY_TIMEOUT: c_int = -12;
 const ANSWER_TOO_LONG: c_int = -13;
+const TOO_LATE: c_int = -14;
+const OTHER_HISTORY: c_int = -15;
 
 thread_local! {
     static LAST_ERROR: RefCell<CString> = RefCell::default();
@@ -62,6 +64,9 @@ const fn code_of(error: &ConnectionError) -> c_int {
         ConnectionError::Closed => CLOSED,
         ConnectionError::QueriesUnsupported | ConnectionError::QueryRefused { .. } => QUERY_REFUSED,
         ConnectionError::QueryTimeout { .. } => QUERY_TIMEOUT,
+        ConnectionError::Feed(FeedError::TooLate { .. }) => TOO_LATE,
+        ConnectionError::Feed(FeedError::OtherHistory { .. }) => OTHER_HISTORY,
+        ConnectionError::Feed(FeedError::InvalidPlace(_)) => INVALID_ARGUMENT,
         _ => FAILED,
     }
 }

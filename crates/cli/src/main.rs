@@ -49,6 +49,10 @@ enum Command {
     Backup(Box<run::backup::Arguments>),
     /// Keep a backup of a cluster and run its service on the copied log, until SIGINT or SIGTERM.
     Standby(Box<run::node::StandbyArguments>),
+    /// Serve HTTP, events and WebSocket in front of a cluster, until SIGINT or SIGTERM.
+    Gateway(Box<run::gateway::Arguments>),
+    /// Print the events that a service has emitted, as lines of JSON.
+    Feed(inspect::feed::Arguments),
     /// Print the state of a member, an archive or a driver: role, leader, positions and errors.
     Describe(inspect::describe::Arguments),
     /// Ask the leader to take a snapshot, on its host or with --key-file.
@@ -135,6 +139,8 @@ fn main() -> ExitCode {
         Command::Node(arguments) => run::node::run(&arguments),
         Command::Backup(arguments) => run::backup::run(&arguments),
         Command::Standby(arguments) => run::node::run_standby(*arguments),
+        Command::Gateway(arguments) => run::gateway::run(*arguments),
+        Command::Feed(arguments) => inspect::feed::run(arguments),
         Command::Describe(arguments) => inspect::describe::run(&arguments),
         Command::Snapshot(arguments) => control::snapshot(&arguments),
         Command::Suspend(arguments) => control::run(&arguments, Toggle::Suspend),

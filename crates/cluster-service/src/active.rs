@@ -17,6 +17,7 @@
 //! `JoinLog` command, and returns to the state `None`.
 
 use client::Handle;
+use runtime::Ports;
 use runtime::{Nanos, Now, Work};
 use wire::cluster::Role;
 use wire::cluster::retention::ACCEPTS_SNAPSHOT_COMMANDS;
@@ -25,6 +26,7 @@ use wire::position::Position;
 
 use crate::config::Config;
 use crate::counters::{CommitPosition, ContainerCounters};
+use crate::feed::Feed;
 use crate::host::Host;
 use crate::link::{LogToJoin, ModuleCommand, ModuleLink};
 use crate::log_reader::{IncompleteMessage, JoinProgress, Joining, LogReader};
@@ -83,6 +85,9 @@ pub(crate) struct Active {
     commanded_snapshot: Option<CommandedSnapshot>,
     /// `None` before the first pass.
     queries: Option<QueryLink>,
+    feed: Feed,
+    /// 0, unless a simulation test has injected a bug.
+    beyond_commit: i64,
 }
 
 /// A snapshot that the module has commanded. It begins once the service has reached `position`.
@@ -100,7 +105,7 @@ enum LogState {
 }
 
 impl Active {
-    pub(crate) fn new(commit: CommitPosition) -> Self {
+    pub(crate) fn new(commit: CommitPosition, ports: &Ports) -> Self {
         Self {
             commit,
             log: LogState::None,
@@ -111,6 +116,8 @@ impl Active {
             requested_ack: None,
             commanded_snapshot: None,
             queries: None,
+            feed: Feed::new(ports),
+            beyond_commit: 4096 * i64::from(runtime::point::is_bug_injected("feed-uncommitted")),
         }
     }
 
@@ -141,11 +148,21 @@ impl Active {
         let work = self.step(cycle, now)?.and(do_background_work(cycle, now)?);
         let queries = self.queries.get_or_insert_with(|| QueryLink::new(cycle.config));
         queries.connect(cycle.handle, now, cycle.pending_errors);
-        Ok(work.and(self.answer_queries(cycle)))
+        Ok(work.and(self.answer_queries(cycle, now)).and(self.serve_feed(cycle, now)))
     }
 
     #[inline]
-    fn answer_queries(&mut self, cycle: &mut CycleContext<'_>) -> Work {
+    fn serve_feed(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Work {
+        if !self.feed.is_used(&cycle.host.tail) {
+            return Work::NONE;
+        }
+        self.feed.do_work(cycle, (self.snapshot.is_some(), now), &mut |answer| {
+            self.queries.as_mut().is_some_and(|link| link.send(answer))
+        })
+    }
+
+    #[inline]
+    fn answer_queries(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Work {
         let Some(queries) = self.queries.as_mut().filter(|it| it.is_open()) else {
             return Work::NONE;
         };
@@ -156,7 +173,12 @@ impl Active {
             LogState::Reading(reader) => reader.position().max(cycle.host.event.position),
             LogState::None | LogState::Joining(_) => cycle.host.event.position,
         };
-        queries.answer(cycle.host, executed_position, cycle.pending_errors)
+        queries.answer(
+            cycle.host,
+            executed_position,
+            (&mut self.feed.reads, now.mono),
+            cycle.pending_errors,
+        )
     }
 
     fn step(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Result<Work, StopReason> {
@@ -218,7 +240,11 @@ impl Active {
             LogState::Reading(_) => self.step_log(cycle, now)?,
             LogState::None | LogState::Joining(_) => Work::NONE,
         };
-        Ok(Some(work.and(do_background_work(cycle, now)?).and(self.answer_queries(cycle))))
+        Ok(Some(
+            work.and(do_background_work(cycle, now)?)
+                .and(self.answer_queries(cycle, now))
+                .and(self.serve_feed(cycle, now)),
+        ))
     }
 
     fn on_command(&mut self, command: ModuleCommand) {
@@ -233,6 +259,7 @@ impl Active {
                 self.termination = Some((position, ack_required));
             }
             ModuleCommand::Skip(_) => {}
+            ModuleCommand::FeedSources(bytes) => self.feed.sources = Some(bytes),
             ModuleCommand::Acknowledge { position } => self.requested_ack = Some(position),
             ModuleCommand::TakeSnapshot { position, rate } => {
                 self.commanded_snapshot =
@@ -330,12 +357,13 @@ impl Active {
         cycle: &mut CycleContext<'_>,
         now: Now,
     ) -> Result<Work, StopReason> {
-        // Reads nothing while the driver is still opening the channel to a client.
-        if cycle.host.sessions.is_waiting() {
+        // Reads nothing while the driver is still opening the channel to a client, or while the
+        // disk is far behind the feed.
+        if cycle.host.sessions.is_waiting() || self.feed.is_full(&cycle.host.tail) {
             self.log = LogState::Reading(reader);
             return Ok(Work::NONE.due(now.mono + CHANNEL_WAIT_MAX));
         }
-        let limit = Position(self.commit.get());
+        let limit = Position(self.commit.get() + self.beyond_commit);
         let progress = reader.poll(limit, cycle.host, cycle.link, cycle.handle)?;
         if progress.is_snapshot_due && !reader.join.is_standby {
             self.begin_snapshot(0, cycle, now)?;
@@ -382,7 +410,7 @@ impl Active {
         // from the last complete snapshot, so it may reach several such snapshots again. The mark
         // file stores the position of only the last one, so all earlier snapshots are skipped too.
         if cycle.mark.begin_snapshot(event.position) {
-            let task = SnapshotTask::new(cycle.config, cycle.handle, cycle.host, rate, now);
+            let task = SnapshotTask::new(rate, now);
             self.snapshot = Some(Box::new(task));
             return Ok(());
         }
@@ -401,7 +429,7 @@ impl Active {
         now: Now,
     ) -> Result<Work, StopReason> {
         let Some(task) = &mut self.snapshot else { return Ok(Work::NONE) };
-        let progress = task.poll(cycle.config, cycle.handle, cycle.host, now);
+        let progress = task.poll(cycle.config, cycle.handle, (cycle.host, &self.feed), now);
         if let Some(cause) = cycle.host.take_failure() {
             return Err(StopReason::Failed(format!("service: {cause}")));
         }

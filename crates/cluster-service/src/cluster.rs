@@ -1,6 +1,7 @@
 //! [`Cluster`]: the handle through which a service uses the cluster while it handles an event.
 
 mod broadcast;
+mod emit;
 mod library_counter;
 mod recording;
 mod too_long;
@@ -9,10 +10,12 @@ use client::Handle;
 use wire::cluster::{Role, TimeUnit};
 use wire::position::{Position, StreamId};
 
+use crate::feed::tail::Tail;
 use crate::message_claim::MessageClaim;
 use crate::requests::{MessageTooLong, Requests};
 use crate::service::{ClusterSessionId, TimerId};
 
+pub use emit::EventTooLong;
 pub use recording::Recording;
 
 /// Context of the log event that the service is handling.
@@ -133,6 +136,8 @@ pub struct Cluster<'a> {
     gauges: &'a mut Gauges,
     failure: &'a mut Option<String>,
     aeron: Option<&'a Handle>,
+    /// Without one, emitted events are dropped.
+    tail: Option<&'a mut Tail>,
 }
 
 impl<'a> Cluster<'a> {
@@ -145,15 +150,17 @@ impl<'a> Cluster<'a> {
         gauges: &'a mut Gauges,
         failure: &'a mut Option<String>,
     ) -> Self {
-        Self { event, requests, egress, gauges, failure, aeron: None }
+        Self { event, requests, egress, gauges, failure, aeron: None, tail: None }
     }
 
     /// The same handle with a shorter lifetime.
     #[doc(hidden)]
     #[inline]
     pub fn reborrow(&mut self) -> Cluster<'_> {
-        let Self { event, requests, egress, gauges, failure, aeron } = self;
-        Cluster::new(event, requests, *egress, gauges, failure).with_aeron(*aeron)
+        let Self { event, requests, egress, gauges, failure, aeron, tail } = self;
+        Cluster::new(event, requests, *egress, gauges, failure)
+            .with_aeron(*aeron)
+            .with_tail(tail.as_deref_mut())
     }
 
     /// Sets the client of the media driver that [`Cluster::aeron`] returns.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use archive_client::Secret;
 use runtime::Nanos;
+use runtime::config::Interval;
 
 runtime::config! {
     /// Options of a service container. They cannot change once the container is launched.
@@ -63,6 +64,14 @@ runtime::config! {
         /// Snapshots that take longer than this are counted.
         snapshot_threshold: Nanos = Nanos::from_secs(1),
             "aeron.cluster.service.snapshot.threshold";
+        /// Bytes of events that are kept. Older ones are deleted, a MiB at a time. 0 is no limit.
+        feed_size: u64 = 4 << 30, "coracle.feed.size";
+        /// For how long events are kept, unless they exceed that size. 0 is no limit.
+        feed_age: Interval = Interval(Nanos::from_secs(7 * 86_400)), "coracle.feed.age";
+        /// Bytes of events that this member sends to all consumers in a second, at least 1 MiB.
+        feed_rate: i64 = 32 << 20, "coracle.feed.rate";
+        /// An existing directory of this member for `feed-N`. If unset: the cluster's directory.
+        feed_directory: Option<PathBuf> = None, "coracle.feed.dir";
     }
 }
 

@@ -450,7 +450,7 @@ impl Container {
         if let Some(cause) = self.host.take_failure() {
             return self.fail_start(format!("service did not start: {cause}"), running, now);
         }
-        let (event, mut active) = (self.host.event, Box::new(Active::new(commit)));
+        let (event, mut active) = (self.host.event, Box::new(Active::new(commit, &self.ports)));
         active.skip_earlier_commands(&mut running.link)?;
         running.link.acknowledge(event.position, event.time, handle.client_id().0)?;
         Ok((Stage::Active(active), Work::done(1)))

@@ -27,6 +27,7 @@
 
 mod cached_hash;
 mod forgetting;
+mod keys;
 mod numbered_only;
 mod records;
 #[cfg(test)]
@@ -101,6 +102,7 @@ pub struct Deduplication {
     /// See [`Deduplication::forgotten`].
     forgotten: Option<i64>,
     shared: Shared,
+    keys: keys::Keys,
 }
 
 /// Why a record of a snapshot was refused.
@@ -279,6 +281,7 @@ impl Deduplication {
     /// Continuing with a wrong header could execute a message twice or never.
     pub fn answer(&mut self, header: RequestHeader, payload: &[u8]) -> &[u8] {
         let RequestHeader { client, number, .. } = header;
+        self.keys.on_answer(payload);
         let Self { plain, marked, shared, .. } = self;
         // A client of the first version and one with epochs may have the same name. The one whose
         // message was admitted last is searched first. The other one is searched too, because the
@@ -314,7 +317,7 @@ impl Deduplication {
     pub fn state_hash(&self) -> u64 {
         let windows = self.plain.iter().chain(&self.marked);
         let hashes = windows.map(|(&client, window)| window.full_hash(client));
-        hashes.fold(self.last_epoch.cast_unsigned(), u64::wrapping_add)
+        hashes.fold(self.last_epoch.cast_unsigned() ^ self.keys.hash, u64::wrapping_add)
     }
 
     /// Whether this client is remembered.

@@ -24,6 +24,7 @@ use wire::position::{Position, SessionId};
 
 use crate::cluster::{Cluster, Event, Gauges};
 use crate::config::Config;
+use crate::feed::tail::Tail;
 use crate::managed::{self, Managed};
 use crate::query::{Query, QueryError};
 use crate::requests::Requests;
@@ -49,6 +50,7 @@ pub(crate) struct Host {
     pub(crate) requests: Requests,
     pub(crate) sessions: Sessions,
     pub(crate) gauges: Gauges,
+    pub(crate) tail: Tail,
     /// Used while a snapshot is loaded.
     pub(crate) pieces: Joiner,
     failure: Option<String>,
@@ -87,6 +89,7 @@ impl Host {
             requests: Requests::default(),
             sessions: Sessions::default(),
             gauges: Gauges::default(),
+            tail: Tail::default(),
             pieces: Joiner::default(),
             failure: None,
             is_running: false,
@@ -123,9 +126,10 @@ impl Host {
             return Ok(());
         }
         self.sessions.set_event(self.event.leadership_term_id, self.event.time);
-        let Self { service, requests, sessions, gauges, failure, event, aeron, .. } = self;
-        let mut cluster =
-            Cluster::new(event, requests, sessions, gauges, failure).with_aeron(aeron.as_ref());
+        let Self { service, requests, sessions, gauges, failure, event, aeron, tail, .. } = self;
+        let mut cluster = Cluster::new(event, requests, sessions, gauges, failure)
+            .with_aeron(aeron.as_ref())
+            .with_tail(Some(tail));
         catch_unwind(AssertUnwindSafe(|| call(&mut **service, &mut cluster)))
     }
 
@@ -165,11 +169,20 @@ impl Host {
         let longest = self.requests.longest_message();
         let earlier_requests = std::mem::take(&mut self.requests);
         self.requests.set_longest_message(longest);
+        let newest = self.tail.newest();
         self.call(method, call);
+        self.refuse_events_after(newest, method);
         let new_requests = std::mem::replace(&mut self.requests, earlier_requests);
         if !new_requests.is_empty() && self.failure.is_none() {
             self.failure =
                 Some(format!("{method} must not change timers, close sessions or offer messages"));
+        }
+    }
+
+    #[inline]
+    fn refuse_events_after(&mut self, newest: i64, method: &str) {
+        if self.tail.newest() != newest {
+            self.failure.get_or_insert_with(|| format!("{method} must not emit events"));
         }
     }
 
@@ -182,6 +195,10 @@ impl Host {
     pub(crate) fn on_start(&mut self) {
         self.call_without_requests("on_start", |service, cluster| service.on_start(cluster));
         self.is_running = true;
+        if runtime::point::is_bug_injected("feed-duplicate") {
+            let last = self.tail.events().last().map(<[u8]>::to_vec);
+            last.into_iter().for_each(|event| self.tail.push(self.event.millis(), &event));
+        }
         self.report_rules();
     }
 
@@ -233,6 +250,11 @@ impl Host {
             .map_err(|panic| panic_text(&*panic).to_string())
     }
 
+    /// False if the service panics.
+    pub(crate) fn agrees(&self, ask: impl FnOnce(&dyn ClusteredService) -> bool) -> bool {
+        catch_unwind(AssertUnwindSafe(|| ask(&*self.service))).unwrap_or(false)
+    }
+
     /// Sets the role of this member. If it has changed, informs the service.
     pub(crate) fn set_role(&mut self, role: Role) {
         self.sessions.set_leading(role == Role::Leader);
@@ -261,10 +283,11 @@ impl Host {
     pub(crate) fn take_snapshot(&mut self, pending: &mut PendingSnapshot) -> Result<Step, String> {
         self.has_unfinished_snapshot = true;
         pending.set_longest(self.requests.longest_message());
-        let mut step = Step::More;
+        let (mut step, newest) = (Step::More, self.tail.newest());
         let result = self.try_call(|service, cluster| {
             step = service.take_snapshot(cluster, &mut SnapshotWriter::new(pending));
         });
+        self.refuse_events_after(newest, "take_snapshot");
         result.map_err(|panic| {
             format!("the service panicked in take_snapshot: {}", panic_text(&*panic))
         })?;
@@ -312,7 +335,8 @@ impl Host {
         let mut hash = None;
         self.call("state_hash", |service, _| hash = service.state_hash());
         let Some(hash) = hash.map(u64::cast_signed) else { return };
-        let log_position = position.0;
+        // Members that have emitted other events differ too.
+        let (log_position, hash) = (position.0, hash ^ i64::from(self.tail.open.last.checksum));
         let message = StateHash { log_position, hash, service_id, member_id, cluster_id: -1 };
         self.requests.report_state_hash(&message);
         self.report_rules();

@@ -18,6 +18,7 @@ mod container;
 mod counters;
 pub mod deduplication;
 mod event_log;
+mod feed;
 mod host;
 mod link;
 mod log_reader;
@@ -46,7 +47,7 @@ pub mod testing;
 mod timers;
 pub mod trace;
 
-pub use cluster::{Cluster, SendError};
+pub use cluster::{Cluster, EventTooLong, SendError};
 pub use config::Config;
 pub use container::{Container, RESTART_NEEDED};
 pub use deduplication::{Admission, Deduplication, DeduplicationLimits};

@@ -8,6 +8,7 @@ use client::{
     Subscription,
 };
 use wire::cluster::Role;
+use wire::cluster::feed::FeedSources;
 use wire::cluster::retention::SnapshotCommand;
 use wire::cluster::rules::RulesReport;
 use wire::cluster::service::{ServiceAck, ToService, reserved_value_of};
@@ -75,6 +76,8 @@ pub(crate) enum ModuleCommand {
     CancelSnapshot,
     /// The log confirms that the cluster has skipped these positions.
     Skip(Vec<i64>),
+    /// An encoded `FeedSources`.
+    FeedSources(Vec<u8>),
 }
 
 /// The log that the module tells a container to read.
@@ -288,6 +291,9 @@ fn decode_command(message: &[u8]) -> Result<Option<ModuleCommand>, String> {
     if let Ok(report) = RulesReport::decode(message) {
         let confirmed = report.skips().filter(|(_, is_confirmed)| *is_confirmed);
         return Ok(Some(ModuleCommand::Skip(confirmed.map(|(at, _)| at).collect())));
+    }
+    if FeedSources::decode(message).is_ok() {
+        return Ok(Some(ModuleCommand::FeedSources(message.to_vec())));
     }
     let decoded = ToService::decode(message).map_err(invalid)?;
     Ok(match decoded {

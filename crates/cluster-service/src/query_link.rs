@@ -8,15 +8,18 @@ use client::{
     Action, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
 };
 use runtime::{Nanos, Now, Work};
+use wire::cluster::feed::{FeedMessage, MAGIC, ServiceTraits};
 use wire::cluster::ingress::SESSION_HEADER_LENGTH;
 use wire::cluster::query::{
     AnswerStatus, ServiceAnswer, ServiceQuery, answer_stream, encode_into, query_stream,
 };
 use wire::message::Message as _;
 use wire::numbered::MARKED_HEADER_LENGTH;
+use wire::numbered::envelope::{Envelope, is_gateway, is_member};
 use wire::position::{Position, StreamId};
 
 use crate::config::Config;
+use crate::feed::reads::Reads;
 use crate::host::Host;
 use crate::query::{Query, QueryError};
 
@@ -104,12 +107,23 @@ impl QueryLink {
         matches!(self.answers, Stream::Open(_))
     }
 
+    /// Returns false while an earlier answer is unsent.
+    pub(crate) fn send(&mut self, answer: &ServiceAnswer<'_>) -> bool {
+        let (Stream::Open(answers), []) = (&mut self.answers, &self.unsent[..]) else {
+            return false;
+        };
+        encode_into(answer, &mut self.unsent);
+        flush(answers, &mut self.unsent);
+        true
+    }
+
     /// Answers the queries whose read position is at or before `executed_position`, the position up
     /// to which the service has executed the log.
     pub(crate) fn answer(
         &mut self,
-        host: &Host,
+        host: &mut Host,
         executed_position: Position,
+        (reads, now): (&mut Reads, Nanos),
         errors: &mut Vec<String>,
     ) -> Work {
         let Self { queries: Stream::Open(queries), answers: Stream::Open(answers), .. } = self
@@ -131,7 +145,10 @@ impl QueryLink {
                     return Action::Abort;
                 }
                 let ServiceQuery { session_id, query_id, .. } = request;
-                let status = execute(host, &request, (answer, length_max), errors);
+                let output = (&mut *answer, length_max);
+                let Some(status) = route(host, &request, (reads, now), output, errors) else {
+                    return Action::Continue;
+                };
                 let (log_position, payload) = (host.event.position.0, &answer[..]);
                 let message = ServiceAnswer { session_id, query_id, log_position, status, payload };
                 encode_into(&message, unsent);
@@ -139,6 +156,50 @@ impl QueryLink {
             })
         }))
     }
+}
+
+/// Tells the container's queries from those of the service. `None` if the answer comes later.
+fn route(
+    host: &mut Host,
+    request: &ServiceQuery<'_>,
+    (reads, now): (&mut Reads, Nanos),
+    (answer, max): (&mut Vec<u8>, usize),
+    errors: &mut Vec<String>,
+) -> Option<AnswerStatus> {
+    let bare = Envelope { payload: request.payload, ..Envelope::default() };
+    let envelope = Envelope::decode(request.payload).unwrap_or(bare);
+    let own = FeedMessage::decode(envelope.payload).ok().flatten();
+    let (status, reason) = match (envelope.principal(request.encoded_principal), own) {
+        (None, _) => (AnswerStatus::Refused, "only a gateway may name a caller"),
+        (Some(principal), Some(FeedMessage::FeedRead(read))) if read.magic == MAGIC => {
+            if !is_member(principal) && !host.agrees(|it| it.may_read_feed(principal)) {
+                (AnswerStatus::Refused, "the service does not let this principal read its feed")
+            } else if reads.add(request, read, now) {
+                return None;
+            } else {
+                (AnswerStatus::Unavailable, "too many reads of the feed are waiting")
+            }
+        }
+        _ if request.read_position < 0 => {
+            (AnswerStatus::Unsupported, "a standby has only the feed")
+        }
+        (Some(principal), Some(FeedMessage::ServiceTraits(it))) if it.magic == MAGIC => {
+            let (is_typed, is_gateway) = (host.managed().is_some(), is_gateway(principal));
+            let accepts_callers = host.agrees(|it| it.accepts_callers());
+            // Differs from the query, which an earlier container may have passed to an echo.
+            encode_into(
+                &ServiceTraits { magic: !MAGIC, is_typed, accepts_callers, is_gateway },
+                answer,
+            );
+            return Some(AnswerStatus::Answered);
+        }
+        (Some(encoded_principal), _) => {
+            let request = ServiceQuery { encoded_principal, payload: envelope.payload, ..*request };
+            return Some(execute(host, &request, (answer, max), errors));
+        }
+    };
+    reason.as_bytes().clone_into(answer);
+    Some(status)
 }
 
 /// Calls the service. Afterwards `answer` contains the answer, or the reason why there is none.

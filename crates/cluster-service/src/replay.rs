@@ -131,6 +131,7 @@ impl Replayer {
         self.host.on_log(message, position, None)?;
         // Drops the service's requests to the cluster: the log already contains their results.
         self.host.requests.drain(|_, _| true);
+        self.host.tail.sealed.clear();
         let mut last = std::mem::take(&mut lock(&self.shared).last);
         // A batch is one event here, with the outputs of all its messages.
         if let Some(LogEvent::Message(_, bytes)) = &mut last.event

@@ -84,6 +84,19 @@ pub trait ClusteredService: Send {
         false
     }
 
+    /// Whether the service admits its messages with
+    /// [`Deduplication::admit_from`](crate::Deduplication::admit_from). Only then does a gateway
+    /// name its callers and accept idempotency keys.
+    fn accepts_callers(&self) -> bool {
+        false
+    }
+
+    /// Whether this principal may read the events of [`Cluster::emit`]. By default all may.
+    fn may_read_feed(&self, principal: &[u8]) -> bool {
+        let _ = principal;
+        true
+    }
+
     /// Answers a query: a read that does not go through the log (docs/services/queries.md). Append
     /// the answer to `answer`. It may be as long as the answer to a numbered message.
     ///

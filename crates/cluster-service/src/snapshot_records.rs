@@ -1,7 +1,8 @@
-//! Writes and reads the container's own part of a snapshot: a begin marker, the open sessions and
-//! an end marker. The service's part follows the end marker.
+//! Writes and reads the container's own part of a snapshot: a begin marker, the open sessions, the
+//! newest events of the feed and an end marker. The service's part follows the end marker.
 
 use wire::cluster::TimeUnit;
+use wire::cluster::feed::FeedTail;
 use wire::cluster::snapshot::{
     ClientSession, SNAPSHOT_TYPE_SERVICE, SnapshotMark, SnapshotMarker, SnapshotRecord,
 };
@@ -36,6 +37,7 @@ pub(crate) fn write(host: &Host, pending: &mut PendingSnapshot) {
             },
         );
     }
+    host.tail.records().for_each(|record| write_message(&mut writer, &record));
     write_message(&mut writer, &marker(SnapshotMark::End));
 }
 
@@ -89,7 +91,8 @@ pub(crate) fn read(
         (LoadProgress::Sessions, Some(SnapshotRecord::SnapshotMarker(marker)))
             if marker.mark == SnapshotMark::End =>
         {
-            Ok(LoadProgress::ServiceState)
+            let whole = host.tail.open.is_whole().then_some(LoadProgress::ServiceState);
+            whole.ok_or_else(|| "the events of the feed are damaged".to_string())
         }
         (LoadProgress::Sessions, Some(SnapshotRecord::ClientSession(client_session))) => {
             let session = Session::new(
@@ -100,6 +103,10 @@ pub(crate) fn read(
             if !host.sessions.open(ClusterSessionId(client_session.cluster_session_id), session) {
                 return Err(format!("session {} occurs twice", client_session.cluster_session_id));
             }
+            Ok(progress)
+        }
+        (LoadProgress::Sessions, None) => {
+            FeedTail::decode(message).into_iter().for_each(|record| host.tail.restore(record));
             Ok(progress)
         }
         (LoadProgress::Start, _) => Err("the begin marker is missing".to_string()),

@@ -20,6 +20,7 @@ use client::Handle;
 use runtime::{Nanos, Now, Work};
 
 use crate::config::Config;
+use crate::feed::Feed;
 use crate::host::Host;
 use crate::service::Step;
 use crate::snapshot::PendingSnapshot;
@@ -40,6 +41,8 @@ pub(crate) struct SnapshotTask {
 }
 
 enum Stage {
+    /// Waits until the files of the feed are durable.
+    AwaitingFeed,
     /// The service writes the rest of a failed snapshot.
     Finishing(Finishing, AfterFinishing),
     Recording(Box<SnapshotRecording>),
@@ -66,16 +69,8 @@ pub(crate) enum Progress {
 }
 
 impl SnapshotTask {
-    pub(crate) fn new(config: &Config, handle: &Handle, host: &Host, rate: i64, now: Now) -> Self {
-        let stage = if host.has_unfinished_snapshot() {
-            Stage::Finishing(
-                Finishing::new(PendingSnapshot::default(), now),
-                AfterFinishing::Record,
-            )
-        } else {
-            Stage::Recording(Box::new(SnapshotRecording::new(config, handle, rate, now)))
-        };
-        Self { started: now.mono, stage, rate, is_cancelled: false }
+    pub(crate) const fn new(rate: i64, now: Now) -> Self {
+        Self { started: now.mono, stage: Stage::AwaitingFeed, rate, is_cancelled: false }
     }
 
     /// Makes the snapshot fail, without recording any more of it.
@@ -93,10 +88,28 @@ impl SnapshotTask {
         &mut self,
         config: &Config,
         handle: &Handle,
-        host: &mut Host,
+        (host, feed): (&mut Host, &Feed),
         now: Now,
     ) -> Progress {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Ended) {
+            Stage::AwaitingFeed => match feed.is_durable(&host.tail) {
+                _ if self.is_cancelled => return Progress::Failed(CANCELLED.to_string()),
+                Ok(true) if host.has_unfinished_snapshot() => {
+                    let finishing = Finishing::new(PendingSnapshot::default(), now);
+                    Stage::Finishing(finishing, AfterFinishing::Record)
+                }
+                Ok(true) => Stage::Recording(Box::new(SnapshotRecording::new(
+                    config, handle, self.rate, now,
+                ))),
+                Ok(false) if now.mono < self.started + config.archive_timeout => {
+                    self.stage = Stage::AwaitingFeed;
+                    return Progress::Running(Work::NONE);
+                }
+                Ok(false) => {
+                    return Progress::Failed("the disk does not sync the feed".to_string());
+                }
+                Err(cause) => return Progress::Failed(cause),
+            },
             Stage::Finishing(mut finishing, next_step) => {
                 match (finishing.step(host, now), next_step) {
                     (Ok(Step::More), next_step) => Stage::Finishing(finishing, next_step),

@@ -8,6 +8,7 @@ use wire::cluster::{CloseReason, Role, TimeUnit};
 use wire::position::Position;
 
 use crate::cluster::{Cluster, Egress, Event, Gauges, SendError};
+use crate::feed::tail::Tail;
 use crate::message_claim::MessageClaim;
 use crate::requests::Requests;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
@@ -29,6 +30,8 @@ pub struct TestCluster<S> {
     /// Messages that the service offered to the cluster, until [`TestCluster::deliver_offered`]
     /// delivers them.
     pub offered: Vec<Vec<u8>>,
+    /// The events that the service has emitted.
+    pub events: Vec<Vec<u8>>,
     /// Sessions that the service asked to close. They stay open until [`TestCluster::close`].
     pub closing: Vec<ClusterSessionId>,
     /// Why the service failed, if it did. A service that has failed is not called any more, as in a
@@ -101,6 +104,7 @@ impl<S: ClusteredService> TestCluster<S> {
             sent: Vec::new(),
             timers: BTreeMap::new(),
             offered: Vec::new(),
+            events: Vec::new(),
             closing: Vec::new(),
             failure: None,
             position: 0,
@@ -229,10 +233,12 @@ impl<S: ClusteredService> TestCluster<S> {
         };
         let mut requests = Requests::default();
         let mut egress = Recorder { sessions: &self.sessions, sent: &mut self.sent };
-        let gauges = &mut self.gauges;
+        let (gauges, mut tail) = (&mut self.gauges, Tail::default());
         let mut cluster =
-            Cluster::new(&event, &mut requests, &mut egress, gauges, &mut self.failure);
+            Cluster::new(&event, &mut requests, &mut egress, gauges, &mut self.failure)
+                .with_tail(Some(&mut tail));
         call(&mut self.service, &mut cluster);
+        self.events.extend(tail.events().map(<[u8]>::to_vec));
         requests.drain(|message, _| {
             self.on_request(message);
             true

@@ -28,6 +28,8 @@ pub enum Payload<'a> {
     SnapshotRecord(&'a [u8]),
     /// A query.
     Query(&'a [u8]),
+    /// An event of the feed.
+    FeedEvent(&'a [u8]),
 }
 
 /// An event of the log, with the arguments that the service receives for it.
@@ -53,6 +55,7 @@ pub enum Output {
     CloseSession(ClusterSessionId),
     Offer(Vec<u8>),
     Fail(String),
+    Emit(Vec<u8>),
 }
 
 impl Payload<'_> {
@@ -62,6 +65,7 @@ impl Payload<'_> {
     pub fn text(self, service: &dyn ClusteredService) -> String {
         let (Self::Request(bytes)
         | Self::Query(bytes)
+        | Self::FeedEvent(bytes)
         | Self::Answer(bytes)
         | Self::ServiceMessage(bytes)
         | Self::SnapshotRecord(bytes)) = self;
@@ -127,6 +131,7 @@ impl Output {
                 format!("offers {}", Payload::ServiceMessage(bytes).text(service))
             }
             Self::Fail(cause) => format!("fails: {cause}"),
+            Self::Emit(bytes) => format!("emits {}", Payload::FeedEvent(bytes).text(service)),
         }
     }
 }

@@ -69,6 +69,8 @@
 pub mod backup;
 mod blocking;
 pub mod connection;
+#[cfg(feature = "gateway")]
+pub mod gateway;
 mod inspect;
 #[cfg(feature = "node")]
 pub mod monitor;
@@ -85,6 +87,8 @@ pub mod typed;
 
 pub use blocking::cluster_session::{ClusterSession, ClusterSessionError};
 pub use blocking::wait::Wait;
+#[doc(inline)]
+pub use cluster_client::{FeedError, FeedEvent, FeedPlace};
 #[doc(inline)]
 pub use connection::{ClusterConnection, ConnectOptions, ConnectionError};
 #[doc(inline)]
@@ -134,9 +138,9 @@ pub mod service {
     pub use cluster_service::snapshot::{InvalidRecord, encode_words, split_words};
     pub use cluster_service::{
         Admission, CloseReason, Cluster, ClusterSessionId, ClusteredService, Deduplication,
-        DeduplicationLimits, LeadershipTerm, MessageClaim, Outbox, OutboxError, OutboxLimits,
-        Payload, Query, QueryError, Role, SendError, SnapshotWriter, StateHasher, Step, TimerId,
-        Timers,
+        DeduplicationLimits, EventTooLong, LeadershipTerm, MessageClaim, Outbox, OutboxError,
+        OutboxLimits, Payload, Query, QueryError, Role, SendError, SnapshotWriter, StateHasher,
+        Step, TimerId, Timers,
     };
     pub use runtime::{Nanos, Now, Work};
 }

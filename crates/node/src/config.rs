@@ -163,6 +163,8 @@ impl Config {
     #[must_use]
     pub fn derived_values(&self) -> BTreeMap<&'static str, String> {
         let (driver, archive, cluster) = (&self.driver, &self.archive, &self.cluster);
+        let mut feed = self.services.first().cloned().unwrap_or_default().values();
+        feed.retain(|(name, _)| name.starts_with("coracle.feed."));
         let groups = [
             driver.values(),
             archive.events.values(),
@@ -176,6 +178,7 @@ impl Config {
             cluster.timeouts.values(),
             cluster.snapshots.values(),
             self.cluster_access.values(),
+            feed,
             vec![(CLOCK, Clock(cluster.time_unit).show())],
         ];
         groups.into_iter().flatten().map(|(name, value)| (present_name(name), value)).collect()

@@ -35,6 +35,9 @@ pub enum StandbyLaunchError {
     /// The container of a service could not be launched.
     #[error("service: {0}")]
     Container(#[from] MarkFileError),
+    /// The options with which the standby would serve consumers are invalid.
+    #[error("coracle.standby.feed: {0}")]
+    Feed(cluster::config::ConfigError),
 }
 
 /// Launches a standby as one agent. `endpoints` are the consensus endpoints of the members:
@@ -75,19 +78,24 @@ pub fn launch(
     };
     let (member, client) = (config.cluster.clone(), config.client.clone());
     let service_options = std::mem::take(&mut config.services);
+    let authenticator = config.cluster_access.authenticator();
     let (driver, archive, copier) = backup::launch_parts(config, options, report, ports, now)?;
-    let copier = copier.with_services(&member);
+    let mut copier = copier.with_services(&member);
     let (mut containers, mut failure) = (Vec::new(), None);
+    if member.channels.has_standby_feed {
+        let result = copier.serve_feed(&member, authenticator, (ports, &client.directory));
+        failure = result.err().map(StandbyLaunchError::Feed);
+    }
     for (options, service) in service_options.into_iter().zip(services) {
         match Container::launch(options, client.clone(), service, ports, now) {
             Ok(container) => containers.push(container),
-            Err(cause) => failure = Some(cause),
+            Err(cause) => failure = Some(cause.into()),
         }
     }
     let mut standby = Node::standby(driver, archive, copier, containers);
     if let Some(cause) = failure {
         standby.on_close(now);
-        return Err(cause.into());
+        return Err(cause);
     }
     Ok(standby)
 }

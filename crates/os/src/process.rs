@@ -26,6 +26,12 @@ pub fn die_with_parent(parent: u32) -> io::Result<()> {
 /// with a limit of 1024, and a leader has a socket for each client. A failure changes nothing.
 #[doc(hidden)]
 pub fn raise_open_file_limit() {
+    open_files_max();
+}
+
+/// Raises that limit, and returns it.
+#[doc(hidden)]
+pub fn open_files_max() -> usize {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the pointer is valid for a write.
     if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } == 0 {
@@ -33,6 +39,7 @@ pub fn raise_open_file_limit() {
         // SAFETY: the pointer is valid for a read.
         unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) };
     }
+    limit.rlim_cur.try_into().unwrap_or(usize::MAX)
 }
 
 /// Checks only whether the parent is still alive. This system cannot watch the parent; Linux can.

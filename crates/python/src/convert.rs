@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use coracle::FeedError;
 use coracle::connection::Received;
 use coracle::{ConnectOptions, ConnectionError};
 use pyo3::intern;
@@ -17,6 +18,7 @@ pub(crate) fn to_options(arguments: Option<&Bound<'_, PyDict>>) -> PyResult<Conn
         options = match name.as_str() {
             "numbered" => options.numbered(value.extract()?),
             "auto_acknowledge" => options.auto_acknowledge(value.extract()?),
+            "read_only" => options.read_only(value.extract()?),
             "connect_timeout" => options.connect_timeout(to_duration(&name, value.extract()?)?),
             "timeout" => options.timeout(to_duration(&name, value.extract()?)?),
             "secret_file" => options.secret_file(value.extract::<PathBuf>()?),
@@ -82,6 +84,9 @@ pub(crate) fn to_exception(error: ConnectionError) -> PyErr {
             "QueryRefused"
         }
         ConnectionError::QueryTimeout { .. } => "QueryTimeout",
+        ConnectionError::Feed(FeedError::TooLate { .. }) => "TooLate",
+        ConnectionError::Feed(FeedError::OtherHistory { .. }) => "OtherHistory",
+        ConnectionError::Feed(FeedError::InvalidPlace(_)) => "InvalidArgument",
         _ => "Error",
     };
     Python::attach(|py| {

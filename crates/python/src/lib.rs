@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod convert;
+mod feed;
 mod operations;
 
 use std::pin::pin;
@@ -25,8 +26,8 @@ const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Connects to "host1,host2,host3", "host1:9002,..." or "0=host1:9002,...".
 ///
 /// Options: numbered, secret, secret_file, connect_timeout, timeout, window, base_port,
-/// local_address, term_length, driver, name, recipient, reports_after, auto_acknowledge. Times are
-/// in seconds.
+/// local_address, term_length, driver, name, recipient, reports_after, auto_acknowledge, read_only.
+/// Times are in seconds.
 #[pyfunction]
 #[pyo3(signature = (members, **options))]
 fn connect(
@@ -229,5 +230,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<Connection>()?;
     module.add_class::<operations::Operations>()?;
     module.add_class::<operations::Operation>()?;
+    module.add_function(wrap_pyfunction!(feed::feed_query, module)?)?;
+    module.add_function(wrap_pyfunction!(feed::feed_advance, module)?)?;
     module.add_function(wrap_pyfunction!(connect, module)?)
 }

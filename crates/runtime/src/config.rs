@@ -422,3 +422,38 @@ mod tests {
         assert_eq!([name(0), name(1000), name(7)], [Some("root".into()), Some("app".into()), None]);
     }
 }
+
+/// The units that an [`Interval`] accepts in addition to those of other durations, each with its
+/// length in nanoseconds. The longest comes first.
+const LONG_UNITS: [(char, i64); 3] =
+    [('d', 86_400 * SECOND_NS), ('h', 3_600 * SECOND_NS), ('m', 60 * SECOND_NS)];
+
+/// A duration that may also be given in minutes, hours or days: `10m`, `6h`, `1d`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Interval(pub Nanos);
+
+impl Setting for Interval {
+    fn parse(text: &str) -> Result<Self, String> {
+        let text = &text.to_ascii_lowercase();
+        let long = LONG_UNITS.iter().find_map(|&(unit, nanos)| {
+            let count: u32 = text.strip_suffix(unit)?.trim_end().parse().ok()?;
+            i64::from(count).checked_mul(nanos).map(Nanos)
+        });
+        // Requires a unit: `Nanos::parse` would read a bare number as nanoseconds.
+        let has_unit = text.ends_with('s') || text == "0";
+        let parsed = long.or_else(|| Nanos::parse(text).ok().filter(|_| has_unit));
+        let expected = "expected a duration such as 10m, with ms, s, m, h or d, or 0 for never";
+        parsed.map(Self).ok_or_else(|| expected.to_string())
+    }
+
+    fn show(&self) -> String {
+        let Nanos(span) = self.0;
+        match LONG_UNITS.iter().find(|(_, nanos)| span % nanos == 0) {
+            _ if span == 0 => "0".to_string(),
+            Some((unit, nanos)) => format!("{}{unit}", span / nanos),
+            None => self.0.show(),
+        }
+    }
+}
+
+const SECOND_NS: i64 = 1_000_000_000;

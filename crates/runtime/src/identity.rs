@@ -25,16 +25,19 @@ pub enum Role {
     Backup,
     /// Controls the cluster and its archives.
     Operator,
+    /// A client that names the callers on whose behalf it asks.
+    Gateway,
 }
 
 impl Role {
     /// In the order of their codes in certificates.
-    pub const ALL: &[Self] = &[Self::Member, Self::Client, Self::Backup, Self::Operator];
+    pub const ALL: &[Self] =
+        &[Self::Member, Self::Client, Self::Backup, Self::Operator, Self::Gateway];
 
     /// The word for this role in commands, files and channels.
     #[must_use]
     pub const fn word(self) -> &'static str {
-        ["member", "client", "backup", "operator"][self as usize]
+        ["member", "client", "backup", "operator", "gateway"][self as usize]
     }
 }
 
@@ -43,7 +46,8 @@ impl FromStr for Role {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let role = Self::ALL.iter().find(|role| role.word().eq_ignore_ascii_case(text));
-        role.copied().ok_or_else(|| "expected member, client, backup or operator".to_string())
+        role.copied()
+            .ok_or_else(|| "expected member, client, gateway, backup or operator".to_string())
     }
 }
 
@@ -81,7 +85,13 @@ impl Identity {
         self.role
     }
 
-    /// The name that services see as the principal.
+    /// What services see: the name, or `gateway:NAME`, which no other key can have.
+    #[must_use]
+    pub fn principal(&self) -> &str {
+        if self.role == Role::Gateway { &self.text } else { self.name() }
+    }
+
+    /// The name without the role.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.text[self.role.word().len() + 1..]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use client::Handle;
 use cluster_service::cluster::Event;
-use cluster_service::trace::LogEvent;
+use cluster_service::trace::{LogEvent, Output};
 use cluster_service::{Cluster, ClusterSessionId, SendError};
 use wire::position::{Position, StreamId};
 
@@ -70,6 +70,13 @@ pub(crate) struct History {
 }
 
 impl History {
+    pub(crate) fn emitted(&self) -> Vec<&[u8]> {
+        let outputs = self.first_observations.iter().flat_map(|(_, it)| &it.outputs);
+        outputs
+            .filter_map(|it| if let Output::Emit(event) = it { Some(&event[..]) } else { None })
+            .collect()
+    }
+
     pub(crate) fn new(setup: &Arc<Setup>) -> Self {
         Self {
             log: Vec::new(),

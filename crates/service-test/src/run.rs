@@ -59,9 +59,13 @@ pub(crate) fn run(
     summary.answers_compared = answers::check(setup, &baseline, history.comparer.formatter())?;
     cluster_result?;
     let reports = std::mem::take(&mut lock(&run.nodes.mailboxes)[0].reports);
-    if let (Some(consumer), Some(last)) = (&setup.consumer, &baseline.last) {
-        panics::catch(|| (consumer.check)(&*last.service, &reports)).map_err(|panic| {
-            Problem::new(FailureKind::Invariant, "the reports do not pass the check of the test")
+    if let Some(last) = &baseline.last {
+        let result = panics::catch(|| {
+            setup.consumer.iter().for_each(|it| (it.check)(&*last.service, &reports));
+            setup.feed_check.iter().for_each(|check| check(&*last.service, &history.emitted()));
+        });
+        result.map_err(|panic| {
+            Problem::new(FailureKind::Invariant, "reports or events fail the check of the test")
                 .with_lines("the check", vec![panic])
         })?;
     }

@@ -34,6 +34,7 @@ pub(crate) struct Setup {
     pub(crate) generator: Option<Factory<Generator>>,
     pub(crate) queries: Option<Factory<Generator>>,
     pub(crate) consumer: Option<Consumer>,
+    pub(crate) feed_check: Option<FeedCheck>,
     /// The old program, and the rules of the new one.
     pub(crate) upgrade: Option<(Factory<Box<dyn AnyService>>, u32)>,
     pub(crate) model: Option<Factory<Model>>,
@@ -59,3 +60,6 @@ pub(crate) struct Consumer {
     pub(crate) is_behind: Reader<bool>,
     pub(crate) check: ReportCheck,
 }
+
+/// Gets the service and all events that it has emitted.
+pub(crate) type FeedCheck = Arc<dyn Fn(&dyn AnyService, &[&[u8]]) + Send + Sync>;

@@ -43,6 +43,7 @@ impl<S: ClusteredService + 'static> Simulation<S> {
             generator: None,
             queries: None,
             consumer: None,
+            feed_check: None,
             upgrade: None,
             model: None,
             state: None,
@@ -115,6 +116,14 @@ impl<S: ClusteredService + 'static> Simulation<S> {
     /// example with `assert!`. A simulation may have several invariants.
     pub fn invariant(mut self, check: impl Fn(&S) + Send + Sync + 'static) -> Self {
         self.setup.invariants.push(Arc::new(move |service| check(downcast(service))));
+        self
+    }
+
+    /// At the end of each run, `check` gets the service and all events that it has emitted. That
+    /// all members emit the same ones is always checked.
+    pub fn feed(mut self, check: impl Fn(&S, &[&[u8]]) + Send + Sync + 'static) -> Self {
+        self.setup.feed_check =
+            Some(Arc::new(move |service, events| check(downcast(service), events)));
         self
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use runtime::random::Rng;
-use typed::{Codec, Data, Reports, Service, Typed};
+use typed::{Codec, Data, Events, Reports, Service, Typed};
 
 use crate::Simulation;
 use crate::setup::Consumer;
@@ -67,6 +67,18 @@ impl<S: Service> Simulation<Typed<S>> {
             }),
         });
         self
+    }
+
+    /// Like [`Simulation::feed`].
+    pub fn events(self, check: impl Fn(&S, Vec<S::Event>) + Send + Sync + 'static) -> Self
+    where
+        S: Events,
+    {
+        self.feed(move |service, events| {
+            if let Some(state) = service.state() {
+                check(state, events.iter().map(|it| decoded(it)).collect());
+            }
+        })
     }
 
     /// Begins each run with the program of `Old`. Between the faults, the members get the new one

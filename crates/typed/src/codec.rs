@@ -2,13 +2,13 @@
 
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL};
 
 use crate::state::hash::skips_fields;
 
 /// First bytes, with none of which JSON begins.
 const BINARY: u8 = 1;
 const COMPACT: u8 = 2;
-const KEYED: u8 = 3;
 /// Deeper input could overflow the stack of every member. JSON has the same limit.
 const DEPTH_MAX: usize = 128;
 
@@ -49,8 +49,8 @@ impl Refusal {
     pub(crate) const fn bytes(self) -> &'static [u8] {
         match self {
             Self::Invalid => b"error: invalid",
-            Self::KeyReused => b"error: key reused",
-            Self::KeysFull => b"error: keys full",
+            Self::KeyReused => KEY_REUSED,
+            Self::KeysFull => KEYS_FULL,
             Self::Skipped => b"error: skipped",
             Self::Unencodable => b"error: unencodable",
         }
@@ -110,20 +110,12 @@ pub fn encode_request(
     key: Option<&[u8]>,
     value: &impl Serialize,
 ) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::with_capacity(128);
-    if let Some(key) = key {
-        let Ok(length @ 1..) = u8::try_from(key.len()) else {
-            return Err(format!("a key of {} bytes: expected 1 to 255", key.len()));
-        };
-        bytes.extend([KEYED, length].iter().chain(key));
-    }
+    let mut bytes = match key {
+        None => Vec::with_capacity(128),
+        Some(key) => (Envelope { key, ..Envelope::default() }.encode().filter(|_| !key.is_empty()))
+            .ok_or_else(|| format!("a key of {} bytes: expected 1 to 255", key.len()))?,
+    };
     codec.encode(value, &mut bytes).map(|()| bytes)
-}
-
-/// The key of a command, and the rest.
-pub(crate) fn split_key(request: &[u8]) -> Option<(&[u8], &[u8])> {
-    let [KEYED, length @ 1..=255, rest @ ..] = request else { return None };
-    rest.split_at_checked(usize::from(*length))
 }
 
 /// A value as JSON, for people.
@@ -154,7 +146,7 @@ mod tests {
             for low in [None, Some(1)] {
                 let value = Filter::Not(Box::new(Filter::Range { low, high: Some(2) }));
                 let bytes = encode_request(codec, Some(b"key"), &value).unwrap();
-                let (key, body) = split_key(&bytes).unwrap();
+                let Envelope { key, payload: body, .. } = Envelope::decode(&bytes).unwrap();
                 assert_eq!((key, Codec::of(body), decode(body)), (&b"key"[..], codec, Ok(value)));
                 for at in (0..body.len()).cycle().take(5_000) {
                     assert!(decode::<Filter>(&body[..at]).is_err());

@@ -2,9 +2,9 @@
 
 use std::marker::PhantomData;
 
-use cluster_service::{Cluster, ClusterSessionId, Outbox, OutboxError, TimeUnit};
+use cluster_service::{Cluster, ClusterSessionId, EventTooLong, Outbox, OutboxError, TimeUnit};
 
-use crate::{Codec, Reports};
+use crate::{Events, Options, Reports};
 
 /// The circumstances of a command or a timer.
 pub struct Context<'a, S> {
@@ -17,7 +17,8 @@ pub(crate) struct Scope<'a> {
     pub(crate) cluster: Cluster<'a>,
     pub(crate) session: Option<ClusterSessionId>,
     pub(crate) outbox: &'a mut Outbox,
-    pub(crate) codec: Codec,
+    pub(crate) caller: Option<&'a [u8]>,
+    pub(crate) options: &'a Options,
     pub(crate) buffer: &'a mut Vec<u8>,
 }
 
@@ -32,10 +33,29 @@ impl<'a, S> Context<'a, S> {
         time_of(&self.scope.cluster)
     }
 
-    /// The name of the client's key. Empty without one, and for a timer.
+    /// The name of the client's key, or of a gateway's caller. Empty without one, and for a timer.
     #[must_use]
     pub fn principal(&self) -> &str {
+        if let Some(caller) = self.scope.caller {
+            return str::from_utf8(caller).unwrap_or_default();
+        }
         self.scope.session.map_or("", |session| principal_of(&self.scope.cluster, session))
+    }
+}
+
+impl<S: Events> Context<'_, S> {
+    /// Adds an event to the feed, for any number of consumers (docs/services/feed.md).
+    ///
+    /// # Errors
+    /// Its encoding exceeds 100 KiB.
+    ///
+    /// # Panics
+    /// The [codec](Options::event_codec) cannot encode the event.
+    pub fn emit(&mut self, event: &S::Event) -> Result<(), EventTooLong> {
+        let Scope { cluster, options, buffer, .. } = &mut self.scope;
+        buffer.clear();
+        options.event_codec.encode(event, buffer).expect("an event can be encoded");
+        cluster.emit(buffer)
     }
 }
 
@@ -48,9 +68,9 @@ impl<S: Reports> Context<'_, S> {
     /// # Panics
     /// The codec cannot encode the report.
     pub fn report(&mut self, recipient: i64, report: &S::Report) -> Result<u64, OutboxError> {
-        let Scope { cluster, outbox, codec, buffer, .. } = &mut self.scope;
+        let Scope { cluster, outbox, options, buffer, .. } = &mut self.scope;
         buffer.clear();
-        codec.encode(report, buffer).expect("a report can be encoded");
+        options.report_codec.encode(report, buffer).expect("a report can be encoded");
         outbox.send(cluster, recipient, buffer).map(i64::cast_unsigned)
     }
 
@@ -70,7 +90,7 @@ impl<S: Reports> Context<'_, S> {
 pub struct QueryContext<'a>(pub(crate) &'a [u8]);
 
 impl QueryContext<'_> {
-    /// The name of the client's key. Empty without one.
+    /// The name of the client's key, or of a gateway's caller. Empty without one.
     #[must_use]
     pub fn principal(&self) -> &str {
         str::from_utf8(self.0).unwrap_or_default()

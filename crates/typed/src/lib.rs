@@ -16,7 +16,7 @@ mod versions;
 pub use codec::{Codec, Refusal};
 pub use context::{Context, QueryContext};
 pub use runner::Typed;
-pub use service::{OnTimer, Options, Reports, Service};
+pub use service::{Events, OnTimer, Options, Reports, Service};
 pub use state::State;
 pub use state::data::Data;
 pub use state::table::Table;

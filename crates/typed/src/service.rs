@@ -39,6 +39,12 @@ pub trait Service: State {
         let _ = options;
     }
 
+    /// Whether a client may read the [events](Events).
+    fn may_read_feed(&self, principal: &str) -> bool {
+        let _ = principal;
+        true
+    }
+
     /// Whether a client may take and acknowledge the [reports](Reports) of a recipient.
     fn may_receive(&self, principal: &str, recipient: i64) -> bool {
         let _ = (principal, recipient);
@@ -59,6 +65,12 @@ pub trait Reports {
     type Report: Data;
 }
 
+/// A service with a feed: see [`Context::emit`].
+pub trait Events {
+    /// What it emits.
+    type Event: Data;
+}
+
 /// The options of a service: see [`Service::configure`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -72,11 +84,19 @@ pub struct Options {
     pub reports: OutboxLimits,
     /// The encoding of reports.
     pub report_codec: Codec,
+    /// The encoding of events; JSON by default.
+    pub event_codec: Codec,
 }
 
 impl Default for Options {
     fn default() -> Self {
         let (reports, report_codec) = Default::default();
-        Self { key_time: Duration::from_secs(3600), key_bytes: 256 << 20, reports, report_codec }
+        Self {
+            key_time: Duration::from_secs(3600),
+            key_bytes: 256 << 20,
+            reports,
+            report_codec,
+            event_codec: Codec::Json,
+        }
     }
 }

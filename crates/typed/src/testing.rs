@@ -8,7 +8,7 @@ use wire::cluster::rules::Signal;
 use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 
-use crate::{Codec, Data, Reports, Service, Typed, decode, encode_request};
+use crate::{Codec, Data, Events, Reports, Service, Typed, decode, encode_request};
 
 const SESSION: i64 = 1;
 
@@ -84,6 +84,14 @@ impl<S: Service> TestService<S> {
         reports
     }
 
+    /// Takes the events that were emitted since the last call.
+    pub fn events(&mut self) -> Vec<S::Event>
+    where
+        S: Events,
+    {
+        self.cluster.events.drain(..).map(|event| decoded(&event)).collect()
+    }
+
     /// The state.
     #[must_use]
     pub fn state(&self) -> &S {
@@ -110,6 +118,7 @@ impl<S: Service> TestService<S> {
         let hashes = [old.service.state_hash(), cluster.service.state_hash()];
         assert!(hashes[0] == hashes[1], "a value of the state does not survive its encoding");
         (cluster.time, cluster.timers) = (old.time, old.timers.clone());
+        cluster.events = std::mem::take(&mut old.events);
         cluster.open(SESSION);
         TestService { cluster, number: self.number }
     }

@@ -29,6 +29,8 @@
 
 pub mod backup;
 pub mod egress;
+#[doc(hidden)]
+pub mod feed;
 pub mod identity;
 pub mod ingress;
 pub mod introduction;

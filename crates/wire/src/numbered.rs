@@ -35,6 +35,8 @@
 pub mod attachment;
 #[doc(hidden)]
 pub mod batch;
+#[doc(hidden)]
+pub mod envelope;
 pub mod reports;
 
 /// The answer to a message without a number, from a service that accepts only numbered ones. It is

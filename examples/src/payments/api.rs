@@ -75,7 +75,6 @@ pub enum Refusal {
     NoSuchAccount,
     NoSuchHold,
     NotEnoughMoney,
-    FeedFull,
 }
 
 /// A change of the book. The feed has each of them once.

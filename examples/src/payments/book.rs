@@ -12,10 +12,6 @@ use super::api::{
 /// The account from which money enters the ledger. Only its balance may be negative.
 pub const WORLD: AccountId = 0;
 const LONGEST_STATEMENT: u16 = 10_000;
-/// The recipient of all events.
-pub const FEED: i64 = 1;
-/// When a hold tries again to expire while the feed is full.
-const EXPIRE_AGAIN_MS: i64 = 1_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, Data)]
 pub struct Account {
@@ -48,9 +44,7 @@ pub struct Ledger<const RULES: u32 = 2> {
 
 impl<const RULES: u32> OnTimer<HoldId> for Ledger<RULES> {
     fn on_timer(&mut self, context: &mut Context<'_, Self>, id: HoldId) {
-        if self.commit(context, Event::Expired { id }).is_err() {
-            self.expiries.set(id, context.time() + EXPIRE_AGAIN_MS);
-        }
+        self.commit(context, Event::Expired { id });
     }
 }
 
@@ -62,14 +56,14 @@ impl<const RULES: u32> Ledger<RULES> {
     ) -> Result<Answer, Refusal> {
         match command {
             Command::Read { read } => self.read(&read),
-            command => self.commit(context, self.decide(command, context.time())?),
+            command => Ok(self.commit(context, self.decide(command, context.time())?)),
         }
     }
 
-    fn commit(&mut self, context: &mut Context<'_, Self>, event: Event) -> Result<Answer, Refusal> {
-        context.report(FEED, &event).map_err(|_| Refusal::FeedFull)?;
+    fn commit(&mut self, context: &mut Context<'_, Self>, event: Event) -> Answer {
+        context.emit(&event).expect("`decide` limits the length");
         self.apply(event);
-        Ok(Answer::Done)
+        Answer::Done
     }
 
     fn decide(

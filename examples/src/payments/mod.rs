@@ -7,10 +7,10 @@ pub mod api;
 mod book;
 pub mod v1;
 
-use coracle::typed::{Context, Options, Previous, QueryContext, Reports, Service};
+use coracle::typed::{Context, Events, Previous, QueryContext, Service};
 
 use api::{Answer, Command, Event, Read};
-pub use book::{Account, FEED, Ledger, Transfer, WORLD};
+pub use book::{Account, Ledger, Transfer, WORLD};
 
 impl Service for Ledger {
     type Command = Command;
@@ -29,12 +29,8 @@ impl Service for Ledger {
     fn previous() -> Option<Previous<Self>> {
         Some(Previous::new::<Ledger<1>>())
     }
-
-    fn configure(options: &mut Options) {
-        options.reports.kept_bytes = 1 << 30;
-    }
 }
 
-impl<const RULES: u32> Reports for Ledger<RULES> {
-    type Report = Event;
+impl<const RULES: u32> Events for Ledger<RULES> {
+    type Event = Event;
 }

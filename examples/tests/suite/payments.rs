@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use coracle::testkit::{Rng, Simulation};
 use coracle::typed::TestService;
+use coracle_examples::payments::Ledger;
 use coracle_examples::payments::api::{Answer, Command, Event, Payment, Read, Split};
-use coracle_examples::payments::{FEED, Ledger};
 
 fn command(random: &mut Rng) -> Command {
     let (from, to, amount) = (random.below(3), random.below(4), random.below(50) as u32);
@@ -30,20 +30,21 @@ fn money_feed_and_statements_agree_under_faults_and_through_an_upgrade() {
             account => Read::Statement { account, limit: 5 },
         })
         .always(|ledger| assert_eq!(ledger.accounts.values().map(|it| it.balance).sum::<i64>(), 0))
-        .reports(FEED, |ledger, events| {
+        .events(|ledger, events| {
             let mut copy: Ledger = Ledger::default();
             events.into_iter().for_each(|event| copy.apply(event));
             assert_eq!((&copy.accounts, &copy.transfers), (&ledger.accounts, &ledger.transfers));
         })
         .upgrade_from::<Ledger<1>>()
         .run();
-    assert!(summary.queries > 100 && summary.reports > 100 && summary.switches == summary.seeds);
+    assert!(summary.queries > 100 && summary.switches == summary.seeds);
 }
 
 #[test]
 fn what_version_2_adds_is_invalid_until_the_switch_and_holds_and_keys_outlive_that() {
     const DONE: &[u8] = br#"{"is":"done"}"#;
-    let open = [&b"\x03\x03key"[..], br#"{"op":"open","first":0,"count":50000}"#].concat();
+    let open =
+        [&b"\x03\xc7caller\0\x03key"[..], br#"{"op":"open","first":0,"count":50000}"#].concat();
     let hold = r#"{"op":"hold","id":7,"payment":{"from":0,"to":1,"amount":5},"for_ms":10}"#;
     let memo = r#"{"op":"transfer","id":1,"payment":{"from":0,"to":1,"amount":5,"memo":null}}"#;
     let split = r#"{"op":"split","id":2,"from":0,"to":[1,2],"amount":8}"#;
@@ -53,6 +54,6 @@ fn what_version_2_adds_is_invalid_until_the_switch_and_holds_and_keys_outlive_th
     let mut new = old.upgrade::<Ledger>();
     assert_eq!([&open, memo.as_bytes(), split.as_bytes()].map(|it| new.request(it)), [DONE; 3]);
     new.advance(Duration::from_millis(10));
-    assert_eq!(new.reports(FEED).pop(), Some(Event::Expired { id: 7 }));
+    assert_eq!(new.events().pop(), Some(Event::Expired { id: 7 }));
     assert_eq!(new.query(&Read::Balance { account: 0 }), Answer::Balance { balance: -13, held: 0 });
 }

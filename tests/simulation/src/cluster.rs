@@ -37,6 +37,7 @@ mod contents;
 mod disk_faults;
 mod encryption;
 mod faults;
+mod feed;
 pub mod fixture;
 mod fixture_faults;
 mod fixture_scripts;

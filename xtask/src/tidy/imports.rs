@@ -58,7 +58,7 @@ const CRATES: [Crate; 32] = [
     Crate {
         name: "cluster-service",
         layer: 5,
-        imports: &["wire", "memory", "runtime", "client", "archive-client"],
+        imports: &["wire", "memory", "runtime", "client", "archive-client", "cluster-client"],
     },
     Crate { name: "cluster-client", layer: 5, imports: &["wire", "memory", "runtime", "client"] },
     Crate {

@@ -42,7 +42,7 @@ enum Command {
     Issue {
         /// What services see as the principal. Members are called member-0, member-1, ...
         name: String,
-        /// client, backup, operator or member.
+        /// client, gateway, backup, operator or member.
         #[arg(long)]
         role: Role,
         #[command(flatten)]

@@ -3,6 +3,7 @@
 pub(crate) mod describe;
 pub(crate) mod doctor;
 pub(crate) mod errors;
+pub(crate) mod feed;
 pub(crate) mod log_end;
 pub(crate) mod loss;
 pub(crate) mod member;

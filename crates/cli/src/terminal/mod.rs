@@ -1,4 +1,5 @@
 //! Output for the terminal.
 
+pub(crate) mod connection_flags;
 pub(crate) mod output;
 pub(crate) mod table;

@@ -12,13 +12,13 @@ use runtime::{Nanos, Now, Work};
 use wire::position::TERM_LENGTH_MIN;
 use wire::uri::{ChannelUri, key};
 
-use crate::ingress::Route;
 use super::patience::{PATIENCE_MIN, Patience};
 use super::{Session, State};
 use crate::config::Config;
 use crate::connect::{Connect, Context, Progress, Refusal};
 use crate::credentials::FixedCredentials;
 use crate::endpoints::MemberEndpoint;
+use crate::ingress::Route;
 
 /// Answers use the egress stream id plus this offset, so that they do not depend on the session's
 /// image, which may be lost.

@@ -3,30 +3,37 @@
 
 use wire::counters::table::CounterRow;
 
-use super::{Cluster, GaugeId};
+use super::{Cluster, Gauge, Gauges};
 
 impl Cluster<'_> {
     #[doc(hidden)]
     #[inline]
     pub fn add_to_counter(&mut self, counter: &CounterRow, occurrences: usize) {
         if occurrences > 0 {
-            self.change_counter(counter, |value| value + occurrences as i64);
+            self.gauges.change_counter(counter, |value| value + occurrences as i64);
         }
     }
 
     #[doc(hidden)]
     #[inline]
     pub fn set_counter(&mut self, counter: &CounterRow, value: usize) {
-        self.change_counter(counter, |_| value as i64);
+        self.gauges.change_counter(counter, |_| value as i64);
     }
+}
 
-    fn change_counter(&mut self, counter: &CounterRow, change: impl FnOnce(i64) -> i64) {
+impl Gauges {
+    pub(crate) fn change_counter(&mut self, counter: &CounterRow, change: impl FnOnce(i64) -> i64) {
         let (type_id, label) = (counter.type_id.0, counter.label);
-        let existing = self.gauges.gauges.iter().position(|gauge| gauge.type_id == type_id);
-        let value = change(existing.map_or(0, |index| self.gauges.gauges[index].value));
-        if existing.is_some() || value != 0 {
-            let gauge = existing.map_or_else(|| self.add_gauge(type_id, label), GaugeId);
-            self.set_gauge(gauge, value);
+        match self.gauges.iter_mut().find(|gauge| gauge.type_id == type_id) {
+            Some(gauge) => gauge.value = change(gauge.value),
+            None => {
+                let value = change(0);
+                self.gauges.extend((value != 0).then(|| Gauge {
+                    label: label.into(),
+                    type_id,
+                    value,
+                }));
+            }
         }
     }
 }

@@ -6,6 +6,7 @@ use wire::cluster::service::ToModule;
 use wire::position::StreamId;
 
 use super::{Cluster, Egress, Event, SendError};
+use crate::feed::tail::Tail;
 use crate::message_claim::MessageClaim;
 use crate::requests::Requests;
 use crate::service::{ClusterSessionId, TimerId};
@@ -37,12 +38,13 @@ impl Cluster<'_> {
         requests.set_longest_message(self.requests.longest_message());
         let mut egress =
             RecordingEgress { inner: self.egress, sent: Vec::new(), forwarded: 0, error: None };
-        let mut failure = None;
+        let (mut failure, mut tail) = (None, Tail::default());
         call(&mut Cluster {
             requests: &mut requests,
             egress: &mut egress,
             gauges: self.gauges,
             failure: &mut failure,
+            tail: Some(&mut tail),
             ..*self
         });
         egress.forward_claimed();
@@ -53,6 +55,9 @@ impl Cluster<'_> {
             outputs.extend(self.repeat_request(request).filter(|it| !is_proposal(it)));
             true
         });
+        for event in tail.events() {
+            outputs.extend(self.emit(event).map(|()| Output::Emit(event.to_vec())));
+        }
         if let Some(error) = requests.take_refused() {
             self.requests.record_refusal(error);
         }

@@ -37,6 +37,8 @@ const EPOCHS: u8 = 2;
 const MARKED_CLIENT: u8 = 3;
 const MARKED_ANSWER: u8 = 4;
 const SESSION: u8 = 5;
+/// These come last. `keys.rs` has their layout.
+pub(super) const KEY: u8 = 6;
 
 /// Identifies a record, and orders all records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,6 +49,8 @@ enum RecordKey {
     /// Client with epochs; epoch and number of the answer, or zeros for the client itself, or
     /// `(0, 1)` for its session.
     Marked(i64, (i64, i64)),
+    /// The number of an answer to a key.
+    Key(i64),
 }
 
 impl RecordKey {
@@ -57,6 +61,7 @@ impl RecordKey {
         let client = i64::from_le_bytes(*client);
         match kind {
             EPOCHS => Some(Self::Epochs),
+            KEY => Some(Self::Key(client)),
             PLAIN_CLIENT => Some(Self::Plain(client, 0)),
             PLAIN_ANSWER => Some(Self::Plain(client, AnswerHeader::decode(rest)?.0.number)),
             MARKED_CLIENT => Some(Self::Marked(client, (0, 0))),
@@ -104,6 +109,7 @@ impl Deduplication {
             .then(|| [&[EPOCHS][..], &self.last_epoch.to_le_bytes()].concat());
         let (plain_start, marked_start) = match last {
             None | Some(RecordKey::Epochs) => (Bound::Unbounded, Bound::Unbounded),
+            Some(RecordKey::Key(_)) => (Bound::Excluded(i64::MAX), Bound::Excluded(i64::MAX)),
             Some(RecordKey::Plain(client, _)) => (Bound::Included(client), Bound::Unbounded),
             // All records of clients of the first version precede `last`, so their range is empty.
             Some(RecordKey::Marked(client, _)) => {
@@ -138,7 +144,9 @@ impl Deduplication {
                 .chain(session)
                 .chain(answers.map(move |it| answer_record(MARKED_ANSWER, client, it)))
         });
-        epochs.into_iter().chain(plain).chain(marked)
+        let last_key = if let Some(RecordKey::Key(number)) = last { number } else { -1 };
+        let keys = self.keys.records_after(last_key).map(<[u8]>::to_vec);
+        epochs.into_iter().chain(plain).chain(marked).chain(keys)
     }
 
     /// Restores a record of a snapshot. The order must be that of [`Deduplication::records`].
@@ -152,6 +160,7 @@ impl Deduplication {
     fn restore_record(&mut self, record: &[u8]) -> Option<()> {
         let (&kind, rest) = record.split_first()?;
         match kind {
+            KEY => return self.keys.insert(record.into()),
             EPOCHS => {
                 let [last_epoch] = decode_words(rest)?;
                 self.last_epoch = Some(last_epoch).filter(|&epoch| epoch >= 1)?;
@@ -263,7 +272,7 @@ fn answer_record(kind: u8, client: i64, answer: &[u8]) -> Vec<u8> {
 }
 
 /// Decodes exactly `COUNT` words; `None` if the length differs.
-fn decode_words<const COUNT: usize>(bytes: &[u8]) -> Option<[i64; COUNT]> {
+pub(super) fn decode_words<const COUNT: usize>(bytes: &[u8]) -> Option<[i64; COUNT]> {
     let (words, []) = bytes.as_chunks::<8>() else { return None };
     let words: &[[u8; 8]; COUNT] = words.try_into().ok()?;
     Some(words.map(i64::from_le_bytes))

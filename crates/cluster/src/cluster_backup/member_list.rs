@@ -50,7 +50,7 @@ pub(crate) fn remove_member_list(files: &dyn Files, directory: &Path) -> io::Res
 pub(super) struct MemberList {
     files: Arc<dyn Files>,
     directory: PathBuf,
-    members: Vec<ClusterMember>,
+    pub(super) members: Vec<ClusterMember>,
     background: Box<dyn Background>,
     state: State,
 }

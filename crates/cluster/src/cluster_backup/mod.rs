@@ -49,9 +49,12 @@ use wire::position::StreamId;
 use wire::uri::{ChannelUri, UriError, key};
 
 use crate::features::identity::{CopyIdentity, SourceRefusal};
+use crate::features::queries::standby::{Admission, StandbyQueries};
 use crate::files::recording_log::{RecordingLog, RecordingLogError};
 use crate::log::archive::LogFault;
 use crate::log::archive::environment::{Cleanup, POLL_INTERVAL};
+use crate::transport::authentication::Authenticator;
+use crate::transport::room::Room;
 pub use gauges::{COMPLETE_TIME_TYPE, ERRORS_TYPE, SOURCE_MEMBER_TYPE, SOURCE_POSITION_TYPE};
 use member_list::MemberList;
 pub(crate) use member_list::remove_member_list;
@@ -258,6 +261,7 @@ pub struct ClusterBackup {
     archive_config: archive_client::Config,
     /// `None` unless this is a standby.
     services: Option<FeedOptions>,
+    admission: Option<Admission>,
     /// See [`ClusterBackup::once`].
     single_copy_timeout: Option<Nanos>,
     stage: Stage,
@@ -335,6 +339,7 @@ pub fn launch(
         config,
         archive_config: archive,
         services: None,
+        admission: None,
         single_copy_timeout: None,
         stage: Stage::ConnectingToDriver(Box::new((connecting, startup))),
     })
@@ -356,6 +361,20 @@ impl ClusterBackup {
             channels: member.channels.clone(),
         });
         self
+    }
+
+    /// Lets consumers read the feeds of the services at the ingress endpoint of `member`.
+    #[doc(hidden)]
+    pub fn serve_feed(
+        &mut self,
+        member: &crate::config::Config,
+        authenticator: Box<dyn Authenticator>,
+        (ports, driver_directory): (&Ports, &Path),
+    ) -> Result<(), crate::config::ConfigError> {
+        let (settings, channels) = (member.check()?, member.channels.clone());
+        let room = Room::new(&ports.files, driver_directory);
+        self.admission = Some(Admission { settings, channels, authenticator, room });
+        Ok(())
     }
 
     /// Lets the agent end with [`Halt::Terminated`] once the copy has all that the leader had
@@ -433,6 +452,7 @@ impl ClusterBackup {
         let gauges = gauges::initial_counters(&client.handle(), self.config.cluster_id);
         let feed = self.services.clone().map(|options| ServiceFeed::new(options, &client.handle()));
         self.stage = Stage::Running(Box::new(Running {
+            queries: self.admission.take().map(|it| StandbyQueries::new(&client.handle(), it)),
             config: self.config.clone(),
             archive_config: self.archive_config.clone(),
             client,

@@ -37,8 +37,10 @@ use super::source_end::SourceEnd;
 use super::term_scan::TermScan;
 use super::{BackupError, Config, MEMBERS_FILE_NAME, Report};
 use crate::features::identity::{self, CopyIdentity};
+use crate::features::queries::standby::StandbyQueries;
 use crate::files::recording_log::RecordingLog;
 use crate::log::archive::environment::{Cleanup, POLL_INTERVAL};
+use crate::member::Errors;
 use crate::member::counter_set::CounterSet;
 
 /// How often the backup checks whether another process has asked it to end.
@@ -84,6 +86,8 @@ pub(super) struct Running {
     pub(super) members: MemberList,
     /// `None` unless this is a standby: a backup that also runs services.
     pub(super) feed: Option<ServiceFeed>,
+    /// `None` unless consumers may read from this standby.
+    pub(super) queries: Option<StandbyQueries>,
     pub(super) pruning: Pruning,
     pub(super) attempts: Attempts,
     /// `None` unless the backup ends after one complete copy.
@@ -173,12 +177,17 @@ impl Running {
         // while a long log is scanned.
         let read = if let Phase::Scan(scan) = &self.phase { scan.work_count() } else { 0 };
         let fed = self.feed_services(now)?;
+        let mut errors = Errors::default();
+        let served = self.queries.as_mut().map_or(Ok(Work::NONE), |it| it.poll(now, &mut errors));
+        let work = work.and(served.map_err(super::failed)?);
+        errors.0.iter().for_each(|text| self.ownership.mark_file.record_error(now, text));
         Ok(work.and(polled).and(Work::done(read + fed)).due(now.mono + POLL_INTERVAL))
     }
 
     /// Passes the copied log to the services, if this is a standby (a backup that runs services).
     fn feed_services(&mut self, now: Now) -> Result<usize, Halt> {
         let Some(feed) = &mut self.feed else { return Ok(0) };
+        feed.name_sources(&self.config.catchup_endpoint, &self.members.members);
         let clients = (&mut self.archive, &self.client.handle());
         let fed = feed.poll(clients, &self.recording_log, self.attempts.may_start_services(), now);
         fed.map_err(|error| Halt::Failed(error.to_string()))

@@ -16,13 +16,16 @@ use client::{Counter, Handle, Pending, Publication, Subscription};
 use consensus::{RecordingId, ServiceInput, newest_snapshot};
 use runtime::{Nanos, Now};
 use wire::cluster::Role;
+use wire::cluster::feed::FeedSources;
 use wire::cluster::service::JoinLog;
 use wire::message::Message;
 use wire::position::{Position, SessionId, StreamId};
 use wire::uri::{ChannelUri, key};
 
+use crate::features::queries::feed_sources;
 use crate::files::recording_log::RecordingLog;
 use crate::member::counters::{self, COMMIT_POSITION_TYPE, RECOVERY_TYPE};
+use crate::members::ClusterMember;
 use crate::options::config::ChannelsConfig;
 use crate::transport::services::codec::{self, FromService};
 
@@ -97,6 +100,8 @@ pub(super) struct ServiceFeed {
     /// Number of services whose acknowledgement is still missing. Each service sends one when it
     /// has started, and one whenever it has joined a replay.
     missing_acks: usize,
+    /// Whether a container has asked from where to copy events.
+    wants_sources: bool,
     state: State,
 }
 
@@ -139,6 +144,7 @@ impl ServiceFeed {
             log: None,
             position: Position(0),
             missing_acks: 0,
+            wants_sources: false,
             state: State::Waiting(None),
             options,
         }
@@ -153,6 +159,16 @@ impl ServiceFeed {
     /// The position from which the services need the log; `None` before they start.
     pub(super) fn position(&self) -> Option<Position> {
         self.log.map(|_| self.position)
+    }
+
+    /// The container asks again if this answer is lost.
+    pub(super) fn name_sources(&mut self, own: &str, members: &[ClusterMember]) {
+        if std::mem::take(&mut self.wants_sources)
+            && !members.is_empty()
+            && let Some(publication) = &self.to_services.value
+        {
+            let _ = publication.offer(&feed_sources(own, members.iter(), &self.options.channels));
+        }
     }
 
     /// Runs one pass, and returns the amount of work. The services start only once `may_start` is
@@ -199,6 +215,9 @@ impl ServiceFeed {
     fn receive(&mut self) -> Result<usize, FeedError> {
         let Some(subscription) = self.from_services.poll()? else { return Ok(0) };
         Ok(subscription.poll(FRAGMENT_LIMIT, |fragment| {
+            // Only a standby that serves consumers needs the events from before its start.
+            self.wants_sources |= self.options.channels.has_standby_feed
+                && FeedSources::decode(fragment.payload()).is_ok();
             // An acknowledgement is short, so it is never fragmented.
             let message = fragment.is_whole().then(|| codec::decode(fragment.payload(), 0));
             if let Some(Ok(Some(FromService::Input(ServiceInput::Ack { .. })))) = message {

@@ -117,6 +117,8 @@ runtime::config! {
         /// Whether the streams of clients have memory only for the data in flight. The room in the
         /// driver's directory then limits the sessions too: see docs/clients/client-streams.md.
         has_elastic_clients: bool = false, "coracle.cluster.elastic.clients";
+        /// Whether consumers may read the feed from this standby, at its ingress endpoint.
+        has_standby_feed: bool = false, "coracle.standby.feed";
         /// Whether the leader sends an additional `NewLeaderEvent` when it transfers leadership.
         /// The event makes Aeron's clients stop sending during the transfer: see
         /// docs/operating/upgrade.md.

@@ -87,7 +87,7 @@ pub trait Authenticator: Send {
     ) -> Verdict {
         match self.on_connect(session, credentials, now) {
             Verdict::Accepted { principal } if principal.is_empty() => {
-                Verdict::Accepted { principal: key.name().into() }
+                Verdict::Accepted { principal: key.principal().into() }
             }
             verdict => verdict,
         }

@@ -29,6 +29,8 @@ use crate::options::channels;
 use crate::options::config::{ChannelsConfig, Settings};
 use crate::transport::reject;
 
+/// The roles that may send messages and queries.
+pub(crate) const AUDIENCE: &str = "client,gateway,operator,member";
 /// A subscription that could not be added is requested again after this time. The cause may be
 /// temporary, such as a host name that does not resolve.
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
@@ -120,7 +122,7 @@ impl Ingress {
         Self {
             handle: handle.clone(),
             stream_id: StreamId(config.ingress_stream_id),
-            channel: handle.open_to("client,operator,member", &channel.to_string()),
+            channel: handle.open_to(AUDIENCE, &channel.to_string()),
             has_key: handle.has_key(),
             is_shared: channels::is_ingress_shared(&settings.ingress),
             is_ipc_allowed: config.ingress_ipc_allowed && !settings.ingress.is_ipc(),

@@ -11,6 +11,7 @@ use client::{
 use consensus::{Consensus, Outcome, ServiceAction, ServiceId, ServiceInput};
 use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError};
+use wire::cluster::feed::FeedSources;
 use wire::cluster::retention::SnapshotCommand;
 use wire::cluster::rules::RulesReport;
 use wire::cluster::state_hash::StateHash;
@@ -123,6 +124,8 @@ pub struct Services {
     state_hashes: VecDeque<StateHash>,
     /// The last report of a typed service.
     rules: Option<Vec<u8>>,
+    /// Whether a container has asked from where to copy events.
+    pub(crate) wants_feed_sources: bool,
     buffer: Vec<u8>,
 }
 
@@ -138,6 +141,7 @@ impl Services {
             queries: Vec::new(),
             state_hashes: VecDeque::new(),
             rules: None,
+            wants_feed_sources: false,
             buffer: Vec::new(),
         }
     }
@@ -167,6 +171,9 @@ impl Services {
                     Ok(None) if RulesReport::decode(message.payload()).is_ok() => {
                         *rules = Some(message.payload().to_vec());
                     }
+                    Ok(None) if FeedSources::decode(message.payload()).is_ok() => {
+                        self.wants_feed_sources = true;
+                    }
                     Ok(None) => state_hashes.extend(StateHash::decode(message.payload())),
                     Err(error) => on_error(error.into()),
                 }
@@ -186,7 +193,7 @@ impl Services {
         RulesReport::decode(self.rules.as_ref()?).ok()
     }
 
-    /// Gives the services a message that another member repeats, so it may be lost.
+    /// Gives the services a message that is repeated, so it may be lost.
     pub(crate) fn pass_on(&self, message: &[u8]) {
         let _ = offer(&self.publication, message);
     }

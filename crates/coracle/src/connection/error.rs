@@ -39,6 +39,9 @@ pub enum ConnectionError {
     /// [recipient](super::ConnectOptions::recipient).
     #[error(transparent)]
     Reports(ReportError),
+    /// A consumer cannot continue from its place.
+    #[error(transparent)]
+    Feed(#[from] cluster_client::FeedError),
     /// `request` was called on a connection without numbered messages.
     #[error(
         "without numbered messages, no answer can be matched to a request: use send and receive"
@@ -94,6 +97,8 @@ pub enum ConnectionStatus {
     Reconnecting { cause: String },
     /// The connection was closed, or has failed.
     Closed,
+    /// The connection has no session, because of [`read_only`](super::ConnectOptions::read_only).
+    ReadOnly,
 }
 
 impl fmt::Display for ConnectionStatus {
@@ -104,6 +109,7 @@ impl fmt::Display for ConnectionStatus {
             }
             Self::Reconnecting { cause } => write!(formatter, "reconnecting: {cause}"),
             Self::Closed => formatter.write_str("closed"),
+            Self::ReadOnly => formatter.write_str("read-only"),
         }
     }
 }

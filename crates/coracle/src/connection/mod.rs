@@ -11,6 +11,7 @@ mod blocking;
 mod calls;
 mod error;
 mod exchange;
+mod feed;
 mod idling;
 mod inbox;
 mod mailbox;
@@ -63,6 +64,7 @@ pub struct ClusterConnection {
     worker: Arc<WorkerThread>,
     timeout: Duration,
     is_numbered: bool,
+    is_read_only: bool,
     auto_acknowledge: bool,
     reports_after: u64,
 }
@@ -101,11 +103,26 @@ impl ClusterConnection {
     ) -> Result<Self, ConnectionError> {
         options.check()?;
         let members = members::parse(members, options.base_port)?;
-        let ConnectOptions { timeout, is_numbered, auto_acknowledge, reports_after, .. } = options;
+        let ConnectOptions {
+            timeout,
+            is_numbered,
+            is_read_only,
+            auto_acknowledge,
+            reports_after,
+            ..
+        } = options;
         let (worker, mailbox) = WorkerThread::spawn(members, options)?;
         Call::new(&mailbox).wait_until_open().await?;
         let worker = Arc::new(worker);
-        Ok(Self { mailbox, worker, timeout, is_numbered, auto_acknowledge, reports_after })
+        Ok(Self {
+            mailbox,
+            worker,
+            timeout,
+            is_numbered,
+            is_read_only,
+            auto_acknowledge,
+            reports_after,
+        })
     }
 
     /// Sends a message, and returns the service's answer to it.
@@ -146,6 +163,7 @@ impl ClusterConnection {
         &self,
         message: &[u8],
     ) -> Result<PendingAnswer, ConnectionError> {
+        self.check_is_writable()?;
         if !self.is_numbered {
             return Err(ConnectionError::RequestWithoutNumbers);
         }
@@ -170,6 +188,7 @@ impl ClusterConnection {
     /// # Errors
     /// As [`ClusterConnection::send`], except for the timeout.
     pub async fn send_async(&self, message: &[u8]) -> Result<u64, ConnectionError> {
+        self.check_is_writable()?;
         Call::new(&self.mailbox).send(message).await
     }
 
@@ -284,6 +303,13 @@ impl ClusterConnection {
         }
         let text = "the connection belongs to the parent process: connect again after a fork";
         Err(ConnectionError::Failed(text.to_string()))
+    }
+
+    fn check_is_writable(&self) -> Result<(), ConnectionError> {
+        match self.is_read_only {
+            true => Err(options::invalid("read_only", true, "this connection sends no messages")),
+            false => Ok(()),
+        }
     }
 
     fn block_until_accepted<T>(

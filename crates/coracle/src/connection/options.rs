@@ -34,6 +34,7 @@ pub enum DriverChoice {
 #[must_use]
 pub struct ConnectOptions {
     pub(super) is_numbered: bool,
+    pub(super) is_read_only: bool,
     pub(super) secret: Secret,
     pub(super) key_file: Option<PathBuf>,
     pub(super) encryption: Option<Encryption>,
@@ -62,6 +63,7 @@ impl ConnectOptions {
     pub fn new() -> Self {
         Self {
             is_numbered: true,
+            is_read_only: false,
             secret: Secret::default(),
             key_file: None,
             encryption: None,
@@ -87,6 +89,12 @@ impl ConnectOptions {
     /// available.
     pub fn numbered(self, is_numbered: bool) -> Self {
         Self { is_numbered, ..self }
+    }
+
+    /// With true, the connection opens no session, and has only queries and the feed. It needs no
+    /// leader to connect, so it can also read the feed of a standby.
+    pub fn read_only(self, is_read_only: bool) -> Self {
+        Self { is_read_only, ..self }
     }
 
     /// This client's file of `coracle keys issue`; by default the one that the variable
@@ -194,6 +202,7 @@ impl ConnectOptions {
     fn parse_option(self, option: &str, text: &str) -> Result<Self, String> {
         Ok(match option {
             "numbered" => self.numbered(Setting::parse(text)?),
+            "read_only" => self.read_only(Setting::parse(text)?),
             "secret" => self.secret(text),
             "secret_file" => self.secret_file(text),
             "key_file" => self.key_file(text),
@@ -214,11 +223,21 @@ impl ConnectOptions {
             _ => {
                 return Err("unknown option, expected numbered, secret, secret_file, key_file, \
                             encryption, connect_timeout, timeout, window, base_port, \
-                            local_address, term_length, driver, name, recipient, reports_after \
-                            or auto_acknowledge"
+                            local_address, term_length, driver, name, recipient, reports_after, \
+                            auto_acknowledge or read_only"
                     .to_string());
             }
         })
+    }
+
+    /// Finds what no later attempt to connect would mend. Blocks to read the files.
+    #[cfg(feature = "gateway")]
+    pub(crate) fn check_for(&self, members: &str) -> Result<(), ConnectionError> {
+        for path in [self.key_file.as_deref(), self.secret.file()].into_iter().flatten() {
+            std::fs::File::open(path)
+                .map_err(|it| invalid("file", path.display(), &it.to_string()))?;
+        }
+        super::members::parse(members, self.base_port).and_then(|_| self.check())
     }
 
     pub(super) fn check(&self) -> Result<(), ConnectionError> {

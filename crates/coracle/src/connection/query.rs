@@ -27,7 +27,11 @@ impl ClusterConnection {
     /// has ended. It is always safe to repeat a query.
     pub fn query(&self, query: &[u8]) -> Result<Vec<u8>, ConnectionError> {
         let answer = block_on(pin!(self.query_async(query)), self.timeout);
-        answer.unwrap_or_else(|| Err(self.mailbox.queries.timeout_error(self.timeout)))
+        answer.unwrap_or_else(|| Err(self.query_timeout_error(self.timeout)))
+    }
+
+    pub(crate) fn query_timeout_error(&self, waited: Duration) -> ConnectionError {
+        self.mailbox.queries.timeout_error(waited)
     }
 
     /// Like [`ClusterConnection::query`]. Dropping the future cancels the query.

@@ -257,6 +257,13 @@ impl Worker {
 
     fn step(&mut self, now: Now) -> Result<Work, Failure> {
         match &mut self.phase {
+            Phase::Pausing { .. } if self.options.is_read_only => {
+                if self.connect_deadline.take().is_some() {
+                    let status = WorkerEvent::Status(ConnectionStatus::ReadOnly);
+                    self.exchange.events.extend([status, WorkerEvent::Open { longest_message: 0 }]);
+                }
+                return Ok(Work::NONE);
+            }
             Phase::Pausing { until } if now.mono < *until => return Ok(Work::NONE.due(*until)),
             Phase::Pausing { .. } => {
                 let directory = self.driver.find(&self.ports, now)?.map_err(Failure::Temporary)?;

@@ -14,6 +14,8 @@ use node::{Idle, Profile, Threads};
 
 use value::Value;
 
+use crate::monitor::ListenAddress;
+
 /// A row is `name: type = "default", "VALUE OF THE FLAG"`, then `sets` or `implies`: see [`Key`].
 macro_rules! keys {
     ($($(#[doc = $doc:literal])+ $name:ident: $type:ty $(= $default:literal)?, $value:literal
@@ -122,6 +124,12 @@ keys! {
     snapshot_by: SnapshotBy = "all", "all|follower", sets &[retention::BY];
     /// Keep this many snapshots. Remove older ones, and the log before the oldest kept one.
     keep_snapshots: u32 = "keep everything", "COUNT", sets &[retention::KEEP];
+    /// Keep this many bytes of the events of a service (docs/services/feed.md).
+    feed_size: u64 = "4g", "SIZE", sets &["coracle.feed.size"];
+    /// Keep events for this long.
+    feed_age: Interval = "7d", "DURATION", sets &["coracle.feed.age"];
+    /// Serve HTTP at HOST:PORT, or at this port on loopback (docs/operating/gateway.md).
+    gateway: ListenAddress, "ADDRESS", implies &["coracle.gateway.listen"];
 }
 
 /// The properties that follow from the endpoints of the members.

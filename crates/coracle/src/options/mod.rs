@@ -2,6 +2,8 @@
 
 pub(crate) mod backup_configuration;
 pub(crate) mod directory_warning;
+#[cfg_attr(not(feature = "gateway"), allow(unreachable_pub))]
+pub(crate) mod gateway_options;
 pub mod keys;
 pub(crate) mod node_configuration;
 pub mod node_options;

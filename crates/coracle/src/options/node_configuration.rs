@@ -17,10 +17,13 @@ use node::{Config, Profile, Threads};
 use runtime::config::OptionRow;
 
 use crate::monitor::{EventFormat, Monitor, MonitorOptions, Observer, Place};
+use crate::options::gateway_options::GatewayOptions;
 use crate::options::node_options::NodeOptions;
 use crate::options::own_name::name_warning;
 use crate::options::port_warning::port_warning;
-use crate::options::properties::{GivenOptions, OptionsError, Sources, aeron, options_of_all};
+use crate::options::properties::{
+    GivenOptions, OptionsError, Sources, aeron, options_of_all, set_in_all,
+};
 use crate::run::node_threads::{Node, NodeStartError, add_desk, standby};
 use merged::MergedOptions;
 use promotion::Promotion;
@@ -34,6 +37,7 @@ pub struct NodeConfiguration {
     /// change them before the launch.
     pub config: Config,
     run: RunOptions,
+    gateway: GatewayOptions,
     merged: MergedOptions,
 }
 
@@ -64,8 +68,10 @@ impl NodeConfiguration {
 
     /// The second half of [`NodeConfiguration::read`].
     pub(crate) fn from_merged(mut merged: MergedOptions) -> Result<Self, OptionsError> {
-        let mut run = RunOptions::default();
-        merged.apply(|name, text| run.set(name, text))?;
+        let (mut run, mut gateway) = (RunOptions::default(), GatewayOptions::default());
+        gateway.listen.clone_from(&merged.options.gateway);
+        merged
+            .apply(|name, text| set_in_all(name, [run.set(name, text), gateway.set(name, text)]))?;
         merged.choose_threads();
         let config = merged.config()?;
         let shared_idle = merged.threading_option("aeron.shared.idle.strategy");
@@ -90,14 +96,19 @@ impl NodeConfiguration {
             .given
             .warnings
             .extend(name_warning(&config, run.standby_of.as_deref().unwrap_or("")));
-        Ok(Self { config, run, merged })
+        Ok(Self { config, run, gateway, merged })
     }
 
     /// All properties of a node with their defaults, ordered by name.
     #[must_use]
     pub fn options() -> Vec<OptionRow> {
         let ids = cluster::config::MemberConfig::options();
-        let mut rows = options_of_all([Config::options(), RunOptions::options(), ids]);
+        let mut rows = options_of_all([
+            Config::options(),
+            RunOptions::options(),
+            GatewayOptions::options(),
+            ids,
+        ]);
         rows.sort_by_key(|row| row.property);
         rows
     }
@@ -169,7 +180,7 @@ impl NodeConfiguration {
     ) -> Result<Node, NodeStartError> {
         let standby_of = self.standby_of().map(str::to_string);
         let is_chosen = self.keys().snapshot_by.is_some() || self.given().last(BY).is_some();
-        let Self { mut config, run, .. } = self;
+        let Self { mut config, run, gateway, .. } = self;
         if !is_chosen && services.iter_mut().any(|it| it.as_managed().is_some()) {
             config.cluster.snapshots.by = SnapshotBy::Follower;
         }
@@ -191,13 +202,16 @@ impl NodeConfiguration {
             event_file: config.events.file.clone(),
             notifies_systemd: true,
         };
+        // A standby's file may have the key for the time after its promotion.
+        let has_gateway = gateway.listen.is_some() && standby_of.is_none();
+        let gateway = has_gateway.then(|| start_gateway(&config, gateway)).transpose()?;
         let mut node = match &standby_of {
             Some(members) => {
                 Node::launch_standby(config, (members, run.standby_interval), services, &run)?
             }
             None => Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)?,
         };
-        node.change = change;
+        (node.change, node.gateway) = (change, gateway);
         node.monitor = Some(Monitor::start_with(&observer, &options, desk)?);
         Ok(node)
     }
@@ -234,6 +248,19 @@ pub fn exposed_secret(config: &Config) -> Option<String> {
         };
         (mode & 0o006 != 0).then(text)
     })
+}
+
+#[cfg(feature = "gateway")]
+fn start_gateway(
+    config: &Config,
+    options: GatewayOptions,
+) -> std::io::Result<Box<dyn Send + Sync>> {
+    Ok(Box::new(crate::gateway::Gateway::of_node(config, options)?))
+}
+
+#[cfg(not(feature = "gateway"))]
+fn start_gateway(_: &Config, _: GatewayOptions) -> std::io::Result<Box<dyn Send + Sync>> {
+    Err(std::io::Error::other("this program was built without the feature gateway"))
 }
 
 #[cfg(test)]

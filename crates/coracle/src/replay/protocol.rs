@@ -115,6 +115,7 @@ pub(super) fn hash_outputs(outputs: &[Output]) -> u64 {
             Output::CancelTimer(timer) => ([3, timer.0, 0], &[]),
             Output::CloseSession(session) => ([4, session.0, 0], &[]),
             Output::Offer(bytes) => ([5, 0, 0], bytes),
+            Output::Emit(bytes) => ([8, 0, 0], bytes),
             // The text is not hashed, because two builds may word the same failure differently.
             Output::Fail(_) => ([6, 0, 0], &[]),
             _ => {

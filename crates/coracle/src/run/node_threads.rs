@@ -85,6 +85,8 @@ pub struct Node {
     pub(crate) monitor: Option<Monitor>,
     /// The promotion or replacement that this node was started for.
     pub(crate) change: Option<Change>,
+    /// Drains when it is dropped.
+    pub(crate) gateway: Option<Box<dyn Send + Sync>>,
 }
 
 impl Node {
@@ -161,6 +163,7 @@ impl Node {
             close_handle,
             monitor: None,
             change: None,
+            gateway: None,
         };
         for (part, agent, strategy) in agents {
             let agent = Box::new(ActiveClockAgent::new(agent, Arc::clone(&clock)));
@@ -243,6 +246,7 @@ impl Node {
     }
 
     fn end(&mut self) -> Result<(), Halt> {
+        self.gateway = None;
         let deadline = os::clock::now_mono() + END_TIMEOUT;
         self.prepare_to_close();
         let mut result = Ok(());

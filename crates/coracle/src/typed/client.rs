@@ -6,10 +6,10 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use typed::{Codec, Data, Refusal, Reports, Service};
+use typed::{Codec, Data, Events, Refusal, Reports, Service};
 
 use crate::connection::{PendingAnswer, Received, block_on};
-use crate::{ClusterConnection, ConnectOptions, ConnectionError};
+use crate::{ClusterConnection, ConnectOptions, ConnectionError, FeedEvent, FeedPlace};
 
 type Result<T> = std::result::Result<T, ClientError>;
 
@@ -110,6 +110,32 @@ impl<S: Service> Client<S> {
     fn encode(&self, key: Option<&[u8]>, value: &impl Data) -> Result<Vec<u8>> {
         typed::encode_request(self.codec, key, value).map_err(ClientError::Encode)
     }
+}
+
+impl<S: Events> Client<S> {
+    /// See [`ClusterConnection::read_feed`].
+    pub fn read_feed(&self, place: &mut FeedPlace) -> Result<Vec<FeedEvent<S::Event>>> {
+        advance(&self.connection.query(&place.query())?, place)
+    }
+
+    /// Like [`Client::read_feed`]. If the future is dropped, nothing is lost.
+    pub async fn read_feed_async(&self, place: &mut FeedPlace) -> Result<Vec<FeedEvent<S::Event>>> {
+        advance(&self.connection.query_async(&place.query()).await?, place)
+    }
+}
+
+/// Stops before an event of another type, which is then the error of the next call.
+fn advance<T: Data>(answer: &[u8], place: &mut FeedPlace) -> Result<Vec<FeedEvent<T>>> {
+    let (mut end, mut events) = (*place, Vec::new());
+    for event in end.advance(answer).map_err(ConnectionError::from)? {
+        match decode(&event.payload) {
+            Ok(payload) => events.push(event.with(payload)),
+            Err(error) if events.is_empty() => return Err(error),
+            Err(_) => break,
+        }
+    }
+    *place = events.last().map_or(end, |event| event.place);
+    Ok(events)
 }
 
 impl<S: Reports> Client<S> {

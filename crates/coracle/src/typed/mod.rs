@@ -28,13 +28,13 @@ mod client;
 use std::process::ExitCode;
 
 pub use client::{Client, ClientError, Pending};
-pub use cluster_service::OutboxError;
+pub use cluster_service::{EventTooLong, OutboxError};
 pub use derive::{Data, State};
 #[doc(hidden)]
 pub use typed::Field;
 pub use typed::{
-    Codec, Context, Data, OnTimer, Options, Previous, QueryContext, Refusal, Reports, Service,
-    State, Table, TestService, Timers, Typed,
+    Codec, Context, Data, Events, OnTimer, Options, Previous, QueryContext, Refusal, Reports,
+    Service, State, Table, TestService, Timers, Typed,
 };
 
 /// The `main` function of a member that runs `S`. It takes the arguments of

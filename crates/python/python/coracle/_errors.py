@@ -51,3 +51,11 @@ class QueryTimeout(Error, TimeoutError):
 
 class Closed(Error):
     """The connection was closed."""
+
+
+class TooLate(Error):
+    """The next events of the feed are no longer kept. The text names the oldest one."""
+
+
+class OtherHistory(Error):
+    """The feed never had the event of this place: the cluster was restored, or is another one."""

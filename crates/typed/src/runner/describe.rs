@@ -1,13 +1,14 @@
 //! Shows messages and state as JSON, for `coracle replay` and the test kit.
 
 use cluster_service::Payload;
+use wire::numbered::envelope::Envelope;
 use wire::numbered::reports::{Acknowledgement, ReportHeader, ReportStatus};
 
 use super::Runner;
 use super::rules::Rules;
-use super::snapshot::{ANSWERS, FIELD, HEAD, KEYS, REPORTS, split_name};
+use super::snapshot::{ANSWERS, FIELD, HEAD, REPORTS, split_name};
 use crate::Stored;
-use crate::codec::{decode, split_key};
+use crate::codec::decode;
 use crate::state::hash::hash_of;
 
 impl Runner {
@@ -24,10 +25,11 @@ impl Runner {
                 lines(name, version.fields().iter().find(|it| it.0 == name)?.1, rest)
             }),
             Payload::SnapshotRecord([tag, rest @ ..]) => {
-                let names = [(ANSWERS, "answers"), (KEYS, "keys"), (REPORTS, "reports")];
+                let names = [(ANSWERS, "answers"), (REPORTS, "reports")];
                 let (_, name) = names.iter().find(|it| it.0 == *tag)?;
                 Some(format!("({name}) {} bytes with the hash {:016x}", rest.len(), hash_of(&rest)))
             }
+            Payload::FeedEvent(bytes) => Some(decode::<serde_json::Value>(bytes).ok()?.to_string()),
             _ => None,
         }
     }
@@ -36,12 +38,15 @@ impl Runner {
         if let Some(Acknowledgement { recipient, processed, .. }) = Acknowledgement::decode(bytes) {
             return format!("that recipient {recipient} has report {processed}");
         }
-        let (key, command) = split_key(bytes).unwrap_or((&[], bytes));
+        let bare = Envelope { payload: bytes, ..Envelope::default() };
+        let Envelope { caller, key, payload: command } = Envelope::decode(bytes).unwrap_or(bare);
         let text = self.in_any_version(|it| it.command_text(command).ok()).unwrap_or_else(|| {
             let cause = self.service.command_text(command).err().unwrap_or_default();
             format!("no command: {cause:?}")
         });
-        if key.is_empty() { text } else { format!("{text} with the key {}", key.escape_ascii()) }
+        let details =
+            [("of", caller), ("with the key", key)].into_iter().filter(|it| !it.1.is_empty());
+        details.fold(text, |text, (words, name)| format!("{text} {words} {}", name.escape_ascii()))
     }
 
     /// Tools also ask about events before or after a switch.

@@ -3,13 +3,11 @@
 use cluster_service::managed::Managed as _;
 use cluster_service::{Admission, Cluster, ClusterSessionId, TimerId};
 use wire::cluster::rules::Signal;
-use wire::counters::table::service::{KEY_BYTES, REFUSALS};
+use wire::counters::table::service::REFUSALS;
 
 use super::Runner;
-use super::keys::Keyed;
 use super::rules::Rules;
 use crate::Refusal;
-use crate::codec::split_key;
 use crate::context::{Scope, principal_of, ticks_per_milli, time_of};
 
 /// A timer event has this many bytes in the log, so each of its timers has a position of its own.
@@ -32,9 +30,15 @@ impl Runner {
         if is_for_reports {
             return;
         }
-        let answer = match self.answers.admit_numbered(cluster, message) {
+        let answer = match self.answers.admit_from(cluster, session, message) {
             Admission::Execute { header, payload } if has_rules => {
-                let result = self.on_request(cluster, session, payload);
+                self.answer.clear();
+                let result = self.execute(cluster, session, payload);
+                // Later rules may know the command. A skipped one keeps its key, because its
+                // repetition would end the members again.
+                if result == Err(Refusal::Invalid) {
+                    self.answers.forget_key();
+                }
                 cluster.add_to_counter(REFUSALS, usize::from(result.is_err()));
                 self.set_alarm(cluster);
                 self.answers
@@ -44,37 +48,6 @@ impl Runner {
             _ => return,
         };
         let _ = cluster.send(session, answer);
-    }
-
-    fn on_request(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: ClusterSessionId,
-        request: &[u8],
-    ) -> Result<(), Refusal> {
-        self.answer.clear();
-        if self.keys.bytes() > 0 {
-            self.keys.expire(time_of(cluster), &self.options);
-            cluster.set_counter(KEY_BYTES, self.keys.bytes());
-        }
-        let Some((key, command)) = split_key(request) else {
-            return self.execute(cluster, session, request);
-        };
-        let principal = &cluster.principal(session).unwrap_or_default().to_vec();
-        let keyed = Keyed { principal, key, command, time: time_of(cluster) };
-        if let Some(earlier) = self.keys.admit(&keyed, &self.options)? {
-            self.answer.extend(earlier);
-            return Ok(());
-        }
-        let result = self.execute(cluster, session, command);
-        match result {
-            Ok(()) => self.keys.keep(&keyed, &self.answer),
-            // Later rules may know the command.
-            Err(Refusal::Invalid) => {}
-            // A repetition of a skipped command would end the members again.
-            Err(refusal) => self.keys.keep(&keyed, refusal.bytes()),
-        }
-        result
     }
 
     fn execute(
@@ -95,9 +68,10 @@ impl Runner {
         cluster: &'a mut Cluster<'_>,
         session: Option<ClusterSessionId>,
     ) -> (&'a mut dyn Rules, Scope<'a>, &'a mut Vec<u8>) {
-        let Self { service, outbox, report: buffer, answer, options, .. } = self;
-        let (cluster, codec) = (cluster.reborrow(), options.report_codec);
-        (&mut **service, Scope { cluster, session, outbox, codec, buffer }, answer)
+        let Self { service, outbox, report: buffer, answer, options, answers, .. } = self;
+        let (cluster, caller) =
+            (cluster.reborrow(), answers.caller().filter(|_| session.is_some()));
+        (&mut **service, Scope { cluster, session, caller, outbox, options, buffer }, answer)
     }
 
     /// Runs code of the user, whose position is `offset` before that of the event.
@@ -200,6 +174,7 @@ impl Runner {
     fn adopt(&mut self, rules: u32) {
         (self.head.rules, self.options) = (rules, self.service.options());
         self.outbox.set_limits(self.options.reports);
+        self.answers.set_key_limits(self.options.key_time, self.options.key_bytes);
     }
 
     fn index_of(&self, rules: u32) -> Result<usize, String> {

@@ -2,7 +2,6 @@
 
 mod describe;
 mod events;
-mod keys;
 pub(crate) mod rules;
 mod snapshot;
 
@@ -19,7 +18,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::versions::{Version, versions_of};
 use crate::{Data, Options, Service};
-use keys::Keys;
 use rules::Rules;
 
 /// A [`Service`] in the form that nodes, containers and the test kit take. A node has at most one.
@@ -36,7 +34,6 @@ struct Runner {
     options: Options,
     head: Head,
     answers: Deduplication,
-    keys: Keys,
     outbox: Outbox,
     /// What an operator or another member has said to skip.
     to_skip: BTreeSet<i64>,
@@ -73,7 +70,7 @@ impl<S: Service> Typed<S> {
     #[doc(hidden)]
     #[must_use]
     pub fn running<Other: Service>() -> Self {
-        let (options, head, keys, outbox, to_skip, answer, report) = Default::default();
+        let (options, head, outbox, to_skip, answer, report) = Default::default();
         let runner = Runner {
             versions: versions_of::<Other>(),
             service: Box::new(Other::default()),
@@ -82,7 +79,6 @@ impl<S: Service> Typed<S> {
             restored: None,
             options,
             head,
-            keys,
             outbox,
             to_skip,
             answer,
@@ -150,6 +146,14 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn describe(&self, payload: Payload<'_>) -> Option<String> {
         self.runner.describe(payload)
+    }
+
+    fn accepts_callers(&self) -> bool {
+        true
+    }
+
+    fn may_read_feed(&self, principal: &[u8]) -> bool {
+        self.runner.service.shows_feed(str::from_utf8(principal).unwrap_or_default())
     }
 
     fn accepts_batches(&self) -> bool {

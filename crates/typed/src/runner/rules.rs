@@ -13,6 +13,7 @@ pub(crate) trait Rules: Any + Send {
     fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome;
     fn on_query(&self, principal: &[u8], query: &[u8], answer: &mut Vec<u8>) -> Outcome;
     fn admits(&self, principal: &str, recipient: i64) -> bool;
+    fn shows_feed(&self, principal: &str) -> bool;
     /// The earliest deadline, and the index of its field.
     fn next_timer(&self) -> Option<(i64, usize)>;
     /// Without a scope, only removes the timer.
@@ -46,6 +47,10 @@ impl<S: Service> Rules for S {
 
     fn admits(&self, principal: &str, recipient: i64) -> bool {
         self.may_receive(principal, recipient)
+    }
+
+    fn shows_feed(&self, principal: &str) -> bool {
+        self.may_read_feed(principal)
     }
 
     fn next_timer(&self) -> Option<(i64, usize)> {

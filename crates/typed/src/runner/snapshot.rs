@@ -9,7 +9,6 @@ use crate::state::hash::hash_of;
 pub(super) const HEAD: u8 = b'T';
 pub(super) const FIELD: u8 = b'f';
 pub(super) const ANSWERS: u8 = b'd';
-pub(super) const KEYS: u8 = b'k';
 pub(super) const REPORTS: u8 = b'r';
 
 /// The name in the record of a field, and the rest.
@@ -25,8 +24,7 @@ impl Runner {
 
     pub(super) fn hash(&self) -> u64 {
         let fields = self.fields().into_iter().map(|(name, it)| hash_of(&(name, it.state_hash())));
-        let own =
-            [self.answers.state_hash(), self.keys.entries.state_hash(), self.outbox.state_hash()];
+        let own = [self.answers.state_hash(), self.outbox.state_hash()];
         hash_of(&(&self.head, own, fields.fold(0, u64::wrapping_add)))
     }
 
@@ -43,7 +41,6 @@ impl Runner {
             })
         });
         writer.section(ANSWERS, |last| self.answers.records_after(last));
-        writer.section(KEYS, |last| self.keys.entries.records_after(last));
         writer.section(REPORTS, |last| self.outbox.records_after(last));
         writer.step()
     }
@@ -70,7 +67,6 @@ impl Runner {
             ([ANSWERS, rest @ ..], Some(_)) => {
                 self.answers.restore(rest).map_err(|it| it.to_string())
             }
-            ([KEYS, rest @ ..], Some(_)) => self.keys.restore(rest),
             ([REPORTS, rest @ ..], Some(_)) => {
                 self.outbox.restore(rest).map_err(|it| it.to_string())
             }

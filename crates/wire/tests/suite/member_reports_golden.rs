@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)] // Helpers of tests.
 
+use coracle_wire::cluster::feed::FeedMessage;
 use coracle_wire::cluster::identity::MemberIdentity;
 use coracle_wire::cluster::progress::MemberProgress;
 use coracle_wire::cluster::rules::RulesMessage;
@@ -41,4 +42,9 @@ fn a_rules_report_is_decoded_to_its_fields() {
     assert_fields(include_str!("data/rules.txt"), |bytes| {
         format!("{:?}", RulesMessage::decode(bytes))
     });
+}
+
+#[test]
+fn the_messages_of_a_feed_are_decoded_to_their_fields() {
+    assert_fields(include_str!("data/feed.txt"), |it| format!("{:?}", FeedMessage::decode(it)));
 }

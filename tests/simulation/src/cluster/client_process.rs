@@ -12,6 +12,7 @@ use runtime::random::Rng;
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 
 use super::contents::LONGEST_MESSAGE;
+use super::feed::Consumers;
 use super::node::client_config;
 use super::oracle::{Oracle, Phase};
 use super::plan::Plan;
@@ -36,6 +37,7 @@ struct ConnectedClient {
     process: i64,
     messages: ExactlyOnce,
     readers: Vec<Reader>,
+    consumers: Option<Consumers>,
     recipient: Option<Recipient>,
     /// Number of the next message, counted from 1.
     next_number: i64,
@@ -65,6 +67,7 @@ pub(super) struct ClientProcess {
     config: Config,
     secret: &'static [u8],
     sends_queries: bool,
+    consumes: bool,
     /// How often the client submits messages on average, per second.
     rate: u64,
     oracle: Arc<Mutex<Oracle>>,
@@ -79,7 +82,7 @@ pub(super) struct ClientProcess {
 impl ClientProcess {
     pub(super) fn new(
         plan: &Plan,
-        (host, sends_queries): (usize, bool),
+        (host, is_first): (usize, bool),
         (oracle, ids): (Arc<Mutex<Oracle>>, Arc<Mutex<Option<ClientIds>>>),
         reused_name: Option<i64>,
         ports: &Ports,
@@ -98,7 +101,8 @@ impl ClientProcess {
             rng: ports.rng("party"),
             config,
             secret: plan.secret(),
-            sends_queries,
+            sends_queries: is_first && plan.has_queries,
+            consumes: is_first && plan.has_feed,
             rate: plan.rate,
             oracle,
             state: ClientState::Disconnected { until: Nanos(0) },
@@ -113,6 +117,9 @@ impl ClientProcess {
         } else {
             Vec::new()
         };
+        let consumers = self
+            .consumes
+            .then(|| Consumers::connect((&self.config, self.secret), client.handle(), now));
         let credentials = Box::new(FixedCredentials(self.secret.to_vec()));
         let cluster = ClusterClient::connect(self.config.clone(), credentials, client, now);
         let process = self.rng.next_i64();
@@ -124,6 +131,7 @@ impl ClientProcess {
             process,
             messages: ExactlyOnce::new(cluster, options),
             readers,
+            consumers,
             recipient: lock(&self.oracle).has_reports.then(|| Recipient::new(name)),
             next_number: 1,
             next_submit: now.mono,
@@ -161,6 +169,9 @@ impl ClientProcess {
             });
         if let Some(recipient) = recipient {
             work = work.and(recipient.do_work(connected.messages.cluster_mut(), oracle, now));
+        }
+        if let Some(consumers) = &mut connected.consumers {
+            work = work.and(consumers.poll(oracle, &mut self.rng, now)?);
         }
         for reader in &mut connected.readers {
             work = work.and(reader.poll(oracle, &mut self.rng, now)?);

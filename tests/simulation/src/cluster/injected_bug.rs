@@ -65,6 +65,12 @@ named! {
         OtherLogAccepted: "other-log-accepted",
         /// A member with an empty directory counts as the one that it was before.
         NewDiskUnnoticed: "new-disk-unnoticed",
+        /// Members do not write the files of the feed, and lack their events after a restart.
+        FeedGap: "feed-gap",
+        /// A member emits the last event of its snapshot again.
+        FeedDuplicate: "feed-duplicate",
+        /// A service emits events for entries that are not committed.
+        FeedUncommitted: "feed-uncommitted",
     }
 }
 

@@ -17,6 +17,7 @@ use runtime::Nanos;
 
 use super::clients::{Clients, MessageId};
 use super::contents::{Contents, Purpose};
+use super::feed::Feed;
 use super::node_thread::ServiceTimes;
 use super::queries::Queries;
 use super::reports::Reports;
@@ -106,6 +107,8 @@ pub(super) struct Oracle {
     pub(super) clients: Clients,
     pub(super) script: Script,
     pub(super) queries: Queries,
+    /// `None` unless the main service emits events.
+    pub(super) feed: Option<Feed>,
     /// The reports for each client name.
     pub(super) reports: BTreeMap<i64, Reports>,
     /// Whether the main service sends reports.
@@ -168,6 +171,7 @@ impl Oracle {
             has_batches: false,
             principal: None,
             programs: Vec::new(),
+            feed: None,
             has_state_hashes: false,
             standby: None,
             executed_messages: BTreeMap::new(),

@@ -304,6 +304,8 @@ pub struct Plan {
     pub(super) wire: Option<Wire>,
     /// Whether the first client also sends queries.
     pub(super) has_queries: bool,
+    /// Whether the main service emits events, and the first client consumes them.
+    pub(super) has_feed: bool,
     /// Whether the main service sends reports through an `Outbox`.
     pub(super) has_reports: bool,
     /// Whether the services accept batches of numbered messages.
@@ -382,6 +384,7 @@ impl Plan {
             has_secret: false,
             wire: None,
             has_queries: false,
+            has_feed: false,
             has_reports: false,
             has_batches: false,
             has_nat: false,
@@ -431,6 +434,7 @@ impl Plan {
             5 if !self.is_hostile => Some(Wire::Mixed),
             _ => None,
         };
+        self.has_feed = rng.chance(0.4);
     }
 
     /// The secret; empty if there is none.

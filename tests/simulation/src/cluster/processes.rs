@@ -158,7 +158,7 @@ impl SimulationRun {
         self.supervise_backup()?;
         for (index, slot) in self.clients.iter_mut().enumerate() {
             if slot.id.is_none() && slot.start_at <= now {
-                let host = (self.plan.members + slot.host, self.plan.has_queries && index == 0);
+                let host = (self.plan.members + slot.host, index == 0);
                 let (plan, shared) = (&self.plan, (self.oracle.clone(), slot.ids.clone()));
                 let reused_name = slot.reused_name.take();
                 let id = self.world.spawn(self.client_hosts[slot.host], |ports| {

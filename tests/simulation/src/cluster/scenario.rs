@@ -101,6 +101,13 @@ impl Scenario {
         self
     }
 
+    /// The same scenario with a feed and its consumers.
+    #[must_use]
+    pub const fn with_feed(mut self) -> Self {
+        self.plan.has_feed = true;
+        self
+    }
+
     /// Draws settings, user events, and the faults that end.
     fn draw_passing_faults(seed: u64, requested: &[FaultKind]) -> Self {
         let mut scenario = Self::draw_settings_and_faults(seed);
@@ -245,6 +252,7 @@ fn apply_feature(
         "names" => plan.has_names = parse_yes_no(value)?,
         "secret" => plan.has_secret = parse_yes_no(value)?,
         "queries" => plan.has_queries = parse_yes_no(value)?,
+        "feed" => plan.has_feed = parse_yes_no(value)?,
         "nat" => plan.has_nat = parse_yes_no(value)?,
         "reports" => plan.has_reports = parse_yes_no(value)?,
         "batches" => plan.has_batches = parse_yes_no(value)?,
@@ -274,6 +282,7 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         ("names", plan.has_names),
         ("secret", plan.has_secret),
         ("queries", plan.has_queries),
+        ("feed", plan.has_feed),
         ("reports", plan.has_reports),
         ("batches", plan.has_batches),
         ("nat", plan.has_nat),

@@ -198,6 +198,10 @@ impl HashChainService {
             pending: state.pending(),
         };
         let count = state.count;
+        if lock(&self.oracle).feed.is_some() {
+            let _fits =
+                cluster.emit(&[&state.summary(), &content[..content.len().min(40)]].concat());
+        }
         if let Some(gauge) = self.gauge {
             cluster.set_gauge(gauge, count.cast_signed());
         }
@@ -387,6 +391,7 @@ impl ClusteredService for HashChainService {
 
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
         self.gauge = Some(cluster.add_gauge(1_000, "events applied"));
+        cluster.set_feed_file_length(super::feed::FILE_LENGTH);
         lock(&self.oracle).on_started(self.member, self.state.count, self.state.hash);
         self.show_echoes();
     }

@@ -97,6 +97,7 @@ fn new_oracle(scenario: &Scenario, plan: &Plan) -> Oracle {
     (oracle.has_reports, oracle.has_state_hashes) = (plan.has_reports, plan.has_state_hashes);
     (oracle.has_batches, oracle.standby) = (plan.has_batches, has_standby.then_some(plan.members));
     oracle.principal = (plan.wire == Some(Wire::Keys)).then_some(CLIENT);
+    oracle.feed = plan.has_feed.then(Default::default);
     let has = |kind| scenario.fault_events.iter().any(|event| event.kind == kind);
     // The leader asks only the members in its list.
     if has(FaultKind::SwitchRules) && !has(FaultKind::ChangeMembers) && !plan.is_hostile {
@@ -387,7 +388,7 @@ impl SimulationRun {
         let baseline = self.member_baseline.as_ref()?;
         let has_retention = self.plan.snapshots != SnapshotConfig::default();
         let allowance = if has_retention { RETENTION_GROWTH } else { 0 }
-            + if self.plan.has_queries { QUERY_GROWTH } else { 0 };
+            + if self.plan.has_queries || self.plan.has_feed { QUERY_GROWTH } else { 0 };
         (0..self.members.len()).find_map(|member| {
             let leak = baseline.find_member_leak(&self.member_resources(member), allowance)?;
             Some(format!("member {member}: {leak}"))
@@ -483,7 +484,7 @@ impl SimulationRun {
         drop(oracle);
         // Reading the backup's whole log is expensive.
         if reasons.is_empty() {
-            reasons.extend(self.describe_backup_lag());
+            reasons.extend(self.describe_feed_lag().or_else(|| self.describe_backup_lag()));
         }
         reasons.join(", ")
     }

@@ -86,6 +86,8 @@ totals! {
     encrypted_runs: "runs that require encryption",
     /// Switches of the rules, each time that a member has applied one.
     switches: "switches of rules applied",
+    /// Events of the feed that consumers have received.
+    consumed: "events consumed",
     /// Datagrams lost outside of bursts.
     lost: "lost",
     /// Datagrams lost in bursts.

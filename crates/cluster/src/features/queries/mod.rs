@@ -9,18 +9,22 @@
 
 mod services;
 mod sessions;
+pub(crate) mod standby;
 
-use client::{AddError, ExclusivePublication, OfferError, Resource};
+use client::{AddError, ExclusivePublication, Handle, OfferError, Resource};
 use consensus::{Consensus, Extension};
 use runtime::identity::Identity;
-use runtime::{Nanos, Now, Work};
+use runtime::{Halt, Nanos, Now, Work};
+use wire::cluster::feed::{FeedSources, encoded};
 use wire::cluster::query::{
     AnswerStatus, FromQueryClient, LeadershipConfirmation, LeadershipProbe, MemberRead,
     QueryRequest, ReadPositionRequest, ReadPositionResponse, ServiceAnswer, TERM_LENGTH,
 };
 
 use crate::features::{Feature, Member, Route, Rows};
-use crate::options::config::Settings;
+use crate::members::ClusterMember;
+use crate::options::config::{ChannelsConfig, Settings};
+use crate::transport::room::Room;
 use services::QueryServices;
 use sessions::QuerySessions;
 
@@ -48,6 +52,8 @@ pub(crate) enum Event {
     ClientRefused,
     #[error("cannot open the response channel of a query client")]
     ClientUnreachable,
+    #[error("cannot receive the queries of consumers: {0}")]
+    NoIngress(AddError),
     #[error("cannot pass queries to a service: {0}")]
     NoQueryStream(AddError),
     #[error("cannot receive answers to queries: {0}")]
@@ -81,6 +87,15 @@ impl Feature for Queries {
         member.core.handle_extension(now, Extension::Read(message));
     }
 
+    fn on_full_pass(&mut self, member: &mut Member, _: Now) -> Result<Work, Halt> {
+        if std::mem::take(&mut member.services.wants_feed_sources) {
+            let Settings { own, members, .. } = &member.settings;
+            let others = members.iter().filter(|it| it.id != own.id);
+            member.services.pass_on(&feed_sources(&own.catchup, others, &member.config.channels));
+        }
+        Ok(Work::NONE)
+    }
+
     #[inline]
     fn before_tick(&mut self, member: &mut Member, is_full_pass: bool, now: Now) -> Work {
         let is_idle = self.sessions.is_empty()
@@ -93,9 +108,18 @@ impl Feature for Queries {
 impl Queries {
     pub(super) fn new(member: &Member) -> Self {
         let Member { handle, settings, config, clients, .. } = member;
+        Self::with(handle, settings, &config.channels, clients.room.clone())
+    }
+
+    fn with(
+        handle: &Handle,
+        settings: &Settings,
+        channels: &ChannelsConfig,
+        room: Option<Room>,
+    ) -> Self {
         Self {
-            sessions: QuerySessions::new(handle, settings, &config.channels, clients.room.clone()),
-            services: QueryServices::new(handle, settings, &config.channels),
+            sessions: QuerySessions::new(handle, settings, channels, room),
+            services: QueryServices::new(handle, settings, channels),
             counts: [0; 3],
             state_differs: false,
         }
@@ -115,10 +139,10 @@ impl Queries {
         self.sessions.is_of_another(session_id, key)
     }
 
-    /// Handles a message from the ingress stream.
+    /// Handles a message from the ingress stream. A standby has no core.
     pub(crate) fn on_client_message(
         &mut self,
-        core: &mut Consensus,
+        core: Option<&mut Consensus>,
         message: &FromQueryClient<'_>,
         key: Option<&Identity>,
         now: Now,
@@ -137,11 +161,13 @@ impl Queries {
 
     /// Queues a query for its service. If the query's session is not open, the query is dropped,
     /// and the client has to open the session again.
-    fn on_query(&mut self, core: &mut Consensus, request: &QueryRequest<'_>, now: Now) {
+    fn on_query(&mut self, core: Option<&mut Consensus>, request: &QueryRequest<'_>, now: Now) {
         let Some(principal) = self.sessions.principal(request.session_id) else { return };
         let queued = match self.state_differs {
             true => Err((AnswerStatus::Unavailable, STATE_DIFFERS)),
-            false => self.services.enqueue(request, principal, core.admit_query(), now),
+            false => {
+                self.services.enqueue(request, principal, core.map(Consensus::admit_query), now)
+            }
         };
         if let Err((status, reason)) = queued {
             let answer = failure_answer(request.session_id, request.query_id, status, reason);
@@ -208,4 +234,15 @@ fn offer(publication: &mut ExclusivePublication, message: &[u8]) -> bool {
         Err(OfferError::AdminAction) => publication.offer(message).is_ok(),
         offered => offered.is_ok(),
     }
+}
+
+/// Tells containers from where to copy the events that they lack.
+pub(crate) fn feed_sources<'a>(
+    own: &str,
+    others: impl Iterator<Item = &'a ClusterMember>,
+    channels: &ChannelsConfig,
+) -> Vec<u8> {
+    let list = others.map(|it| format!("{}={}", it.id.0, it.ingress)).collect::<Vec<_>>().join(",");
+    let (stream_id, own_endpoint) = (channels.ingress_stream_id, own.as_bytes());
+    encoded(&FeedSources { stream_id, own_endpoint, endpoints: list.as_bytes() })
 }

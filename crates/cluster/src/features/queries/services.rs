@@ -64,7 +64,8 @@ struct Queue {
 struct WaitingQuery {
     session_id: i64,
     query_id: i64,
-    ticket: ReadTicket,
+    /// `None` on a standby, whose queries get the read position -1.
+    ticket: Option<ReadTicket>,
     deadline: Nanos,
     principal_length: usize,
     payload_length: usize,
@@ -96,7 +97,7 @@ impl QueryServices {
         &mut self,
         request: &QueryRequest<'_>,
         principal: &[u8],
-        ticket: ReadTicket,
+        ticket: Option<ReadTicket>,
         now: Now,
     ) -> Result<(), (AnswerStatus, &'static str)> {
         let &QueryRequest { session_id, query_id, service_id, payload } = request;
@@ -208,7 +209,7 @@ impl Queue {
             }
             let (encoded_principal, payload) =
                 self.bytes.as_slices().0[..length].split_at(principal_length);
-            let position = read_position(query.ticket);
+            let position = query.ticket.map_or(Some(Position(-1)), read_position);
             let is_sent = position.is_some_and(|position| {
                 let read_position = position.0;
                 let message = ServiceQuery {
@@ -268,7 +269,7 @@ mod tests {
         let mut container = had_container.then(|| handle.add_subscription("aeron:ipc", stream_id));
         let (mut read_index, mut status) = (consensus::ReadIndex::new(1), None);
         let request = QueryRequest { session_id: 1, query_id: 1, service_id: 0, payload: b"" };
-        services.enqueue(&request, b"", read_index.take_ticket(), world.now(host)).unwrap();
+        services.enqueue(&request, b"", Some(read_index.take_ticket()), world.now(host)).unwrap();
         for pass in 0..200 {
             container.take_if(|_| pass == 15);
             let (now, state) = (world.now(host), (&|_| None, are_running));

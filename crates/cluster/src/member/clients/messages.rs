@@ -100,7 +100,7 @@ impl IngressHandler for ClientMessageHandler<'_> {
         if self.has_key && self.queries.is_of_another(message, key) {
             return self.refuse_impostor();
         }
-        let handled = self.queries.on_client_message(self.core, message, key, self.now);
+        let handled = self.queries.on_client_message(Some(self.core), message, key, self.now);
         self.errors.report_all(handled.err());
     }
 

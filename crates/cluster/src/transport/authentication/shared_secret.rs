@@ -111,7 +111,7 @@ impl Authenticator for SharedSecret {
         _: Now,
     ) -> Verdict {
         // The sessions of backups have negative ids, and their role was checked.
-        let principal = if session.0 < 0 { TRUSTED_PRINCIPAL } else { key.name().as_bytes() };
+        let principal = if session.0 < 0 { TRUSTED_PRINCIPAL } else { key.principal().as_bytes() };
         Verdict::Accepted { principal: principal.to_vec() }
     }
 

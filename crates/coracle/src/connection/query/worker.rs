@@ -30,6 +30,8 @@ pub(in crate::connection) struct QueryWorker {
     table_ids: BTreeMap<i64, u64>,
     results: Vec<(u64, QueryResult)>,
     next_status_update: Nanos,
+    /// Reading the refusals of the driver opens a file, so it waits until queries stay unanswered.
+    refusals_from: Nanos,
 }
 
 enum Phase {
@@ -52,6 +54,7 @@ impl QueryWorker {
             table_ids: BTreeMap::new(),
             results: Vec::new(),
             next_status_update: Nanos(i64::MIN),
+            refusals_from: Nanos(i64::MIN),
         }
     }
 
@@ -70,6 +73,15 @@ impl QueryWorker {
             Phase::FindingDriver(_) => self.connect(local_endpoint, now),
             Phase::Running(_) => self.run(table, now).map_err(|error| error.to_string()),
         };
+        if self.is_busy()
+            && now.mono >= self.next_status_update
+            && let Phase::Running(client) = &self.phase
+        {
+            self.next_status_update = now.mono + STATUS_UPDATE_INTERVAL;
+            let refusals = (now.mono >= self.refusals_from).then(|| driver.refusals()).flatten();
+            let refusals = refusals.map(|it| format!("{it}; ")).unwrap_or_default();
+            table.set_member_states(refusals + &client.describe_members());
+        }
         result.unwrap_or_else(|cause| {
             self.close(now.mono + RETRY_INTERVAL);
             table.set_member_states(cause);
@@ -149,12 +161,11 @@ impl QueryWorker {
         let work = client.poll(now, |id, result| {
             results.extend(table_ids.remove(&id).map(|table_id| (table_id, convert(result))));
         });
+        if !results.is_empty() || table_ids.is_empty() {
+            self.refusals_from = now.mono + Nanos::from_secs(1);
+        }
         if !results.is_empty() {
             table.finish(results.drain(..));
-        }
-        if client.waiting() > 0 && now.mono >= self.next_status_update {
-            self.next_status_update = now.mono + STATUS_UPDATE_INTERVAL;
-            table.set_member_states(client.describe_members());
         }
         work
     }

@@ -6,6 +6,7 @@
 use runtime::config::variable_name;
 use runtime::event_log::EventOptions;
 
+use crate::options::gateway_options::GatewayOptions;
 use crate::options::node_configuration::run_options::RunOptions;
 
 /// Options that Coracle does not have: their names, the values for which Coracle behaves as Aeron
@@ -355,6 +356,7 @@ pub(super) fn known_names() -> Vec<&'static str> {
         cluster::authentication::AccessConfig::options(),
         cluster::cluster_backup::Config::options(),
         RunOptions::options(),
+        GatewayOptions::options(),
         cluster_service::Config::options(),
         cluster_client::Config::options(),
         EventOptions::options(),

@@ -47,7 +47,15 @@ impl Node {
         )?;
         let agent = Box::new(ActiveClockAgent::new(Box::new(standby), clock));
         let threads = vec![(NodePart::Cluster, AgentThread::spawn(agent, strategy, network)?)];
-        Ok(Self { directory, threads, relief, close_handle: None, monitor: None, change: None })
+        Ok(Self {
+            directory,
+            threads,
+            relief,
+            close_handle: None,
+            monitor: None,
+            change: None,
+            gateway: None,
+        })
     }
 }
 

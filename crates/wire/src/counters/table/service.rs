@@ -22,8 +22,16 @@ crate::counters! {
     TOO_LONG_ANSWERS = 944, "Service too long answer count" => "service_too_long_answers_total";
     /// How much of `kept_bytes` the fullest recipient of reports uses.
     OUTBOX_FILL = 945, "Service outbox fill in percent" => "service_outbox_fill_percent";
-    /// Commands of a typed service that were answered with a `Refusal`.
+    /// Commands that Coracle has refused in place of the service.
     REFUSALS = 876, "Service refused command count" => "service_refused_commands_total";
-    /// Memory of the answers that a typed service keeps for keys.
+    /// Memory of the answers that a service keeps for keys.
     KEY_BYTES = 877, "Service bytes kept for keys" => "service_key_bytes";
+    /// The number of the last event that the service has emitted.
+    FEED_NEWEST = 880, "Feed newest event" => "service_feed_newest_event";
+    /// The number of the first event that this member keeps.
+    FEED_OLDEST = 881, "Feed oldest event" => "service_feed_oldest_event";
+    /// Length of the files of the feed.
+    FEED_BYTES = 882, "Feed bytes" => "service_feed_bytes";
+    /// Runs of events that this member still has to copy from another.
+    FEED_GAPS = 883, "Feed gaps" => "service_feed_gaps";
 }

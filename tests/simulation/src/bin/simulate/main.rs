@@ -71,6 +71,9 @@ struct ClusterTest {
     /// Let a follower take frequent snapshots, and all members purge after each.
     #[arg(long)]
     purges: bool,
+    /// Let the service emit events, and a client consume them, in every seed.
+    #[arg(long)]
+    feeds: bool,
 }
 
 /// Parses a value of `--with`. Only user events and lasting faults have a separate schedule for
@@ -191,6 +194,7 @@ impl ClusterTest {
     fn draw(&self, seed: u64) -> cluster::Scenario {
         let scenario = cluster::Scenario::draw_with(seed, &self.with);
         let scenario = if self.purges { scenario.with_purges() } else { scenario };
+        let scenario = if self.feeds { scenario.with_feed() } else { scenario };
         if self.only_lasting { scenario.with_only_lasting_faults() } else { scenario }
     }
 
@@ -199,8 +203,9 @@ impl ClusterTest {
             self.with.iter().map(|kind| format!(" --with {}", kind.name())).collect();
         let only_lasting = if self.only_lasting { " --only-lasting" } else { "" };
         let purges = if self.purges { " --purges" } else { "" };
+        let feeds = if self.feeds { " --feeds" } else { "" };
         let inject = self.inject.map_or_else(String::new, |it| format!(" --inject {}", it.name()));
-        self.seeds.sweep("cluster", &(inject + &with + only_lasting + purges))
+        self.seeds.sweep("cluster", &(inject + &with + only_lasting + purges + feeds))
     }
 }
 

@@ -13,6 +13,7 @@ mod corruption;
 mod elections;
 mod exactly_once;
 mod failed_sync;
+mod feed;
 mod identity;
 mod joining_nodes;
 mod joins;

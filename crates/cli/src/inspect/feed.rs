@@ -1,0 +1,64 @@
+//! `coracle feed`: prints the events of a service as lines of JSON.
+
+use std::fmt::Write as _;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use coracle::connection::block_on;
+use coracle::{ClusterConnection, FeedEvent, FeedPlace};
+use serde_json::Value;
+
+use crate::Failure;
+use crate::terminal::connection_flags::ConnectionFlags;
+use crate::terminal::output;
+
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    cluster: ConnectionFlags,
+    /// The number or the place of the last event that is not wanted, or oldest or newest.
+    #[arg(long, value_name = "PLACE", default_value = "oldest")]
+    after: FeedPlace,
+    /// Go on with new events until SIGINT or SIGTERM.
+    #[arg(long, short)]
+    follow: bool,
+}
+
+pub(crate) fn run(
+    Arguments { cluster, after: mut place, follow }: Arguments,
+) -> Result<(), Failure> {
+    let stop = coracle::os::signal::termination()?;
+    let options = cluster.options("feed")?.read_only(true);
+    let connection = ClusterConnection::connect_with(&cluster.members, options)?;
+    let mut end = FeedPlace::NEWEST;
+    connection.with_timeout(Duration::from_secs(5)).read_feed(&mut end)?;
+    // Acquire: pairs with the store of the signal handler.
+    while !stop.load(Ordering::Acquire) {
+        let next = match follow {
+            true => block_on(
+                std::pin::pin!(connection.read_feed_async(&mut place)),
+                Duration::from_secs(1),
+            ),
+            false => Some(connection.read_feed(&mut place)),
+        };
+        let lines: String = next.transpose()?.iter().flatten().map(line).collect();
+        output::print(format_args!("{lines}"))?;
+        if !follow && place.number() >= end.number() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// JSON is passed on as it is, so that no number loses digits.
+fn line(FeedEvent { number, place, time, payload, .. }: &FeedEvent) -> String {
+    let mut line = format!(r#"{{"number":{number},"place":"{place}","time":{time},"#);
+    let _ = match str::from_utf8(payload) {
+        Ok(text) if text.parse::<Value>().is_ok() => {
+            write!(line, r#""event":{}"#, text.replace(['\n', '\r'], " "))
+        }
+        Ok(text) => write!(line, r#""text":{}"#, Value::from(text)),
+        Err(_) => write!(line, r#""hex":"{}""#, hex::encode(payload)),
+    };
+    line + "}\n"
+}

@@ -1,0 +1,229 @@
+//! Callers behind a gateway, and the answers to requests that have a key of their caller.
+//!
+//! ```text
+//! KEY | number | time | hash of the request | length of the name | name | answer
+//! name: principal | key | length of the key u8
+//! ```
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use wire::counters::table::service::{KEY_BYTES, REFUSALS};
+use wire::numbered::MARKED_HEADER_LENGTH;
+use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL, NO_GATEWAY};
+
+use super::records::{KEY, decode_words};
+use super::{Admission, Deduplication};
+use crate::{Cluster, ClusterSessionId, StateHasher};
+
+/// What an entry takes in the maps and on the heap, besides its bytes.
+const OVERHEAD_BYTES: usize = 128;
+/// Maximum number of entries that one message removes while there is room.
+const EXPIRED_MAX: usize = 8;
+
+impl Deduplication {
+    /// Like [`Deduplication::admit_numbered`], and also executes a request with an idempotency key
+    /// only once, whichever client sends it. Answer it before you admit the next message, and let
+    /// [`accepts_callers`](crate::ClusteredService::accepts_callers) return true.
+    pub fn admit_from<'s, 'm>(
+        &'s mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClusterSessionId,
+        message: &'m [u8],
+    ) -> Admission<'s, 'm> {
+        self.keys.caller.clear();
+        self.forget_key();
+        if self.keys.bytes > 0 {
+            (0..EXPIRED_MAX).try_for_each(|_| self.keys.expire_first(cluster.event().millis()));
+            cluster.set_counter(KEY_BYTES, self.keys.bytes);
+        }
+        let Some(envelope) = message.get(MARKED_HEADER_LENGTH..).and_then(Envelope::decode) else {
+            return self.admit_numbered(cluster, message);
+        };
+        let header = match self.admit_numbered(cluster, message) {
+            Admission::Execute { header, .. } => header,
+            Admission::Reply(reply) => {
+                let reply = reply.to_vec();
+                return Admission::Reply(self.shared.reply_with(&reply));
+            }
+            Admission::Ignore => return Admission::Ignore,
+        };
+        let sender = cluster.principal(session).unwrap_or_default();
+        match self.keys.admit(&envelope, sender, cluster.event().millis()) {
+            Ok(None) => Admission::Execute { header, payload: envelope.payload },
+            Ok(Some(earlier)) => Admission::Reply(self.answer(header, &earlier)),
+            Err(refusal) => {
+                cluster.add_to_counter(REFUSALS, 1);
+                Admission::Reply(self.answer(header, refusal))
+            }
+        }
+    }
+
+    /// Who has sent the request that [`Deduplication::admit_from`] has just admitted, if it came
+    /// through a gateway. It takes the place of [`Cluster::principal`].
+    #[must_use]
+    #[inline]
+    pub fn caller(&self) -> Option<&[u8]> {
+        Some(&self.keys.caller[..]).filter(|it| !it.is_empty())
+    }
+
+    /// Sets for how long answers to keys are kept, and in how many bytes; by default for an hour in
+    /// 256 MiB. Both must be equal on all members.
+    pub fn set_key_limits(&mut self, time: Duration, bytes: usize) {
+        self.keys.limits = Some((time.as_millis().try_into().unwrap_or(i64::MAX), bytes));
+    }
+
+    /// Leaves the key of the admitted request unused.
+    #[doc(hidden)]
+    #[inline]
+    pub fn forget_key(&mut self) {
+        self.keys.admitted.clear();
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Keys {
+    /// In the order of the log, with consecutive numbers. The next four fields follow from this.
+    records: VecDeque<Box<[u8]>>,
+    numbers: BTreeMap<Box<[u8]>, i64>,
+    bytes_by_principal: BTreeMap<Box<[u8]>, usize>,
+    bytes: usize,
+    pub(super) hash: u64,
+    limits: Option<(i64, usize)>,
+    caller: Vec<u8>,
+    /// The record of the admitted request, without its answer; empty if it has no key.
+    admitted: Vec<u8>,
+}
+
+struct Entry<'a> {
+    number: i64,
+    time: i64,
+    request: i64,
+    name: &'a [u8],
+    principal: &'a [u8],
+    answer: &'a [u8],
+    size: usize,
+}
+
+impl<'a> Entry<'a> {
+    fn of(record: &'a [u8]) -> Option<Self> {
+        let (words, rest) = record.get(1..)?.split_at_checked(32)?;
+        let [number, time, request, length] = decode_words(words)?;
+        let (name, answer) = rest.split_at_checked(length.try_into().ok()?)?;
+        let principal = &name[..name.len().checked_sub(usize::from(*name.last()?) + 1)?];
+        let size = OVERHEAD_BYTES + record.len() + name.len();
+        Some(Self { number, time, request, name, principal, answer, size })
+    }
+}
+
+impl Keys {
+    /// The earlier answer, or `None` if the request is to be executed.
+    fn admit(
+        &mut self,
+        envelope: &Envelope<'_>,
+        sender: &[u8],
+        time: i64,
+    ) -> Result<Option<Vec<u8>>, &'static [u8]> {
+        let principal = envelope.principal(sender).ok_or(NO_GATEWAY)?;
+        self.caller.extend_from_slice(envelope.caller);
+        let Ok(length @ 1..) = u8::try_from(envelope.key.len()) else { return Ok(None) };
+        let name = [principal, envelope.key, &[length]].concat();
+        let request = StateHasher::new().bytes(envelope.payload).finish().cast_signed();
+        let record = self.numbers.get(&name[..]).and_then(|it| self.records_after(it - 1).next());
+        if let Some(it) = record.and_then(Entry::of) {
+            return if it.request == request {
+                Ok(Some(it.answer.to_vec()))
+            } else {
+                Err(KEY_REUSED)
+            };
+        }
+        while !self.has_room(principal) {
+            self.expire_first(time).ok_or(KEYS_FULL)?;
+        }
+        let words = [self.next_number(), time, request, name.len() as i64].map(i64::to_le_bytes);
+        self.admitted.extend([KEY].iter().chain(words.as_flattened()).chain(&name));
+        Ok(None)
+    }
+
+    #[inline]
+    pub(super) fn on_answer(&mut self, answer: &[u8]) {
+        if !self.admitted.is_empty() {
+            self.insert([&self.admitted, answer].concat().into());
+            self.admitted.clear();
+        }
+    }
+
+    pub(super) fn records_after(&self, number: i64) -> impl Iterator<Item = &[u8]> {
+        let later = usize::try_from((self.next_number() - 1).saturating_sub(number)).unwrap_or(0);
+        self.records.range(self.records.len().saturating_sub(later)..).map(Box::as_ref)
+    }
+
+    pub(super) fn insert(&mut self, record: Box<[u8]>) -> Option<()> {
+        let entry = Entry::of(&record).filter(|it| (0..i64::MAX).contains(&it.number))?;
+        (self.records.is_empty() || entry.number == self.next_number()).then_some(())?;
+        self.numbers.insert(entry.name.into(), entry.number);
+        *self.bytes_by_principal.entry(entry.principal.into()).or_default() += entry.size;
+        self.bytes += entry.size;
+        self.hash ^= StateHasher::new().bytes(&record).finish();
+        self.records.push_back(record);
+        Some(())
+    }
+
+    fn next_number(&self) -> i64 {
+        self.records.back().and_then(|it| Entry::of(it)).map_or(0, |it| it.number + 1)
+    }
+
+    fn limits(&self) -> (i64, usize) {
+        self.limits.unwrap_or((3_600_000, 256 << 20))
+    }
+
+    /// One principal gets three quarters of what the others leave.
+    fn has_room(&self, principal: &[u8]) -> bool {
+        let own = self.bytes_by_principal.get(principal).copied().unwrap_or(0);
+        own < self.limits().1.saturating_sub(self.bytes - own) / 4 * 3
+    }
+
+    fn expire_first(&mut self, time: i64) -> Option<()> {
+        let record = self.records.front()?;
+        let entry =
+            Entry::of(record).filter(|it| time.saturating_sub(it.time) > self.limits().0)?;
+        self.numbers.remove(entry.name);
+        let own = self.bytes_by_principal.get_mut(entry.principal)?;
+        *own -= entry.size;
+        if *own == 0 {
+            self.bytes_by_principal.remove(entry.principal);
+        }
+        self.bytes -= entry.size;
+        self.hash ^= StateHasher::new().bytes(record).finish();
+        self.records.pop_front().map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_caller_loses_no_answer_early_and_leaves_room_for_others_also_across_snapshots() {
+        let mut state = Deduplication::default();
+        let mut send = |caller: &str, key: u8, payload: &str, time| {
+            let (old, mut last) = (std::mem::take(&mut state), Vec::new());
+            while let Some(record) = old.records_after(&last).next() {
+                state.restore(&record).unwrap();
+                last = record;
+            }
+            assert!(state.state_hash() == old.state_hash() && state.keys.bytes < 5_000);
+            state.set_key_limits(Duration::from_secs(1), 5_000);
+            let (caller, payload) = (caller.as_bytes(), payload.as_bytes());
+            let earlier = state.keys.admit(&Envelope { caller, key: &[key], payload }, b"", time);
+            state.keys.on_answer(&[key]);
+            earlier
+        };
+        assert_eq!((0..99).find_map(|key| send("a", key, "x", 0).err()), Some(KEYS_FULL));
+        assert_eq!(send("a", 99, "x", 1_000), Err(KEYS_FULL));
+        assert_eq!(send("a", 0, "y", 1_000), Err(KEY_REUSED));
+        assert_eq!(send("b", 0, "y", 1_000), Ok(None));
+        assert_eq!(send("a", 99, "x", 1_001), Ok(None));
+        assert_eq!(send("a", 9, "x", 1_001), Ok(Some(vec![9])));
+    }
+}

@@ -1,0 +1,145 @@
+//! Lists, writes and reads the files of a feed in the background.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
+
+use runtime::Ports;
+use runtime::background::{Background, Job, Outcome};
+use runtime::files::{File, Files, SyncKind, write_all_at};
+use wire::cluster::feed::Mark;
+
+use super::tail::Chunk;
+
+/// No chunk is longer.
+pub(super) const FILE_LENGTH_MAX: usize = 2 << 20;
+
+/// A file. Its name has both marks, so a listing shows what is missing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Span {
+    pub(super) before: Mark,
+    pub(super) last: Mark,
+    pub(super) length: u64,
+}
+
+impl Span {
+    pub(super) const fn of(chunk: &Chunk) -> Self {
+        Self { before: chunk.before, last: chunk.last, length: chunk.bytes.len() as u64 }
+    }
+
+    pub(super) fn name(&self) -> String {
+        let text = |it: Mark| format!("{:012}-{:08x}-{}", it.number, it.checksum, it.time);
+        format!("{}_{}.events", text(self.before), text(self.last))
+    }
+
+    fn parse(name: &str, length: u64) -> Option<Self> {
+        let mark = |text: &str| {
+            let (number, rest) = text.split_once('-')?;
+            let (checksum, time) = rest.split_once('-')?;
+            let checksum = u32::from_str_radix(checksum, 16).ok()?.cast_signed();
+            Some(Mark { number: number.parse().ok()?, checksum, time: time.parse().ok()? })
+        };
+        let (before, last) = name.strip_suffix(".events")?.split_once('_')?;
+        Some(Self { before: mark(before)?, last: mark(last)?, length })
+            .filter(|it| it.before.number < it.last.number)
+    }
+}
+
+/// The future result of a background task.
+pub(super) struct Task<T>(Receiver<io::Result<T>>);
+
+impl<T> Task<T> {
+    pub(super) fn poll(&self) -> io::Result<Option<T>> {
+        match self.0.try_recv() {
+            Ok(result) => result.map(Some),
+            Err(TryRecvError::Empty) => Ok(None),
+            Err(TryRecvError::Disconnected) => Err(io::Error::other("cannot start a thread")),
+        }
+    }
+}
+
+/// A queue of tasks in the directory of a feed.
+pub(super) struct Disk {
+    files: Arc<dyn Files>,
+    pub(super) directory: PathBuf,
+    queue: Box<dyn Background>,
+}
+
+impl Disk {
+    pub(super) fn new(ports: &Ports, directory: PathBuf) -> Self {
+        Self { files: Arc::clone(&ports.files), directory, queue: ports.background() }
+    }
+
+    pub(super) fn list(&mut self) -> Task<Vec<Span>> {
+        self.run(|files, directory| {
+            files.create_directory(&directory)?;
+            Ok(files
+                .list(&directory)?
+                .iter()
+                .flat_map(|it| Span::parse(&it.name, it.length))
+                .collect())
+        })
+    }
+
+    /// A file that exists gets the same bytes again, in place. So a crash damages no complete file,
+    /// and a replay completes a torn one.
+    pub(super) fn write(
+        &mut self,
+        old: Vec<Span>,
+        new: Vec<Arc<Chunk>>,
+    ) -> Task<Vec<Arc<dyn File>>> {
+        self.run(move |files, directory| {
+            for span in old {
+                match files.remove(&directory.join(span.name())) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    result => result?,
+                }
+            }
+            files.create_directory(&directory)?;
+            let write = |chunk: &Arc<Chunk>| {
+                let path = directory.join(Span::of(chunk).name());
+                let file = files.open(&path).or_else(|_| files.create(&path))?;
+                write_all_at(&*file, &chunk.bytes, 0)?;
+                file.set_length(chunk.bytes.len() as u64).map(|()| file)
+            };
+            new.iter().map(write).collect()
+        })
+    }
+
+    pub(super) fn sync(&mut self, files: Vec<Arc<dyn File>>) {
+        let directories = self.directory.ancestors().take(2).map(PathBuf::from).collect();
+        self.queue.submit(Job::Sync { files, sync: SyncKind::Data, directories });
+    }
+
+    pub(super) fn is_synced(&mut self) -> io::Result<bool> {
+        let mut result = Ok(false);
+        self.queue.poll(&mut |_, outcome| {
+            result = if let Outcome::Failed(error) = outcome { Err(error) } else { Ok(true) };
+        });
+        result
+    }
+
+    pub(super) fn read(&mut self, span: Span) -> Task<Chunk> {
+        self.run(move |files, directory| {
+            let mut chunk = Chunk::after(span.before);
+            chunk.extend(&files.read_start(&directory.join(span.name()), FILE_LENGTH_MAX as u64)?);
+            match chunk.last == span.last && chunk.is_whole() {
+                true => Ok(chunk),
+                false => {
+                    Err(io::Error::other(format!("damaged after event {}", chunk.last.number)))
+                }
+            }
+        })
+    }
+
+    fn run<T: Send + 'static>(
+        &mut self,
+        task: impl FnOnce(&dyn Files, PathBuf) -> io::Result<T> + Send + 'static,
+    ) -> Task<T> {
+        let (files, directory) = (Arc::clone(&self.files), self.directory.clone());
+        let (sender, receiver) = sync_channel(1);
+        self.queue.run(Box::new(move || drop(sender.send(task(&*files, directory)))));
+        Task(receiver)
+    }
+}

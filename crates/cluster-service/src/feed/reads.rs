@@ -1,0 +1,162 @@
+//! [`Reads`]: answers consumers in turn, at a limited rate.
+
+use std::collections::VecDeque;
+
+use runtime::{Nanos, Work};
+use wire::cluster::feed::{FeedPage, FeedRead, Mark, PageStatus, Start};
+use wire::cluster::query::{AnswerStatus, ServiceAnswer, ServiceQuery, encode_into};
+
+use super::store::Store;
+use super::tail::Tail;
+
+const PAGE_LENGTH: usize = 64 << 10;
+/// A read is answered after this time at the latest, before its client asks another member.
+const HOLD_TIME: Nanos = Nanos::from_millis(150);
+/// The least time between two rounds, so that a busy feed is read in batches.
+const ROUND_INTERVAL: Nanos = Nanos::from_millis(2);
+const WAITING_MAX: usize = 4096;
+const WAITING_OF_ONE_CLIENT_MAX: usize = 64;
+
+struct Waiting {
+    session_id: i64,
+    query_id: i64,
+    /// Whether the service has executed all that was committed before the read. A standby may not.
+    is_current: bool,
+    read: FeedRead,
+    deadline: Nanos,
+}
+
+/// What a member can say about a read.
+enum Lookup<'a> {
+    Page(PageStatus, Mark, &'a [u8]),
+    /// There is no event after this mark yet.
+    End(Mark),
+    Loading,
+    /// Another member may have the events.
+    Lacking,
+}
+
+#[derive(Default)]
+pub(crate) struct Reads {
+    waiting: VecDeque<Waiting>,
+    next_round: Option<Nanos>,
+    /// Set while all wait for the event after this one.
+    idle_at: Option<i64>,
+    page: Vec<u8>,
+}
+
+impl Reads {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Returns false if too many reads wait.
+    pub(crate) fn add(&mut self, query: &ServiceQuery<'_>, read: FeedRead, now: Nanos) -> bool {
+        let &ServiceQuery { session_id, query_id, read_position, .. } = query;
+        let own = self.waiting.iter().filter(|it| it.session_id == session_id).count();
+        let has_room = self.waiting.len() < WAITING_MAX && own < WAITING_OF_ONE_CLIENT_MAX;
+        if has_room {
+            let (is_current, deadline) = (read_position >= 0, now + HOLD_TIME);
+            self.waiting.push_back(Waiting { session_id, query_id, is_current, read, deadline });
+            self.idle_at = None;
+        }
+        has_room
+    }
+
+    /// Sends about one page in all. `send` returns false if it cannot take an answer now.
+    pub(super) fn serve(
+        &mut self,
+        (tail, mut store): (&Tail, Option<&mut Store>),
+        (bytes_per_second, now): (i64, Nanos),
+        send: &mut dyn FnMut(&ServiceAnswer<'_>) -> bool,
+    ) -> Work {
+        let (newest, count, mut sent) = (tail.newest(), self.waiting.len(), 0);
+        let Some(first) = self.waiting.front() else { return Work::NONE };
+        let due = self.next_round.max((self.idle_at == Some(newest)).then_some(first.deadline));
+        if let Some(due) = due.filter(|due| now < *due) {
+            return Work::NONE.due(due);
+        }
+        self.idle_at = Some(newest);
+        self.waiting.retain(|it| {
+            let is_late = now >= it.deadline;
+            let page = match look_up(it, tail, store.as_deref_mut()) {
+                Lookup::End(_) if !is_late => return true,
+                Lookup::End(mark) => Ok((PageStatus::Events, mark, &[][..])),
+                Lookup::Page(status, mark, bytes) if sent < PAGE_LENGTH => {
+                    Ok((status, mark, bytes))
+                }
+                Lookup::Page(..) | Lookup::Loading if !is_late => {
+                    self.idle_at = None;
+                    return true;
+                }
+                Lookup::Page(status, mark, _) => Ok((status, mark, &[][..])),
+                Lookup::Loading => Err("the file with these events is not read yet"),
+                Lookup::Lacking => Err("this member has not copied these events from another yet"),
+            };
+            let (status, payload) = match page {
+                Ok((status, Mark { number, checksum, time }, bytes)) => {
+                    let page = FeedPage { number, time, newest, checksum, status, bytes };
+                    encode_into(&page, &mut self.page);
+                    (AnswerStatus::Answered, &self.page[..])
+                }
+                Err(reason) => (AnswerStatus::Unavailable, reason.as_bytes()),
+            };
+            sent += payload.len();
+            let Waiting { session_id, query_id, .. } = *it;
+            !send(&ServiceAnswer { session_id, query_id, log_position: -1, status, payload })
+        });
+        let pause = Nanos(sent as i64 * 1_000_000_000 / bytes_per_second.max(1 << 20));
+        let due = now
+            + if self.waiting.is_empty() || sent == 0 { pause.max(ROUND_INTERVAL) } else { pause };
+        self.next_round = Some(due);
+        Work::done(count - self.waiting.len()).due(due)
+    }
+}
+
+fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, store: Option<&'a mut Store>) -> Lookup<'a> {
+    let FeedRead { start, number, checksum, offset, .. } = waiting.read;
+    let mut after = match start {
+        Start::Newest => return Lookup::Page(PageStatus::Events, tail.open.last, &[]),
+        Start::Oldest => 0,
+        Start::File => number.max(1) - 1,
+        _ => number.max(0),
+    };
+    let mut chunk = &tail.open;
+    if after < chunk.before.number {
+        let Some(store) = store.filter(|it| it.is_listed) else { return Lookup::Loading };
+        // A file that is ahead of the replay may be of a history that was lost.
+        let span = store.index.after(after).filter(|it| it.last.number <= chunk.before.number);
+        let edge = span.map_or(chunk.before, |it| it.before);
+        let gap = store.index.gaps.iter().find(|gap| gap.end == edge && !gap.is_lost);
+        match (start, gap) {
+            _ if edge.number <= after => {}
+            (Start::Oldest, _) if gap.is_none_or(|it| it.retry_at.is_some()) => after = edge.number,
+            (Start::File, _) | (_, None) => return Lookup::Page(PageStatus::Missing, edge, &[]),
+            (_, Some(_)) => return Lookup::Lacking,
+        }
+        match span.map_or(Some(chunk), |span| store.load(span)) {
+            Some(loaded) => chunk = loaded,
+            None => return Lookup::Loading,
+        }
+    }
+    if start == Start::File {
+        let is_same = (chunk.last.number, chunk.last.checksum) == (number, checksum);
+        return match chunk.bytes.get(offset.cast_unsigned() as usize..).filter(|_| is_same) {
+            Some(it) => {
+                Lookup::Page(PageStatus::Events, chunk.before, &it[..it.len().min(PAGE_LENGTH)])
+            }
+            None => Lookup::Page(PageStatus::Missing, chunk.before, &[]),
+        };
+    }
+    let (mark, bytes) = chunk.page(after.min(tail.newest()), PAGE_LENGTH);
+    let differs = match mark.number == after {
+        true => start == Start::Place && mark.checksum != checksum,
+        false => waiting.is_current,
+    };
+    match bytes {
+        _ if differs => Lookup::Page(PageStatus::OtherHistory, mark, &[]),
+        [] => Lookup::End(mark),
+        _ => Lookup::Page(PageStatus::Events, mark, bytes),
+    }
+}

@@ -1,0 +1,134 @@
+//! [`Tail`]: the part of a feed that is replicated state.
+
+use std::collections::VecDeque;
+
+use wire::cluster::feed::{FeedTail, HEADER_LENGTH, Mark};
+
+/// A chunk ends with its hour at the latest, so that old events of a quiet feed can be deleted.
+const HOUR_MS: i64 = 3_600_000;
+/// A record of a snapshot has this many bytes of events, and so fits into the shortest terms.
+const PIECE_LENGTH: usize = 4096;
+
+/// Consecutive events: the content of one file. All members end their chunks at the same events.
+#[derive(Default)]
+pub(crate) struct Chunk {
+    pub(super) before: Mark,
+    pub(crate) last: Mark,
+    pub(super) bytes: Vec<u8>,
+    /// Where each event ends in `bytes`.
+    ends: Vec<usize>,
+}
+
+impl Chunk {
+    pub(super) fn after(before: Mark) -> Self {
+        Self { before, last: before, ..Self::default() }
+    }
+
+    /// Appends stored bytes, and checks the events that they complete.
+    pub(super) fn extend(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+        let mut rest = &self.bytes[self.start(self.ends.len())..];
+        while self.last.take(&mut rest).is_some() {
+            self.ends.push(self.bytes.len() - rest.len());
+        }
+    }
+
+    /// Whether all bytes belong to checked events.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.start(self.ends.len()) == self.bytes.len()
+    }
+
+    /// The end of event `after`, and the events that fit into `length` from there, at least one.
+    pub(super) fn page(&self, after: i64, length: usize) -> (Mark, &[u8]) {
+        let index = usize::try_from(after - self.before.number).unwrap_or(0).min(self.ends.len());
+        let stored = |index| Mark::stored(after, &self.bytes[self.start(index)..]);
+        let start = self.start(index);
+        let count = self.ends.partition_point(|end| *end <= start + length).max(index + 1);
+        let events = &self.bytes[start..self.start(count.min(self.ends.len()))];
+        (index.checked_sub(1).and_then(stored).unwrap_or(self.before), events)
+    }
+
+    fn start(&self, index: usize) -> usize {
+        index.checked_sub(1).map_or(0, |it| self.ends[it])
+    }
+
+    fn events(&self) -> impl Iterator<Item = &[u8]> {
+        (0..self.ends.len()).map(|it| &self.bytes[self.start(it) + HEADER_LENGTH..self.ends[it]])
+    }
+}
+
+/// The newest events. A snapshot has the open chunk, so a member that starts from that of another
+/// member writes the same files from there on.
+pub(crate) struct Tail {
+    pub(crate) open: Chunk,
+    /// Complete chunks, until the store takes them.
+    pub(crate) sealed: VecDeque<Chunk>,
+    pub(crate) chunk_length: usize,
+}
+
+impl Default for Tail {
+    fn default() -> Self {
+        Self { open: Chunk::default(), sealed: VecDeque::new(), chunk_length: 1 << 20 }
+    }
+}
+
+impl Tail {
+    pub(crate) fn push(&mut self, time: i64, event: &[u8]) {
+        let (length, last) = (self.open.bytes.len(), self.open.last);
+        if length >= self.chunk_length || length > 0 && time / HOUR_MS != last.time / HOUR_MS {
+            let mut next = Chunk::after(last);
+            next.bytes.reserve(length + length / 8);
+            self.sealed.push_back(std::mem::replace(&mut self.open, next));
+        }
+        self.open.last.append(time, event, &mut self.open.bytes);
+        self.open.ends.push(self.open.bytes.len());
+    }
+
+    #[inline]
+    pub(crate) const fn newest(&self) -> i64 {
+        self.open.last.number
+    }
+
+    pub(crate) fn events(&self) -> impl Iterator<Item = &[u8]> {
+        self.sealed.iter().chain([&self.open]).flat_map(Chunk::events)
+    }
+
+    /// None before the first event. After it, the open chunk is never empty.
+    pub(crate) fn records(&self) -> impl Iterator<Item = FeedTail<'_>> {
+        let Mark { number, checksum, time } = self.open.before;
+        let pieces = self.open.bytes.chunks(PIECE_LENGTH);
+        pieces.map(move |bytes| FeedTail { number, time, checksum, bytes })
+    }
+
+    pub(crate) fn restore(&mut self, FeedTail { number, time, checksum, bytes }: FeedTail<'_>) {
+        if self.open.bytes.is_empty() {
+            self.open = Chunk::after(Mark { number, checksum, time });
+        }
+        self.open.extend(bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restored_tail_ends_its_chunks_at_the_same_events() {
+        let (mut original, mut restored) = (Tail::default(), Tail::default());
+        (0..150).for_each(|it| original.push(0, &[it; 10_000]));
+        original.records().for_each(|record| restored.restore(record));
+        assert!(restored.open.is_whole());
+        original.push(HOUR_MS, b"");
+        restored.push(HOUR_MS, b"");
+        assert_eq!(original.sealed[1].bytes, restored.sealed[0].bytes);
+        assert_eq!((restored.newest(), restored.open.last), (151, original.open.last));
+    }
+
+    #[test]
+    fn a_page_has_whole_events_and_at_least_one() {
+        let mut tail = Tail::default();
+        (0..5).for_each(|_| tail.push(0, b"four"));
+        let pages = [(0, 1), (1, 59), (3, 99), (5, 99)].map(|it| tail.open.page(it.0, it.1));
+        assert_eq!(pages.map(|it| (it.0.number, it.1.len())), [(0, 20), (1, 40), (3, 40), (5, 0)]);
+    }
+}

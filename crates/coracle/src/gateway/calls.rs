@@ -1,0 +1,132 @@
+//! One request or query, from its place in the caller's quota to its answer.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
+use typed::Refusal;
+use wire::numbered::envelope::{Envelope, NO_GATEWAY};
+
+use super::access::Caller;
+use super::problem::Problem;
+use super::{Shared, lock};
+use crate::connection::{PendingAnswer, PendingQuery};
+
+/// A long body counts as several requests, so the quota also limits the memory of a caller.
+pub(super) const UNIT_BYTES: usize = 16 << 10;
+
+#[derive(Default)]
+pub(super) struct Quotas(Mutex<BTreeMap<Arc<str>, Arc<Semaphore>>>);
+
+#[derive(Clone, Copy)]
+pub(super) enum Kind<'a> {
+    /// With its idempotency key, if that is not empty.
+    Request(&'a [u8]),
+    Query,
+}
+
+enum Pending {
+    Request(PendingAnswer),
+    Query(PendingQuery),
+}
+
+/// A call that the connection has accepted.
+pub(super) struct Call {
+    pending: Pending,
+    began: Instant,
+    pub(super) is_typed: bool,
+    /// Whether the service reserves the texts of refusals.
+    has_refusals: bool,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Shared {
+    pub(super) fn reserve(
+        &self,
+        caller: &Caller,
+        units: usize,
+    ) -> Result<OwnedSemaphorePermit, Problem> {
+        let (mut quotas, max) = (lock(&self.quotas.0), self.options.max_in_flight);
+        if quotas.len() > 2 * self.options.max_connections {
+            quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
+        }
+        let quota =
+            quotas.entry(Arc::clone(&caller.name)).or_insert_with(|| Semaphore::new(max).into());
+        let permit = Arc::clone(quota).try_acquire_many_owned(units.try_into().unwrap_or(u32::MAX));
+        permit.map_err(|_| {
+            Problem::new(
+                429,
+                format!("{} has reached the limit of {max} requests in flight", caller.name),
+            )
+        })
+    }
+
+    /// After an error, nothing was sent.
+    pub(super) async fn start(
+        &self,
+        (caller, permit): (&Caller, OwnedSemaphorePermit),
+        kind: Kind<'_>,
+        body: &[u8],
+    ) -> Result<Call, Problem> {
+        let began = Instant::now();
+        let link = self.link(began + self.timeout).await?;
+        let pending = match kind {
+            Kind::Query => {
+                Pending::Query(link.connection.start_query(&link.wrap(caller, &[], body)?)?)
+            }
+            Kind::Request([_, ..]) if !link.traits.accepts_callers => {
+                let text =
+                    "this service keeps no idempotency keys: it needs Deduplication::admit_from";
+                return Err(Problem::new(501, text));
+            }
+            Kind::Request(key) => {
+                let wrapped = link
+                    .traits
+                    .accepts_callers
+                    .then(|| link.wrap(caller, key, body))
+                    .transpose()?;
+                // Such a service may get `admit_from` while this gateway runs.
+                if wrapped.is_none() && Envelope::decode(body).is_some() {
+                    return Err(Problem::new(
+                        400,
+                        "the body begins with a mark that Coracle reserves",
+                    ));
+                }
+                let started =
+                    link.connection.start_request_async(wrapped.as_deref().unwrap_or(body));
+                let started = timeout_at(began + self.timeout, started).await;
+                Pending::Request(started.map_err(|_| self.unavailable())??)
+            }
+        };
+        let (is_typed, has_refusals) = (link.traits.is_typed, link.traits.accepts_callers);
+        Ok(Call { pending, began, is_typed, has_refusals, _permit: permit })
+    }
+
+    pub(super) async fn finish(&self, mut call: Call) -> Result<Vec<u8>, Problem> {
+        let deadline = call.began + self.timeout;
+        let answer = match &mut call.pending {
+            Pending::Query(it) => timeout_at(deadline, it).await.map_err(|_| self.unavailable()),
+            Pending::Request(it) => timeout_at(deadline, it).await.map_err(|_| {
+                let text = "the request may still be executed: repeat it only with its key";
+                Problem::new(504, format!("no answer within {:?}, and {text}", self.timeout))
+            }),
+        };
+        self.metrics.on_call(call.began.elapsed());
+        let answer = answer??;
+        let Some(refusal) = Refusal::of_answer(&answer).filter(|_| call.has_refusals) else {
+            return match call.has_refusals && answer == NO_GATEWAY {
+                true => Err(Problem::new(503, "the gateway's key may not name callers")),
+                false => Ok(answer),
+            };
+        };
+        let status = match refusal {
+            Refusal::KeyReused => 422,
+            Refusal::KeysFull => 429,
+            _ if !call.is_typed => return Ok(answer),
+            Refusal::Invalid => 400,
+            _ => 500,
+        };
+        Err(Problem::new(status, refusal.to_string()))
+    }
+}

@@ -1,0 +1,135 @@
+//! Keeps the gateway connected to its cluster, and knows whether that answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use wire::cluster::feed::{MAGIC, ServiceTraits, encoded};
+use wire::message::Message as _;
+use wire::numbered::envelope::Envelope;
+
+use super::access::Caller;
+use super::problem::Problem;
+use super::{Shared, report};
+use crate::connection::ConnectionStatus;
+use crate::{ClusterConnection, ConnectOptions, ConnectionError};
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// Longer than an election, so that load balancers do not drop all gateways during one.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) struct Link {
+    pub(super) connection: ClusterConnection,
+    pub(super) traits: ServiceTraits,
+}
+
+pub(super) struct State {
+    link: Option<Arc<Link>>,
+    /// Why the cluster does not answer.
+    pub(super) trouble: Option<String>,
+}
+
+impl State {
+    pub(super) fn new(members: &str) -> Self {
+        Self { link: None, trouble: Some(format!("connecting to {members}")) }
+    }
+}
+
+impl Link {
+    /// Each payload gets an envelope, so that no caller can bring one of its own.
+    pub(super) fn wrap(
+        &self,
+        caller: &Caller,
+        key: &[u8],
+        payload: &[u8],
+    ) -> Result<Vec<u8>, Problem> {
+        let is_unnamed = caller.is_anonymous() && !self.traits.is_gateway;
+        let caller = if is_unnamed { &[] } else { caller.name.as_bytes() };
+        let too_long = || Problem::new(400, format!("a key of {} bytes exceeds 255", key.len()));
+        Envelope { caller, key, payload }.encode().ok_or_else(too_long)
+    }
+}
+
+impl Shared {
+    /// Waits for the first connection.
+    pub(super) async fn link(&self, deadline: Instant) -> Result<Arc<Link>, Problem> {
+        let current = || self.cluster.borrow().link.clone();
+        if let Some(link) = current() {
+            return Ok(link);
+        }
+        let mut state = self.cluster.subscribe();
+        drop(timeout_at(deadline, Box::pin(state.wait_for(|it| it.link.is_some()))).await);
+        current().ok_or_else(|| self.unavailable())
+    }
+
+    pub(super) fn unavailable(&self) -> Problem {
+        Problem::new(503, self.cluster.borrow().trouble.as_deref().unwrap_or("the cluster is busy"))
+    }
+
+    fn set_trouble(&self, trouble: Option<String>) {
+        if self.cluster.borrow().trouble != trouble {
+            report(trouble.as_deref().unwrap_or("the cluster answers"));
+            self.cluster.send_modify(|state| state.trouble = trouble);
+        }
+    }
+}
+
+pub(super) async fn keep(shared: Arc<Shared>, members: String, options: ConnectOptions) {
+    loop {
+        let error = match ClusterConnection::connect_async(&members, options.clone()).await {
+            Ok(connection) => tokio::select! {
+                error = discard_messages(&connection) => error,
+                () = watch(&shared, &connection) => ConnectionError::Closed,
+            },
+            Err(error) => error,
+        };
+        shared.cluster.send_modify(|state| state.link = None);
+        shared.set_trouble(Some(error.to_string()));
+        sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// What a service sends to the session unasked belongs to no caller.
+async fn discard_messages(connection: &ClusterConnection) -> ConnectionError {
+    loop {
+        if let Err(error) = connection.receive_async().await {
+            return error;
+        }
+        tokio::task::consume_budget().await;
+    }
+}
+
+async fn watch(shared: &Shared, connection: &ClusterConnection) {
+    let mut connected_at = Instant::now();
+    loop {
+        let mut result = probe(connection).await;
+        match (connection.status(), &result) {
+            (_, Ok(traits)) if !traits.is_gateway && shared.options.has_authentication() => {
+                result = Err("its key may not name callers: issue one with --role gateway".into());
+            }
+            (ConnectionStatus::Connected { .. }, _) => connected_at = Instant::now(),
+            (status, Ok(_)) if connected_at.elapsed() > PROBE_TIMEOUT => {
+                result = Err(status.to_string())
+            }
+            _ => {}
+        }
+        shared.set_trouble(result.as_ref().err().cloned());
+        // The traits stay, because the members differ in them while a service is upgraded.
+        if let Some(traits) = result.ok().filter(|_| shared.cluster.borrow().link.is_none()) {
+            let link = Arc::new(Link { connection: connection.clone(), traits });
+            shared.cluster.send_modify(|state| state.link = Some(link));
+        }
+        sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// A query needs a leader, a majority, and a service that keeps up.
+async fn probe(connection: &ClusterConnection) -> Result<ServiceTraits, String> {
+    let question =
+        ServiceTraits { magic: MAGIC, is_typed: false, accepts_callers: false, is_gateway: false };
+    let question = encoded(&question);
+    let answer = timeout(PROBE_TIMEOUT, connection.query_async(&question)).await;
+    let answer = answer.unwrap_or_else(|_| Err(connection.query_timeout_error(PROBE_TIMEOUT)));
+    let traits = ServiceTraits::decode(&answer.map_err(|error| error.to_string())?).ok();
+    traits.filter(|it| it.magic == !MAGIC).ok_or_else(|| "a member runs an earlier Coracle".into())
+}

@@ -1,0 +1,201 @@
+//! [`Gateway`]: HTTP, server-sent events and WebSocket in front of a cluster
+//! (docs/clients/http.md). It keeps no state of its callers, and runs on threads of its own.
+//!
+//! ```text
+//! server --> routes --access--> calls, socket, events --link--> one ClusterConnection
+//! ```
+
+mod access;
+mod calls;
+mod events;
+mod link;
+mod metrics;
+mod problem;
+mod routes;
+mod server;
+mod socket;
+mod tls;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use runtime::Nanos;
+use tokio::sync::{Semaphore, watch};
+
+use crate::ConnectOptions;
+use crate::connection::DriverChoice;
+pub use crate::options::gateway_options::GatewayOptions;
+use access::Access;
+
+/// A running gateway. Dropping it refuses new connections, and waits until the requests in flight
+/// are answered, for at most [`GatewayOptions::timeout`].
+#[derive(Debug)]
+pub struct Gateway {
+    address: SocketAddr,
+    is_draining: watch::Sender<bool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+/// What all connections of a gateway use.
+struct Shared {
+    options: GatewayOptions,
+    timeout: Duration,
+    idle_timeout: Duration,
+    access: Mutex<Arc<Access>>,
+    cluster: watch::Sender<link::State>,
+    is_draining: watch::Sender<bool>,
+    connections: Arc<Semaphore>,
+    quotas: calls::Quotas,
+    recent: events::Recent,
+    metrics: metrics::Metrics,
+}
+
+impl Gateway {
+    /// Listens at once, and connects to the cluster in the background. `members` and `connect` are
+    /// those of [`ClusterConnection`](crate::ClusterConnection).
+    ///
+    /// # Errors
+    /// An option or a file is invalid, or the address is in use. Or other hosts could reach it
+    /// without authentication, and [`GatewayOptions::anonymous`] is not set.
+    pub fn start(
+        members: &str,
+        connect: ConnectOptions,
+        mut options: GatewayOptions,
+    ) -> io::Result<Self> {
+        let fail = |cause| io::Error::other(format!("gateway: {cause}"));
+        connect.check_for(members).map_err(|error| fail(error.to_string()))?;
+        check(&options).map_err(fail)?;
+        let files = access::read_files(&options).map_err(fail)?;
+        let access = Access::new(&files).map_err(fail)?;
+        let listener = server::bind(&options).map_err(fail)?;
+        // A node needs the rest.
+        options.max_connections =
+            options.max_connections.min(os::process::open_files_max() / 4 * 3);
+        let shared = Arc::new(Shared {
+            timeout: duration(options.timeout),
+            idle_timeout: duration(options.idle_timeout),
+            access: Mutex::new(Arc::new(access)),
+            cluster: watch::Sender::new(link::State::new(members)),
+            is_draining: watch::Sender::new(false),
+            connections: Arc::new(Semaphore::new(options.max_connections)),
+            quotas: calls::Quotas::default(),
+            recent: events::Recent::default(),
+            metrics: metrics::Metrics::default(),
+            options,
+        });
+        let (address, is_draining) = (listener.local_addr()?, shared.is_draining.clone());
+        let thread = os::signal::with_signals_blocked(|| {
+            let mut builder = tokio::runtime::Builder::new_multi_thread();
+            builder.worker_threads(shared.options.threads).thread_name("coracle-gateway");
+            let runtime = builder.enable_all().build()?;
+            let listener = {
+                let _entered = runtime.enter();
+                tokio::net::TcpListener::from_std(listener)?
+            };
+            runtime.spawn(link::keep(Arc::clone(&shared), members.to_string(), connect));
+            runtime.spawn(access::reload(Arc::clone(&shared), files));
+            thread::Builder::new().spawn(move || {
+                runtime.block_on(server::run(&shared, listener));
+                runtime.shutdown_timeout(Duration::from_secs(1));
+            })
+        })?;
+        Ok(Self { address, is_draining, thread: Some(thread) })
+    }
+
+    /// Where it listens.
+    #[must_use]
+    pub const fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// The gateway of a member, with its key or secret.
+    pub(crate) fn of_node(config: &node::Config, options: GatewayOptions) -> io::Result<Self> {
+        let settings = config.cluster.check().map_err(io::Error::other)?;
+        let mut connect = ConnectOptions::new().name("gateway").driver(DriverChoice::Embedded);
+        if let Some(path) = &config.driver.encryption.key_file {
+            connect = connect.key_file(path);
+        }
+        if let Some(path) = config.cluster_access.secret.file() {
+            connect = connect.secret_file(path);
+        }
+        if let Some(mode) = config.driver.encryption.mode {
+            connect = connect.encryption(mode);
+        }
+        Self::start(&settings.consensus.ingress_endpoints, connect, options)
+    }
+}
+
+impl Drop for Gateway {
+    fn drop(&mut self) {
+        self.is_draining.send_replace(true);
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+impl Shared {
+    fn access(&self) -> Arc<Access> {
+        Arc::clone(&lock(&self.access))
+    }
+
+    async fn draining(&self) {
+        let _ = self.is_draining.subscribe().wait_for(|it| *it).await;
+    }
+}
+
+impl GatewayOptions {
+    const fn has_authentication(&self) -> bool {
+        self.token_file.is_some() || self.tls_client_ca.is_some()
+    }
+
+    fn listed_origins(&self) -> impl Iterator<Item = &str> {
+        self.origins
+            .split(',')
+            .map(|it| it.trim().trim_end_matches('/'))
+            .filter(|it| !it.is_empty())
+    }
+}
+
+fn check(it: &GatewayOptions) -> Result<(), String> {
+    for (name, value, range) in [
+        ("max.connections", it.max_connections, 1..=1 << 24),
+        ("max.body", it.max_body, 1..=16 << 20),
+        ("max.in.flight", it.max_in_flight, 1 + it.max_body / calls::UNIT_BYTES..=1 << 24),
+        ("threads", it.threads, 1..=256),
+    ] {
+        if !range.contains(&value) {
+            return Err(format!("{name}={value}: expected {} to {}", range.start(), range.end()));
+        }
+    }
+    for (name, value) in [("timeout", it.timeout), ("idle.timeout", it.idle_timeout)] {
+        if !(100..=86_400_000).contains(&value.as_millis()) {
+            return Err(format!(
+                "{name}={:?}: expected 100ms to 86400s, with a unit",
+                duration(value)
+            ));
+        }
+    }
+    let is_origin =
+        |it: &str| it.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '*']));
+    match it.listed_origins().find(|it| *it != "*" && !is_origin(it)) {
+        Some(origin) => {
+            Err(format!("origin {origin}: expected one like https://shop.example, or *"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn duration(span: Nanos) -> Duration {
+    Duration::from_nanos(span.0.max(0).cast_unsigned())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn report(text: &str) {
+    let text = runtime::event_log::printable(text);
+    crate::run::node_threads::standby::report(&format!("gateway: {text}"));
+}

@@ -1,0 +1,44 @@
+//! [`Problem`]: a refusal with its status, as RFC 9457 describes it.
+
+use crate::{ConnectionError, FeedError};
+
+pub(super) struct Problem {
+    pub(super) status: u16,
+    detail: String,
+}
+
+impl Problem {
+    pub(super) fn new(status: u16, detail: impl Into<String>) -> Self {
+        Self { status, detail: detail.into() }
+    }
+
+    /// One line.
+    pub(super) fn json(&self) -> String {
+        serde_json::json!({ "status": self.status, "detail": self.detail }).to_string() + "\n"
+    }
+}
+
+impl From<ConnectionError> for Problem {
+    fn from(error: ConnectionError) -> Self {
+        let status = match error {
+            ConnectionError::QueryRefused { .. } => 400,
+            ConnectionError::MessageTooLong { .. } => 413,
+            ConnectionError::AnswerTooLong { .. } => 500,
+            ConnectionError::QueriesUnsupported => 501,
+            _ => 502,
+        };
+        Self::new(status, error.to_string())
+    }
+}
+
+impl From<FeedError> for Problem {
+    fn from(error: FeedError) -> Self {
+        let status = match error {
+            FeedError::InvalidPlace(_) => 400,
+            FeedError::OtherHistory { .. } => 409,
+            FeedError::TooLate { .. } => 410,
+            _ => 502,
+        };
+        Self::new(status, error.to_string())
+    }
+}

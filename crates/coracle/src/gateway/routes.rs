@@ -1,0 +1,185 @@
+//! The paths of a gateway, as `openapi.json` describes them.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::{Body as _, Bytes, Incoming};
+use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
+use hyper::{Method, StatusCode};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
+
+use super::access::Caller;
+use super::calls::{Kind, UNIT_BYTES};
+use super::problem::Problem;
+use super::server::{LINGER, Peer};
+use super::{Shared, events, socket};
+
+pub(super) type Request = hyper::Request<Incoming>;
+pub(super) type Response = hyper::Response<UnsyncBoxBody<Bytes, Infallible>>;
+
+const JSON: &str = "application/json";
+
+pub(super) async fn respond(peer: &Arc<Peer>, mut request: Request) -> Response {
+    let (result, origin) = match peer.shared.check_origin(request.headers()) {
+        Ok(origin) => (route(peer, &mut request).await, origin),
+        Err(problem) => (Err(problem), None),
+    };
+    let mut response =
+        result.unwrap_or_else(|it| whole(it.status, "application/problem+json", it.json()));
+    match response.status().as_u16() {
+        401 => set(&mut response, header::WWW_AUTHENTICATE, "Bearer"),
+        405 => set(&mut response, header::ALLOW, methods(request.uri().path()).unwrap_or("")),
+        429 | 503 => set(&mut response, header::RETRY_AFTER, "1"),
+        _ => {}
+    }
+    if let Some(origin) = origin {
+        response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        set(&mut response, header::ACCESS_CONTROL_EXPOSE_HEADERS, "retry-after");
+        set(&mut response, header::VARY, "origin");
+    }
+    peer.shared.metrics.on_response(response.status().as_u16());
+    if !response.status().is_success()
+        && !request.is_end_stream()
+        && !request.headers().contains_key(header::EXPECT)
+    {
+        tokio::spawn(timeout(
+            LINGER,
+            async move { while let Some(Ok(_)) = request.frame().await {} },
+        ));
+    }
+    response
+}
+
+fn methods(path: &str) -> Option<&'static str> {
+    match path {
+        "/request" | "/query" => Some("POST"),
+        "/feed" | "/socket" => Some("GET"),
+        "/health" | "/metrics" | "/openapi.json" => Some("GET, HEAD"),
+        _ => None,
+    }
+}
+
+async fn route(peer: &Arc<Peer>, request: &mut Request) -> Result<Response, Problem> {
+    let (shared, path, headers) = (&peer.shared, request.uri().path(), request.headers());
+    let unknown = || {
+        Problem::new(
+            404,
+            "expected /request, /query, /feed, /socket, /health, /metrics or /openapi.json",
+        )
+    };
+    let allowed = methods(path).ok_or_else(unknown)?;
+    if request.method() == Method::OPTIONS && headers.contains_key(header::ORIGIN) {
+        let mut response = whole(204, JSON, "");
+        set(&mut response, header::ACCESS_CONTROL_ALLOW_HEADERS, "authorization, *");
+        set(&mut response, header::ACCESS_CONTROL_MAX_AGE, "600");
+        return Ok(response);
+    }
+    if !allowed.split(", ").any(|method| request.method() == method) {
+        return Err(Problem::new(405, format!("{path} takes {allowed}")));
+    }
+    let caller = |token: Option<String>| {
+        shared.authenticate(headers, token.as_deref(), peer.certified.as_ref())
+    };
+    match path {
+        "/health" if shared.cluster.borrow().trouble.is_some() => Err(shared.unavailable()),
+        "/health" => Ok(whole(200, JSON, "{\"status\":200}\n")),
+        "/openapi.json" => Ok(whole(200, JSON, include_str!("openapi.json"))),
+        "/metrics" => {
+            caller(None).map(|_| whole(200, "text/plain; version=0.0.4", shared.metrics_text()))
+        }
+        // Browsers cannot set headers for these two.
+        "/socket" => socket::upgrade(peer, caller(parameter(request, "access_token"))?, request),
+        "/feed" => {
+            shared.check_host(headers)?;
+            let caller = caller(parameter(request, "access_token"))?;
+            let last = headers.get("last-event-id").filter(|it| !it.is_empty());
+            let last = last.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
+            let place = last.or_else(|| parameter(request, "after"));
+            Box::pin(events::subscribe(
+                shared,
+                caller,
+                place.as_deref().unwrap_or("newest").parse()?,
+            ))
+            .await
+        }
+        "/query" => call(shared, &caller(None)?, Kind::Query, request.body_mut()).await,
+        _ => call(shared, &caller(None)?, Kind::Request(&key(headers)?), request.body_mut()).await,
+    }
+}
+
+fn parameter(request: &Request, name: &str) -> Option<String> {
+    // No value has spaces, and tokens are pasted with their plus signs.
+    let mut pairs = form_urlencoded::parse(request.uri().query()?.as_bytes());
+    pairs.find(|it| it.0 == name).map(|it| it.1.replace(' ', "+"))
+}
+
+/// The standard puts the key in quotes, and most callers do not.
+fn key(headers: &HeaderMap) -> Result<Vec<u8>, Problem> {
+    let mut all = headers.get_all("idempotency-key").iter().map(HeaderValue::as_bytes);
+    match (all.next(), all.next()) {
+        (None, _) => Ok(Vec::new()),
+        (Some(b"" | b"\"\""), _) | (_, Some(_)) => {
+            Err(Problem::new(400, "expected one Idempotency-Key of 1 to 255 bytes"))
+        }
+        (Some([b'"', key @ .., b'"'] | key), None) => Ok(key.to_vec()),
+    }
+}
+
+async fn call(
+    shared: &Shared,
+    caller: &Caller,
+    kind: Kind<'_>,
+    body: &mut Incoming,
+) -> Result<Response, Problem> {
+    let slow =
+        |_| Problem::new(408, format!("the body has not arrived within {:?}", shared.timeout));
+    let (bytes, permit) =
+        timeout(shared.timeout, read(shared, caller, body)).await.map_err(slow)??;
+    let call = shared.start((caller, permit), kind, &bytes).await?;
+    let (is_typed, mut answer) = (call.is_typed, shared.finish(call).await?);
+    // The binary codecs begin with a control character.
+    if is_typed && answer.first().is_some_and(u8::is_ascii_graphic) {
+        answer.push(b'\n');
+        return Ok(whole(200, JSON, answer));
+    }
+    Ok(whole(200, "application/octet-stream", answer))
+}
+
+async fn read(
+    shared: &Shared,
+    caller: &Caller,
+    body: &mut Incoming,
+) -> Result<(Vec<u8>, OwnedSemaphorePermit), Problem> {
+    let (mut bytes, mut permit, max) =
+        (Vec::new(), shared.reserve(caller, 1)?, shared.options.max_body);
+    loop {
+        let length = body.size_hint().lower().saturating_add(bytes.len() as u64);
+        if length > max as u64 {
+            return Err(Problem::new(
+                413,
+                format!("a body of {length} bytes exceeds the limit of {max}"),
+            ));
+        }
+        if let units @ 1.. = 1 + bytes.len() / UNIT_BYTES - permit.num_permits() {
+            permit.merge(shared.reserve(caller, units)?);
+        }
+        let Some(frame) = body.frame().await else { return Ok((bytes, permit)) };
+        let frame = frame.map_err(|error| Problem::new(400, error.to_string()))?;
+        bytes.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
+    }
+}
+
+pub(super) fn whole(status: u16, media_type: &'static str, body: impl Into<Bytes>) -> Response {
+    let mut response = Response::new(Full::new(body.into()).boxed_unsync());
+    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
+    set(&mut response, header::CONTENT_TYPE, media_type);
+    set(&mut response, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
+    response
+}
+
+pub(super) fn set(response: &mut Response, name: HeaderName, value: &'static str) {
+    response.headers_mut().insert(name, HeaderValue::from_static(value));
+}

@@ -1,0 +1,42 @@
+//! The options of a gateway, which are also the flags of `coracle gateway`.
+
+use std::path::PathBuf;
+
+use runtime::Nanos;
+
+use crate::monitor::ListenAddress;
+
+runtime::config! {
+    /// Options of a gateway (docs/operating/gateway.md).
+    #[non_exhaustive]
+    pub struct GatewayOptions {
+        /// HOST:PORT, or a port on the loopback interface. If unset, a node has no gateway, and
+        /// `coracle gateway` takes 8080.
+        listen: Option<ListenAddress> = None, "coracle.gateway.listen";
+        /// File with a line `NAME TOKEN` for each caller.
+        token_file: Option<PathBuf> = None, "coracle.gateway.token.file";
+        /// PEM file with the gateway's certificate and its chain, for TLS.
+        tls_certificate: Option<PathBuf> = None, "coracle.gateway.tls.certificate";
+        /// PEM file with the private key, unless that of the certificate has it.
+        tls_key: Option<PathBuf> = None, "coracle.gateway.tls.key";
+        /// PEM file with the authorities whose client certificates name callers.
+        tls_client_ca: Option<PathBuf> = None, "coracle.gateway.tls.client.ca";
+        /// Whether to admit callers without a token or certificate, on any address.
+        anonymous: bool = false, "coracle.gateway.anonymous";
+        /// Origins of the web pages that may call, joined by commas, or `*`.
+        origins: String = String::new(), "coracle.gateway.origins";
+        /// Open connections; at most three quarters of the limit of open files.
+        max_connections: usize = 16 << 10, "coracle.gateway.max.connections";
+        /// Bytes of a body, or of a message of a WebSocket.
+        max_body: usize = 1 << 20, "coracle.gateway.max.body";
+        /// Unanswered requests of one caller. Each full 16 KiB of a body count as another one.
+        max_in_flight: usize = 4096, "coracle.gateway.max.in.flight";
+        /// Time for a TLS handshake, for a body, for the cluster's answer, for a peer that reads
+        /// nothing, and for draining.
+        timeout: Nanos = Nanos::from_secs(10), "coracle.gateway.timeout";
+        /// Time until the headers of the next request are complete, or a WebSocket answers a ping.
+        idle_timeout: Nanos = Nanos::from_secs(75), "coracle.gateway.idle.timeout";
+        /// Threads that serve connections.
+        threads: usize = 1, "coracle.gateway.threads";
+    }
+}

@@ -1,0 +1,57 @@
+//! The feed under faults. Each run ends only when all members have all events again (I-48).
+
+use std::path::Path;
+
+use coracle_simulation::cluster::Failure;
+use coracle_simulation::cluster::fixture::Fixture;
+use runtime::files::Files;
+
+use super::TestResult;
+
+const SETTINGS: &str = "feed yes\nsync data\nchecksums yes\ntears yes\njoins yes\nrate 100
+    wire keys\nsnapshots 0\nsnapshot-option coracle.cluster.snapshot.log.length 64k
+    snapshot-option coracle.cluster.snapshot.by follower
+    snapshot-option coracle.cluster.keep.snapshots 1";
+
+fn cluster(seed: u64) -> Result<Fixture, Failure> {
+    let mut fixture = Fixture::with_settings(seed, 3, SETTINGS)?;
+    fixture.await_answers(1_000)?;
+    Ok(fixture)
+}
+
+fn file_count(files: &dyn Files) -> usize {
+    files.list(Path::new("/cluster/feed-0")).map_or(0, |it| it.len())
+}
+
+#[test]
+fn the_events_outlast_the_disks_of_all_members() -> TestResult {
+    let mut fixture = cluster(1)?;
+    for member in 0..3 {
+        let count = file_count(&*fixture.files(fixture.host(member)));
+        fixture.kill(member);
+        fixture.wipe(member);
+        fixture.start(member);
+        fixture.run(6_000)?;
+        assert!(count > 5 && file_count(&*fixture.files(fixture.host(member))) > count);
+    }
+    fixture.finish().map(drop)
+}
+
+#[test]
+fn power_cuts_while_files_are_written_lose_no_event() -> TestResult {
+    let mut fixture = cluster(2)?;
+    for delay in 0..12 {
+        let files = fixture.files(fixture.host(0));
+        let count = file_count(&*files);
+        for _ in 0..5_000 {
+            if file_count(&*files) == count {
+                fixture.run(1)?;
+            }
+        }
+        assert!(file_count(&*files) > count);
+        fixture.run(delay)?;
+        (0..3).for_each(|member| fixture.cut_power(member));
+        (0..3).for_each(|member| fixture.start(member));
+    }
+    fixture.finish().map(drop)
+}
