@@ -100,7 +100,8 @@ fn new_oracle(scenario: &Scenario, plan: &Plan) -> Oracle {
     oracle.feed = plan.has_feed.then(Default::default);
     let has = |kind| scenario.fault_events.iter().any(|event| event.kind == kind);
     // The leader asks only the members in its list.
-    if has(FaultKind::SwitchRules) && !has(FaultKind::ChangeMembers) && !plan.is_hostile {
+    let lists_all = plan.listed_member_count() == plan.members && !has(FaultKind::ChangeMembers);
+    if has(FaultKind::SwitchRules) && lists_all && !plan.is_hostile {
         oracle.programs = vec![1; plan.members];
     }
     oracle
