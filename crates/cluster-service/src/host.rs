@@ -53,7 +53,7 @@ pub(crate) struct Host {
     pub(crate) tail: Tail,
     /// Used while a snapshot is loaded.
     pub(crate) pieces: Joiner,
-    failure: Option<String>,
+    pub(crate) failure: Option<String>,
     /// Whether the service has started, and has neither failed nor terminated since.
     is_running: bool,
     /// The container's client of the driver, for the service. `None` until the container has

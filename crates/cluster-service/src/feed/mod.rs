@@ -86,7 +86,10 @@ impl Feed {
                 Box::new(Store::new(&self.ports, directory, now.mono))
             });
             work = work.and(store.poll(now.mono, cycle.pending_errors));
-            if store.is_listed {
+            if store.has_failed_sync {
+                cycle.host.failure.clone_from(&store.failure);
+                work = Work::done(1);
+            } else if store.is_listed {
                 work = work.and(Work::done(tail.sealed.len()));
                 tail.sealed.drain(..).for_each(|chunk| store.add(chunk));
             }

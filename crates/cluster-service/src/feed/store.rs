@@ -37,6 +37,8 @@ pub(super) struct Store {
     pub(super) unwritten: VecDeque<Arc<Chunk>>,
     /// Why the last attempt to write them has failed.
     pub(super) failure: Option<String>,
+    /// That ends the member, as with all its files: a later sync would prove nothing.
+    pub(super) has_failed_sync: bool,
     writer: Disk,
     writing: Writing,
     /// A queue of its own, so that no consumer delays a write.
@@ -58,6 +60,7 @@ impl Store {
             needs_review: true,
             unwritten: VecDeque::new(),
             failure: None,
+            has_failed_sync: false,
             writer: Disk::new(ports, directory.clone()),
             writing: Writing::Idle(now),
             reader: Disk::new(ports, directory),
@@ -136,7 +139,7 @@ impl Store {
                 }
             }
             &Writing::Sync((removed, written)) => {
-                if !self.writer.is_synced()? {
+                if !self.writer.is_synced().inspect_err(|_| self.has_failed_sync = true)? {
                     return Ok(now + Nanos(10 * POLL_INTERVAL.0));
                 }
                 self.index.obsolete.drain(..removed);
