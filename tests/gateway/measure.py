@@ -14,7 +14,7 @@ OPEN = {"op": "open", "first": 0, "count": 2}
 
 
 def load(*words: object) -> str:
-    return run(BIN / "load", *words).strip()
+    return run(BIN / "gateway_load", *words).strip()
 
 
 def wrk(lab: Lab, url: str, body: str, connections: int) -> str:
