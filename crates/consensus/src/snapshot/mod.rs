@@ -7,6 +7,7 @@ pub(crate) mod follower;
 pub(crate) mod recovery;
 pub(crate) mod report;
 
+use wire::cluster::rules::Signal;
 use wire::position::Position;
 use wire::time::Nanos;
 
@@ -81,6 +82,10 @@ impl ReplicatedState {
             });
         }
         for (correlation_id, deadline) in self.timers.iter() {
+            // Only the leader has this timer. After a restore it would switch without a check.
+            if deadline == 0 && matches!(Signal::of(correlation_id.0), Some(Signal::Switch(_))) {
+                continue;
+            }
             write(SnapshotItem::Timer { correlation_id, deadline });
         }
         for (index, pending) in self.services.pending.iter().enumerate() {
@@ -168,5 +173,28 @@ impl ReplicatedState {
                     .is_some_and(|pending| pending.restore_message(session, payload))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::service::Services;
+    use crate::state::session::Sessions;
+
+    #[test]
+    fn a_snapshot_has_no_proposed_switch() {
+        let (sessions, services) = (Sessions::new(1, Nanos(1)), Services::new(1, 1));
+        let mut state = ReplicatedState { sessions, services, timers: Default::default() };
+        for signal in [Signal::Switch(2), Signal::Alarm] {
+            state.timers.schedule(CorrelationId(signal.id()), 0, None);
+        }
+        let mut written = alloc::vec::Vec::new();
+        state.snapshot(|item| {
+            if let SnapshotItem::Timer { correlation_id, .. } = item {
+                written.push(correlation_id.0);
+            }
+        });
+        assert_eq!(written, [Signal::Alarm.id()]);
     }
 }
