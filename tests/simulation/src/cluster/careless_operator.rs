@@ -26,6 +26,7 @@ use super::plan::{FaultKind, Plan, draw_index};
 use super::scenario::Scenario;
 use super::simulation::SimulationRun;
 use super::{Failure, InjectedBug, RECOVERY_TIME_MAX, records};
+use crate::lock;
 
 /// The files of another cluster, which has the same addresses and options.
 pub(super) struct OtherCluster {
@@ -169,6 +170,7 @@ impl SimulationRun {
             self.end_member(member, 0, rng, World::kill);
             (self.members[member].start_at, self.members[member].backup) = (Nanos::MAX, None);
         }
+        lock(&self.oracle).on_fork();
         let forgotten = others.swap_remove(draw_index(rng, others.len()));
         if copy.is_some() {
             self.log("the members are restored from the backup");
