@@ -211,6 +211,8 @@ fn a_standby_follows_its_cluster_and_is_promoted_after_the_cluster_is_lost() {
     machines.await_output(9, "Messages that the old cluster committed after position");
     assert!(standby.wait().unwrap().success());
     machines.echo(9);
+    // The gauge may follow the answer by a moment.
+    machines.until("one more echo", |it| it.echoes(9) > count);
     assert_eq!(machines.echoes(9), count.map(|count| count + 1));
 }
 

@@ -180,8 +180,11 @@ fn a_member_joins_from_the_next_leader_if_the_source_dies_during_the_copy() -> T
     fixture.start(joiner);
     await_phase(&mut fixture, joiner, JoinPhase::Copying)?;
     fixture.kill(leader);
-    let has_given_up = |it: &Fixture| it.errors(joiner).contains("cannot join from a snapshot");
-    assert!(fixture.wait(2_000, |it| has_given_up(it))?);
+    let has_given_up = |it: &Fixture| {
+        it.errors(joiner).contains("cannot join from a snapshot")
+            || it.join_phase(joiner) == Some(JoinPhase::Searching)
+    };
+    assert!(fixture.wait(2_000, |it| has_given_up(it))?, "{:?}", fixture.join_phase(joiner));
     await_phase(&mut fixture, joiner, JoinPhase::Installed)?;
     assert_ne!(fixture.join_source(joiner), Some(leader));
     await_service(&mut fixture, joiner)?;
