@@ -126,9 +126,10 @@ impl Disk {
             chunk.extend(&files.read_start(&directory.join(span.name()), FILE_LENGTH_MAX as u64)?);
             match chunk.last == span.last && chunk.is_whole() {
                 true => Ok(chunk),
-                false => {
-                    Err(io::Error::other(format!("damaged after event {}", chunk.last.number)))
-                }
+                false => Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("damaged after event {}", chunk.last.number),
+                )),
             }
         })
     }

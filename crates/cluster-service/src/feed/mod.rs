@@ -151,7 +151,10 @@ impl Feed {
             }
             Progress::Failed { is_lost } => {
                 if let Some(gap) = store.index.gaps.iter_mut().find(|gap| gap.end == copier.end) {
-                    if is_lost && !std::mem::replace(&mut gap.is_lost, true) {
+                    if is_lost
+                        && store.unreadable.is_empty()
+                        && !std::mem::replace(&mut gap.is_lost, true)
+                    {
                         let number = gap.end.number;
                         cycle
                             .pending_errors

@@ -131,6 +131,13 @@ fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, store: Option<&'a mut Store>) 
         let gap = store.index.gaps.iter().find(|gap| gap.end == edge && !gap.is_lost);
         match (start, gap) {
             _ if edge.number <= after => {}
+            _ if store
+                .unreadable
+                .iter()
+                .any(|it| (it.before.number..it.last.number).contains(&after)) =>
+            {
+                return Lookup::Lacking;
+            }
             (Start::Oldest, _) if gap.is_none_or(|it| it.retry_at.is_some()) => after = edge.number,
             (Start::File, _) | (_, None) => return Lookup::Page(PageStatus::Missing, edge, &[]),
             (_, Some(_)) => return Lookup::Lacking,

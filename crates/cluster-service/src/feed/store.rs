@@ -50,6 +50,9 @@ pub(super) struct Store {
     /// failed attempts. They are read in turn, so that damage is repaired before it matters.
     unchecked: BTreeMap<i64, u32>,
     next_check: Nanos,
+    /// Files that count as missing because the disk fails to read them. They are tried again, and
+    /// are not lost: each may be the only copy.
+    pub(super) unreadable: VecDeque<Span>,
 }
 
 impl Store {
@@ -68,12 +71,14 @@ impl Store {
             cache: VecDeque::new(),
             unchecked: BTreeMap::new(),
             next_check: now,
+            unreadable: VecDeque::new(),
         }
     }
 
     pub(super) fn add(&mut self, chunk: Chunk) {
         self.index.insert(Span::of(&chunk));
         self.unchecked.remove(&chunk.last.number);
+        self.unreadable.retain(|span| span.last != chunk.last);
         self.unwritten.push_back(Arc::new(chunk));
     }
 
@@ -158,12 +163,22 @@ impl Store {
             Ok(None) => return,
             Ok(Some(chunk)) => {
                 self.unchecked.remove(&number);
+                if self.unreadable.contains(span) {
+                    self.unreadable.retain(|it| it != span);
+                    self.index.insert(*span);
+                    self.needs_review = true;
+                }
                 self.cache.push_back(Arc::new(chunk));
             }
             Err(error) => {
                 let count = self.unchecked.entry(number).or_default();
                 *count += 1;
                 if *count >= ATTEMPTS_MAX && self.index.files.remove(&number).is_some() {
+                    let is_gone = matches!(
+                        error.kind(),
+                        io::ErrorKind::InvalidData | io::ErrorKind::NotFound
+                    );
+                    self.unreadable.extend((!is_gone).then_some(*span));
                     let path = self.reader.directory.join(span.name());
                     errors.push(format!("{}: {error}; asking the other members", path.display()));
                     self.needs_review = true;
@@ -178,7 +193,18 @@ impl Store {
             return;
         }
         self.next_check = now + RETRY_INTERVAL;
-        let Some((&number, _)) = self.unchecked.iter().max_by_key(|it| it.1) else { return };
+        if self.index.gaps.is_empty() {
+            self.unreadable.clear();
+        }
+        let next = self.unchecked.iter().max_by_key(|it| it.1);
+        if next.is_none_or(|it| *it.1 == 0)
+            && let Some(&span) = self.unreadable.front()
+        {
+            self.unreadable.rotate_left(1);
+            self.reading = Some((span, self.reader.read(span)));
+            return;
+        }
+        let Some((&number, _)) = next else { return };
         match self.index.files.get(&number) {
             Some(&span) => self.reading = Some((span, self.reader.read(span))),
             None => drop(self.unchecked.remove(&number)),

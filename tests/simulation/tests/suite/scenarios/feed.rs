@@ -55,3 +55,14 @@ fn power_cuts_while_files_are_written_lose_no_event() -> TestResult {
     }
     fixture.finish().map(drop)
 }
+
+#[test]
+fn the_only_copy_is_not_given_up_while_reads_fail() -> TestResult {
+    let mut fixture = Fixture::with_settings(3, 1, "feed yes\nrate 100\nsnapshots 0")?;
+    fixture.await_answers(4_000)?;
+    let host = fixture.host(0);
+    fixture.world().disk_faults(host).fail_reads(6);
+    fixture.run(12_000)?;
+    assert_eq!(fixture.world().disk_faults(host).failed(), 6);
+    fixture.finish().map(drop)
+}
