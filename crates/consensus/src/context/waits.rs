@@ -78,7 +78,7 @@ pub(crate) enum Wait {
     /// version of Coracle start the replay again at each request. So this wait must be long enough
     /// for the replay to arrive.
     CatchupRequest,
-    /// How long a recording may stay behind the commit position without progress.
+    /// How long a recording may stay behind the leader's log without progress.
     StuckRecording,
     /// Minimum time between two commit positions that a leader sends after its election. Clients do
     /// not wait for these messages. If there are fewer of them, the services of followers read more

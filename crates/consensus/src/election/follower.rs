@@ -246,8 +246,8 @@ impl Follower {
         }
         self.last_message_at = now;
         ctx.leadership.last_update = now;
-        if is_following && ctx.leadership.commit_position <= ctx.log.recorded {
-            // The recording has everything that earlier messages reported as committed.
+        if is_following && !ctx.is_behind_leader() {
+            // The recording has everything that earlier messages reported.
             self.last_progress = now;
         }
         ctx.leadership.on_commit_position(commit);
@@ -377,16 +377,16 @@ impl Follower {
         }
     }
 
-    /// Whether this member's recording does not grow although the leader has committed more.
+    /// Whether this member's recording does not grow although the leader has more.
     ///
     /// One cause is an image of the log that has ended within a message. The driver keeps the image
     /// until all subscribers have read it, but they cannot read an incomplete message. The member
     /// then closes its subscription to the log, begins an election, and catches up during that
-    /// election.
+    /// election. Another cause is that faster followers have drawn the sender over half a term
+    /// ahead. This member's driver then ignores its heartbeats, and never asks for what was lost.
     fn is_stuck(&self, ctx: &Context) -> bool {
         let timeout = ctx.wait(Wait::StuckRecording);
-        ctx.leadership.commit_position > ctx.log.recorded
-            && self.last_progress + timeout <= ctx.mono()
+        ctx.is_behind_leader() && self.last_progress + timeout <= ctx.mono()
     }
 
     fn advance_replay(mut self, ctx: &mut Context) -> Election {

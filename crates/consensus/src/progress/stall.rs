@@ -238,6 +238,13 @@ impl Context {
         }
     }
 
+    /// Whether this member lacks a part of the leader's log. The commit position does not show that
+    /// if the quorum needs this member.
+    pub(crate) fn is_behind_leader(&self) -> bool {
+        self.leadership.commit_position > self.log.recorded
+            || self.progress.measures.reception.duration > Nanos(0)
+    }
+
     fn measure_leadership(&mut self, election: &Election, span: Nanos) {
         let followers = self.sum_of_follower_positions();
         let (log, committed) = (&self.log, self.log.committed());

@@ -160,6 +160,31 @@ fn s_37_a_stuck_follower_does_not_hold_up_the_others() -> TestResult {
 }
 
 #[test]
+fn a_follower_that_the_quorum_needs_catches_up_from_half_a_term_behind() -> TestResult {
+    let mut fixture = Fixture::with_settings(38, 5, "rate 400\nclients 3\nsnapshots 0")?;
+    let leader = fixture.leader()?;
+    let [slow, _, down @ ..] = &fixture.others(&[leader])[..] else { unreachable!() };
+    down.iter().for_each(|&member| fixture.kill(member));
+    fixture.await_answers(50)?;
+    fixture.set_message_length(7_000);
+    // Only the last message that fits the leader's window can reach beyond half a term.
+    let mut lag_max = 0;
+    for _ in 0..6 {
+        fixture.cut(leader, *slow);
+        fixture.run(250)?;
+        fixture.heal_links();
+        let members = fixture.members();
+        lag_max = lag_max.max(members[leader].append - members[*slow].append);
+        // Five heartbeat timeouts, which the pause has doubled.
+        assert!(fixture.wait(5_000, |it| it.committed() > members[leader].append)?);
+        fixture.await_answers(100)?;
+    }
+    assert!(lag_max > 32 << 10, "{lag_max}");
+    down.iter().for_each(|&member| fixture.start(member));
+    fixture.finish().map(drop)
+}
+
+#[test]
 fn s_43_a_follower_recovers_if_the_leader_dies_while_its_log_is_copied() -> TestResult {
     let mut fixture = Fixture::with_settings(43, 5, "rate 100")?;
     let leader = fixture.leader()?;
