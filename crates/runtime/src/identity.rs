@@ -85,10 +85,12 @@ impl Identity {
         self.role
     }
 
-    /// What services see: the name, or `gateway:NAME`, which no other key can have.
+    /// What services see: the name, or `gateway:NAME`, which no other key can have. A key that is
+    /// called `trusted` keeps its role in front too, or it would pass for a holder of the secret.
     #[must_use]
     pub fn principal(&self) -> &str {
-        if self.role == Role::Gateway { &self.text } else { self.name() }
+        let is_reserved = self.name().as_bytes() == crate::secret::TRUSTED_PRINCIPAL;
+        if self.role == Role::Gateway || is_reserved { &self.text } else { self.name() }
     }
 
     /// The name without the role.
@@ -220,6 +222,7 @@ mod tests {
         }
         assert!(Identity::new(Role::Member, "alice").is_err());
         assert_eq!(key("member:member-12").member_id(), Some(12));
+        assert_eq!(key("client:trusted").principal(), "client:trusted");
     }
 
     #[test]
