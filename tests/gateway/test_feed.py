@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import json
 import shutil
+import signal
 
 import pytest
 from httpx_sse import connect_sse
@@ -49,6 +50,23 @@ def test_a_stream_continues_across_a_failover_and_on_another_gateway(lab: Lab) -
             places += itertools.islice(events, 10_000)
         assert [int(it.split("-")[0]) - 20_000 * step for it in places] == list(range(1, 20_001))
         place = places[-1]
+
+
+def test_requests_and_events_continue_while_any_member_hangs(lab: Lab) -> None:
+    lab.cluster("payments")
+    url = lab.gateway()
+    pay(1, 1)
+    with connect_sse(http, "GET", f"{url}/feed?after=1") as feed:
+        events = (it.id for it in feed.iter_sse() if it.data)
+        for number, name in enumerate("012", 2):
+            lab.processes[name].send_signal(signal.SIGSTOP)
+            try:
+                assert http.post(f"{url}/request", content=transfer(number)).is_success
+                assert next(events).startswith(f"{number}-")
+                assert http.post(f"{url}/query", json={"op": "totals"}).is_success
+            finally:
+                lab.processes[name].send_signal(signal.SIGCONT)
+            lab.leader()
 
 
 def test_lost_and_damaged_files_are_copied_and_a_standby_serves_them(lab: Lab) -> None:
