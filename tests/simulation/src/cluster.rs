@@ -42,6 +42,7 @@ pub mod fixture;
 mod fixture_faults;
 mod fixture_scripts;
 mod frames;
+mod idempotency;
 mod injected_bug;
 mod joins;
 mod lasting_faults;

@@ -130,7 +130,10 @@ impl Keys {
         let name = [principal, envelope.key, &[length]].concat();
         let request = StateHasher::new().bytes(envelope.payload).finish().cast_signed();
         let record = self.numbers.get(&name[..]).and_then(|it| self.records_after(it - 1).next());
-        if let Some(it) = record.and_then(Entry::of) {
+        let is_forgotten = |it: &Entry<'_>| {
+            runtime::point::is_bug_injected("key-forgotten") && it.number + 8 < self.next_number()
+        };
+        if let Some(it) = record.and_then(Entry::of).filter(|it| !is_forgotten(it)) {
             return if it.request == request {
                 Ok(Some(it.answer.to_vec()))
             } else {

@@ -11,8 +11,10 @@ use cluster_client::{
 use runtime::random::Rng;
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 
+use super::clients::AnswerTo;
 use super::contents::LONGEST_MESSAGE;
 use super::feed::Consumers;
+use super::idempotency::KeyedRequest;
 use super::node::client_config;
 use super::oracle::{Oracle, Phase};
 use super::plan::Plan;
@@ -159,8 +161,14 @@ impl ClientProcess {
         let polled =
             connected.messages.poll_events(10, now, |event| match (event, &mut *recipient) {
                 (ExactlyOnceEvent::Answer { number, payload }, _) => {
-                    let is_fresh = first_fresh_number.is_some_and(|from| number >= from);
-                    oracle.on_answered(process, number, is_fresh, payload);
+                    match oracle.clients.identify_answer((process, number)) {
+                        AnswerTo::Message(number) => {
+                            let is_fresh = first_fresh_number.is_some_and(|from| number >= from);
+                            oracle.on_answered(process, number, is_fresh, payload);
+                        }
+                        AnswerTo::Keyed(request) => oracle.on_keyed_answered(request, payload),
+                        AnswerTo::Nothing => oracle.fail(format!("I-49: two answers to {number}")),
+                    }
                 }
                 (ExactlyOnceEvent::Message { payload, .. }, Some(it)) => {
                     it.on_message(payload, oracle)
@@ -220,6 +228,13 @@ impl ClientProcess {
             let mean = 1_000_000 / self.rate;
             let pause = self.rng.below(2 * mean + 1).cast_signed();
             connected.next_submit = now.mono + Nanos::from_micros(pause);
+            if oracle.keyed.is_some() && self.rng.chance(0.25) {
+                let request = KeyedRequest::draw(oracle, &mut self.rng);
+                if let Ok(number) = connected.messages.submit(&request.encode()) {
+                    oracle.clients.on_keyed_submitted((connected.process, number), request);
+                    done += 1;
+                }
+            }
             // Mostly one message, sometimes up to 12 at once.
             for _ in 0..if self.rng.chance(0.1) { 1 + self.rng.below(12) } else { 1 } {
                 let number = connected.next_number;

@@ -11,6 +11,7 @@ use runtime::Nanos;
 use runtime::random::Rng;
 
 use super::contents::{LONGEST_PAYLOAD, draw_length, fill};
+use super::idempotency::KeyedRequest;
 
 /// From this length in bytes on, the random contents of any two messages differ.
 const DISTINCT_LENGTH: usize = 8;
@@ -28,11 +29,20 @@ struct Client {
     waiting_since: BTreeMap<i64, Nanos>,
     /// By message number: the length in bytes that [`Clients::next_content`] has drawn.
     lengths: BTreeMap<i64, usize>,
+    /// The requests with a key, which the other fields do not count. Each has its number in the
+    /// session, and is `None` once it is answered.
+    keyed: Vec<(i64, Option<KeyedRequest>)>,
 }
 
 /// Identifies a message: the client process that sent it, and its number among the messages of that
 /// process.
 pub(super) type MessageId = (i64, i64);
+
+pub(super) enum AnswerTo {
+    Message(i64),
+    Keyed(KeyedRequest),
+    Nothing,
+}
 
 /// All client processes of one run.
 #[derive(Debug, Default)]
@@ -96,6 +106,19 @@ impl Clients {
         let client = self.clients.entry(id).or_default();
         client.submitted = number;
         client.waiting_since.insert(number, now);
+    }
+
+    pub(super) fn on_keyed_submitted(&mut self, (id, number): MessageId, request: KeyedRequest) {
+        self.clients.entry(id).or_default().keyed.push((number, Some(request)));
+    }
+
+    /// What the answer with this number of the session is for.
+    pub(super) fn identify_answer(&mut self, (id, number): MessageId) -> AnswerTo {
+        let keyed = &mut self.clients.entry(id).or_default().keyed;
+        match keyed.binary_search_by_key(&number, |it| it.0) {
+            Ok(index) => keyed[index].1.take().map_or(AnswerTo::Nothing, AnswerTo::Keyed),
+            Err(earlier) => AnswerTo::Message(number - (earlier as u64).cast_signed()),
+        }
     }
 
     /// Called when a service has executed a message of the client `name`. Returns which message it
@@ -170,7 +193,8 @@ impl Clients {
         living
             .map(|client| {
                 let answered = client.acknowledged.len() as u64;
-                client.submitted.cast_unsigned().saturating_sub(answered)
+                let keyed = client.keyed.iter().filter(|it| it.1.is_some()).count() as u64;
+                client.submitted.cast_unsigned().saturating_sub(answered) + keyed
             })
             .sum()
     }

@@ -71,6 +71,8 @@ named! {
         FeedDuplicate: "feed-duplicate",
         /// A service emits events for entries that are not committed.
         FeedUncommitted: "feed-uncommitted",
+        /// A service looks for an idempotency key only among the last few.
+        KeyForgotten: "key-forgotten",
     }
 }
 

@@ -18,6 +18,7 @@ use runtime::Nanos;
 use super::clients::{Clients, MessageId};
 use super::contents::{Contents, Purpose};
 use super::feed::Feed;
+use super::idempotency::{Executions, KeyedRequest};
 use super::node_thread::ServiceTimes;
 use super::queries::Queries;
 use super::reports::Reports;
@@ -44,6 +45,8 @@ pub(super) enum Phase {
 pub(super) enum Event {
     /// An executed client message: the name of the client and the number of the message.
     Message { client: i64, number: i64 },
+    /// An executed request with an idempotency key.
+    Keyed(KeyedRequest),
     /// A message of a client that a scenario drives. `is_numbered`: the client is an `ExactlyOnce`.
     Scripted { is_numbered: bool },
     /// A message of the service to itself. These messages are numbered from 1.
@@ -109,6 +112,8 @@ pub(super) struct Oracle {
     pub(super) queries: Queries,
     /// `None` unless the main service emits events.
     pub(super) feed: Option<Feed>,
+    /// `None` unless clients send requests with idempotency keys.
+    pub(super) keyed: Option<Executions>,
     /// The reports for each client name.
     pub(super) reports: BTreeMap<i64, Reports>,
     /// Whether the main service sends reports.
@@ -172,6 +177,7 @@ impl Oracle {
             principal: None,
             programs: Vec::new(),
             feed: None,
+            keyed: None,
             has_state_hashes: false,
             standby: None,
             executed_messages: BTreeMap::new(),
@@ -327,6 +333,7 @@ impl Oracle {
                 }
                 Err(violation) => Some(violation),
             },
+            Event::Keyed(request) => self.on_keyed_executed(request, applied),
             Event::Scripted { is_numbered } => {
                 self.script.executed.extend(is_numbered.then(|| content.to_vec()));
                 None

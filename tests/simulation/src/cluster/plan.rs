@@ -306,6 +306,7 @@ pub struct Plan {
     pub(super) has_queries: bool,
     /// Whether the main service emits events, and the first client consumes them.
     pub(super) has_feed: bool,
+    pub(super) has_idempotency_keys: bool,
     /// Whether the main service sends reports through an `Outbox`.
     pub(super) has_reports: bool,
     /// Whether the services accept batches of numbered messages.
@@ -385,6 +386,7 @@ impl Plan {
             wire: None,
             has_queries: false,
             has_feed: false,
+            has_idempotency_keys: false,
             has_reports: false,
             has_batches: false,
             has_nat: false,
@@ -435,6 +437,7 @@ impl Plan {
             _ => None,
         };
         self.has_feed = rng.chance(0.4);
+        self.has_idempotency_keys = rng.chance(0.3);
     }
 
     /// The secret; empty if there is none.

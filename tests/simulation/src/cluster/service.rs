@@ -15,9 +15,11 @@ use cluster_service::{
     DeduplicationLimits, Outbox, Query, QueryError, Role, SnapshotWriter, Step, TimerId,
 };
 use wire::cluster::rules::Signal;
-use wire::numbered::{Marked, OpenEpoch, RequestHeader};
+use wire::numbered::envelope::Envelope;
+use wire::numbered::{MARKED_HEADER_LENGTH, Marked, OpenEpoch, RequestHeader};
 
 use super::contents::LONGEST_MESSAGE;
+use super::idempotency::{KEY_TIME, KeyedRequest};
 use super::oracle::{AppliedEvent, Event, Oracle};
 use super::queries::BARRED_ANSWER;
 use super::rules::Program;
@@ -172,6 +174,7 @@ impl HashChainService {
         let words = match event {
             Event::Message { client, number } => [1, client, number],
             Event::Scripted { is_numbered } => [6, i64::from(is_numbered), 0],
+            Event::Keyed(_) => [7, 0, 0],
             Event::Service { number } => [2, number, 0],
             Event::Timer { id, was_set } => [3, id, i64::from(was_set)],
             Event::Opened { session } => [4, session, 0],
@@ -391,6 +394,7 @@ impl ClusteredService for HashChainService {
 
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
         self.gauge = Some(cluster.add_gauge(1_000, "events applied"));
+        self.deduplication.set_key_limits(KEY_TIME, 1 << 20);
         cluster.set_feed_file_length(super::feed::FILE_LENGTH);
         lock(&self.oracle).on_started(self.member, self.state.count, self.state.hash);
         self.show_echoes();
@@ -428,7 +432,22 @@ impl ClusteredService for HashChainService {
         if is_scripted && !is_numbered() {
             return self.echo(cluster, session, message);
         }
-        match self.deduplication.admit_in(cluster, message) {
+        let is_keyed = message.get(MARKED_HEADER_LENGTH..).and_then(Envelope::decode).is_some();
+        let admission = if lock(&self.oracle).keyed.is_some() {
+            self.deduplication.admit_from(cluster, session, message)
+        } else {
+            self.deduplication.admit_in(cluster, message)
+        };
+        match admission {
+            Admission::Execute { header, payload } if is_keyed => {
+                let Some(request) = KeyedRequest::decode(payload, self.deduplication.caller())
+                else {
+                    return self.fail(cluster, "I-49: a request has another caller");
+                };
+                self.apply(cluster, Event::Keyed(request), payload);
+                let answer = self.deduplication.answer(header, &self.state.summary());
+                let _ = cluster.send(session, answer);
+            }
             Admission::Execute { header, payload }
                 if is_scripted && !lock(&self.oracle).clients.is_registered(header.client) =>
             {

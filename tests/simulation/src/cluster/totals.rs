@@ -88,6 +88,8 @@ totals! {
     switches: "switches of rules applied",
     /// Events of the feed that consumers have received.
     consumed: "events consumed",
+    /// Requests that got the answer which their idempotency key had got before.
+    repeated_keys: "keys repeated",
     /// Datagrams lost outside of bursts.
     lost: "lost",
     /// Datagrams lost in bursts.

@@ -66,3 +66,21 @@ fn the_only_copy_is_not_given_up_while_reads_fail() -> TestResult {
     assert_eq!(fixture.world().disk_faults(host).failed(), 6);
     fixture.finish().map(drop)
 }
+
+#[test]
+fn a_repeated_key_emits_no_second_event_after_its_sender_and_the_leader_have_died() -> TestResult {
+    for wire in ["wire keys", "wire secret"] {
+        let settings = SETTINGS.replace("wire keys", wire) + "\nidempotency-keys yes";
+        let mut fixture = Fixture::with_settings(4, 3, &settings)?;
+        for _ in 0..3 {
+            fixture.await_answers(500)?;
+            let leader = fixture.leader()?;
+            fixture.kill_client();
+            fixture.cut_power(leader);
+            fixture.start(leader);
+        }
+        let totals = fixture.finish()?.totals;
+        assert!(totals.repeated_keys > 50 && totals.snapshot_restarts > 0, "{totals:?}");
+    }
+    Ok(())
+}
