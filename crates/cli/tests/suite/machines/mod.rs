@@ -143,6 +143,7 @@ impl Machines {
     /// machine `number`.
     #[track_caller]
     fn echo(&mut self, number: u8) {
+        let mut before = 0;
         self.until("an answer", |it| {
             let config = cluster_client::Config {
                 ingress_endpoints: format!("0=127.0.0.{number}:{}", it.base_port + 2),
@@ -152,9 +153,12 @@ impl Machines {
             let directory = it.path("driver", number);
             let driver = client::Config { directory, ..client::Config::default() };
             let Ok(mut session) = ClusterSession::connect(config, driver) else { return false };
+            before = it.echoes(number).unwrap_or(0);
             session.send(b"hello").is_ok()
                 && session.receive(Nanos::from_secs(5)).is_ok_and(|answer| answer.is_some())
         });
+        // The gauge may follow the answer by a moment.
+        self.until("the count of the echo", |it| it.echoes(number) > Some(before));
     }
 
     #[track_caller]
@@ -211,7 +215,6 @@ fn a_standby_follows_its_cluster_and_is_promoted_after_the_cluster_is_lost() {
     machines.await_output(9, "Messages that the old cluster committed after position");
     assert!(standby.wait().unwrap().success());
     machines.echo(9);
-    // The gauge may follow the answer by a moment.
     machines.until("one more echo", |it| it.echoes(9) > count);
     assert_eq!(machines.echoes(9), count.map(|count| count + 1));
 }
