@@ -46,6 +46,8 @@ pub struct Observation {
     /// On the leader: for how long at least half of the active clients have had a gap in their
     /// ingress, which retransmissions do not fill.
     pub ingress_gap: Nanos,
+    /// On the leader: whether flow control keeps any further entry out of the log.
+    pub is_log_blocked: bool,
     /// Whether the driver lacks shared memory for its streams.
     pub is_out_of_memory: bool,
     /// Whether the state of a service differs from that on which a majority agrees.

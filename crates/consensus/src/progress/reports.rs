@@ -6,7 +6,6 @@
 use wire::cluster::progress::{
     ABLE, GAVE_WAY, HAS_SERVED, IN_SERVICE, MemberCondition, ProgressReport, StallCause,
 };
-use wire::position::Position;
 use wire::time::{Nanos, Now};
 
 use super::is_in_service;
@@ -156,13 +155,13 @@ impl Context {
         })
     }
 
-    /// The end of the log of the leader that this member follows, or tries to follow.
-    pub(super) fn leader_log_position(&self) -> Option<Position> {
+    /// The report of the leader that this member follows, or tries to follow.
+    pub(super) fn leader_report(&self) -> Option<&ProgressReport> {
         let leads = |report: &&ProgressReport| {
             report.leader_member_id == report.member_id
                 && report.leadership_term_id == self.leadership.term.0
         };
-        self.reports().find(leads).map(|report| Position(report.log_position))
+        self.reports().find(leads)
     }
 
     fn condition_of(&self, member: &Member) -> MemberCondition {

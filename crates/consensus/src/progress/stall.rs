@@ -227,7 +227,8 @@ impl Context {
 
     /// The measure outlasts the elections with which a follower tries to catch up.
     fn measure_reception(&mut self, election: &Election, span: Nanos) {
-        let is_missing = self.leader_log_position().is_some_and(|end| end > self.log.recorded);
+        let is_missing =
+            self.leader_report().is_some_and(|it| it.log_position > self.log.recorded.0);
         let is_waiting = is_missing && self.is_able(election) && self.control.is_running();
         let (timeout, now) = (self.wait(Wait::Stall), self.mono());
         let measures = &mut self.progress.measures;
@@ -245,15 +246,28 @@ impl Context {
             || self.progress.measures.reception.duration > Nanos(0)
     }
 
+    /// Whether the leader may yet give way because its log does not arrive. A catch-up would let it
+    /// commit, and so keep it in office with a link that does not work.
+    pub(crate) fn may_leader_give_way(&self) -> bool {
+        self.leadership.commit_position <= self.log.recorded
+            && self.leader_report().is_some_and(|report| report.stall == StallCause::None)
+    }
+
     fn measure_leadership(&mut self, election: &Election, span: Nanos) {
         let followers = self.sum_of_follower_positions();
         let (log, committed) = (&self.log, self.log.committed());
         let (commit, replication) = match election {
             Election::Leader(leader) if leader.is_election_complete() => {
                 let value = Some(committed.0);
+                // Catch-ups can commit the whole log while its stream stands still. The entries
+                // that wait are then those that the log does not take.
+                let observation = &self.progress.observation;
+                let is_blocked = observation.is_log_blocked
+                    && !observation.is_out_of_memory
+                    && log.published == committed;
                 (
-                    value.filter(|_| log.published > committed),
-                    value.filter(|_| log.recorded > committed),
+                    value.filter(|_| log.published > committed || is_blocked),
+                    value.filter(|_| log.recorded > committed || is_blocked),
                 )
             }
             Election::Leader(leader) if leader.awaits_followers() => (None, Some(followers)),

@@ -123,6 +123,17 @@ fn a_leader_gives_way_if_its_disk_link_service_or_memory_fails() {
 }
 
 #[test]
+fn a_leader_gives_way_if_its_log_is_committed_but_takes_no_entry() {
+    let mut leader = Leader::new();
+    leader.own.is_log_blocked = true;
+    leader.set_able(false);
+    assert_eq!(leader.run(10_000), None, "slow followers hold up the log");
+    assert!(leader.bench.core.health().commit_wait.as_millis() > 9_000);
+    leader.set_able(true);
+    assert_eq!(leader.run(10_000), Some((1_250, StallCause::Replication)));
+}
+
+#[test]
 fn a_leader_gives_way_if_its_service_advances_too_slowly() {
     let mut leader = (0..100).fold(Leader::new(), |leader, _| leader.append(true, true));
     let result = (2..100).find_map(|entries| {

@@ -14,6 +14,7 @@ use runtime::Nanos;
 use super::fixture::Fixture;
 use super::node::{CLUSTER_DIRECTORY, DRIVER_DIRECTORY};
 use super::operator::{Answer, Operator};
+use super::plan::Port;
 use super::processes::Refusal;
 use super::{Failure, node};
 use crate::lock;
@@ -148,6 +149,16 @@ impl Fixture {
     pub fn fill_memory(&mut self, member: usize) {
         let host = self.host(member);
         self.simulation.world.memory_faults(host).set_space(0);
+    }
+
+    /// Drops the live log that these members send, and ends that for all others. Catch-ups pass.
+    pub fn drop_log_of(&mut self, senders: &[usize]) {
+        let links = senders
+            .iter()
+            .flat_map(|&from| self.others(&[from]).into_iter().map(move |to| (from, to)));
+        let ports = links.map(|(from, to)| (self.host(from), self.host(to), Port::Log.of(to)));
+        self.simulation.lasting.blocked_ports = ports.collect();
+        self.simulation.set_filter();
     }
 
     /// Ends all faults of the disk and of the shared memory of a member.

@@ -78,6 +78,8 @@ impl ProgressWatch {
         if core.status().is_leading() {
             let stream_id = config.channels.ingress_stream_id;
             observation.ingress_gap = self.ingress_gaps.duration(handle, stream_id, now.mono);
+            observation.is_log_blocked =
+                log.publisher().is_some_and(|it| it.publication().available_window() == 0);
         }
         (observation.state_differs, observation.is_joining) = (facts.is_outvoted, facts.is_joining);
         observation

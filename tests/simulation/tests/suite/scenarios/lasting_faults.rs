@@ -39,3 +39,50 @@ fn clients_get_answers_under_each_lasting_fault_of_the_leader() -> TestResult {
 fn clients_get_answers_under_each_lasting_fault_of_a_follower() -> TestResult {
     survive_each_fault(false)
 }
+
+#[test]
+fn catch_ups_do_not_keep_a_leader_whose_log_does_not_arrive() -> TestResult {
+    let mut fixture = Fixture::with_settings(1, 3, "rate 10\nclients 1\nsnapshots 0")?;
+    let leader = fixture.leader()?;
+    // The pauses lengthen only the leader's timeouts, beyond the wait of a stuck follower.
+    for _ in 0..3 {
+        fixture.await_answers(10)?;
+        fixture.others(&[leader]).iter().for_each(|&follower| fixture.cut(follower, leader));
+        fixture.run(250)?;
+        fixture.heal_links();
+    }
+    fixture.await_answers(10)?;
+    assert_eq!(fixture.current_leader(), Some(leader));
+    fixture.drop_log_of(&[leader]);
+    assert!(!fixture.wait(2_200, |it| it.current_leader() != Some(leader))?);
+    assert!(fixture.wait(1_500, |it| it.current_leader().is_some_and(|new| new != leader))?);
+    fixture.finish().map(drop)
+}
+
+#[test]
+fn a_log_that_catch_ups_have_filled_goes_on_once_the_link_or_another_member_is_back() -> TestResult
+{
+    for is_link_back in [false, true] {
+        let mut fixture = Fixture::with_settings(2, 3, "rate 400\nclients 3\nsnapshots 0")?;
+        let leader = fixture.leader()?;
+        let down = fixture.others(&[leader])[0];
+        fixture.kill(down);
+        fixture.await_answers(50)?;
+        fixture.set_message_length(7_000);
+        fixture.drop_log_of(&[leader]);
+        fixture.run(6_000)?;
+        let end = fixture.members()[leader].append;
+        assert_eq!(fixture.committed(), end);
+        assert!(!fixture.wait(500, |it| it.committed() > end)?);
+        if is_link_back {
+            fixture.drop_log_of(&[]);
+        } else {
+            fixture.start(down);
+        }
+        assert!(fixture.wait(3_000, |it| it.committed() > end)?, "{is_link_back}");
+        fixture.await_answers(50)?;
+        fixture.start(down);
+        fixture.finish()?;
+    }
+    Ok(())
+}
