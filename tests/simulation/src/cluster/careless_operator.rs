@@ -142,7 +142,7 @@ impl SimulationRun {
         }
         let (foreign, host) = (self.other_cluster()?.backup.clone(), self.add_machine());
         self.load_directories(host, &foreign);
-        if self.identity_on(host).is_none() {
+        if !self.has_history(host) {
             return Ok(());
         }
         let stray = self.start_stray_backup(host, "a lost cluster");
@@ -203,7 +203,7 @@ impl SimulationRun {
         if !self.has_forked(parent) {
             return Err(self.failure("I-41: the history has not forked".to_string()));
         }
-        if let Some(host) = backup.filter(|&host| self.identity_on(host).is_some()) {
+        if let Some(host) = backup.filter(|&host| self.has_history(host)) {
             let stray = self.start_stray_backup(host, "the old history");
             self.operate_beside(stray, rng)?;
         }
@@ -296,6 +296,11 @@ impl SimulationRun {
         self.inspect(host, |it| identity::read(&it.files, Path::new(CLUSTER_DIRECTORY)).ok()?)
     }
 
+    /// A backup stores the identity first, and may take another one until it has copied something.
+    fn has_history(&mut self, host: HostId) -> bool {
+        self.identity_on(host).is_some() && !self.inspect(host, records::log_content).is_empty()
+    }
+
     fn load_directories(&mut self, host: HostId, files: &Image) {
         for root in MEMBER_DIRECTORIES {
             self.world.restore(host, Path::new(root), files);
@@ -359,5 +364,31 @@ impl SimulationRun {
     pub(super) fn operate_for(&mut self, span: Nanos) -> Result<(), Failure> {
         let end = self.world.elapsed() + span;
         self.operate_until(|it| it.world.elapsed() >= end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_that_has_only_the_identity_is_of_no_old_history() -> Result<(), Failure> {
+        let mut scenario = Scenario::without_faults(1);
+        scenario.plan.backup = Some(BackupKind::Backup);
+        (scenario.plan.listed_member_count, scenario.plan.is_hostile) = (None, false);
+        let mut run = SimulationRun::new(&scenario, InjectedBug::None)?;
+        run.end_backup(false, Nanos::from_secs(3));
+        let host = run.backup.as_ref().unwrap().host;
+        while run.identity_on(host).is_none() {
+            assert!(run.world.elapsed() < RECOVERY_TIME_MAX);
+            run.run(Nanos::from_millis(1))?;
+        }
+        run.end_backup(false, Nanos::MAX);
+        assert!(!run.has_history(host));
+        let (parent, mut rng) = (run.identity_on(host), run.world.rng("test"));
+        run.fork_history(&mut rng)?;
+        run.operate_for(Nanos::from_secs(5))?;
+        assert!(run.has_forked(parent) && run.has_history(host));
+        Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use ::node::Threads;
 use runtime::Nanos;
 use runtime::random::Rng;
-use sim::{Delay, LinkFaults, World};
+use sim::{Delay, HostId, LinkFaults, World};
 
 use super::plan::{FaultKind, draw_index};
 use super::scenario::FaultEvent;
@@ -339,6 +339,13 @@ impl SimulationRun {
         self.count_fault(kind);
     }
 
+    pub(super) fn end_drift(&mut self, hosts: &[HostId]) {
+        hosts.iter().for_each(|&host| self.world.set_clock_drift(host, 0));
+        for member in self.members.iter_mut().filter(|it| hosts.contains(&it.host)) {
+            member.slow_clock_until = member.slow_clock_until.min(self.world.elapsed());
+        }
+    }
+
     /// Ends the drift of all clocks. Sets all wall clocks to the latest of them, or to 1 ms after
     /// the last event of the log if that is later. So the time of the cluster neither goes back nor
     /// stands still.
@@ -349,8 +356,8 @@ impl SimulationRun {
             .map_or(0, |last| last.time.saturating_add(1).saturating_mul(1_000_000));
         let clocks = hosts.iter().map(|&host| self.world.now(host).epoch.0);
         let latest = clocks.chain([after_last_event]).max();
+        self.end_drift(&hosts);
         for host in hosts {
-            self.world.set_clock_drift(host, 0);
             let span = latest.unwrap_or_default() - self.world.now(host).epoch.0;
             self.world.shift_wall_clock(host, Nanos(span));
         }

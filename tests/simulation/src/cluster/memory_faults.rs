@@ -5,11 +5,11 @@ use std::path::Path;
 use runtime::Nanos;
 use runtime::random::Rng;
 
+use super::Failure;
 use super::faults::draw_duration;
 use super::node::DRIVER_DIRECTORY;
 use super::plan::FaultKind;
 use super::simulation::SimulationRun;
-use super::{Failure, processes};
 
 /// How long a member may continue without its files in shared memory. Its driver checks once a
 /// second whether they exist.
@@ -75,11 +75,10 @@ impl SimulationRun {
     /// Also makes the shared memory available again once the time `full_until` is reached.
     pub(super) fn check_memory(&mut self, member: usize) -> Result<(), Failure> {
         let now = self.world.elapsed();
-        let processes::Member { memory_faults, paused_until, disk_fault, .. } =
-            &self.members[member];
-        let MemoryFaults { full_until, removed_at } = *memory_faults;
-        let is_late = removed_at.is_some_and(|at| now > at.max(*paused_until) + EXIT_DELAY_MAX);
-        if is_late && disk_fault.is_none() && !self.plan.is_hostile {
+        let state = &self.members[member];
+        let MemoryFaults { full_until, removed_at } = state.memory_faults;
+        let is_late = removed_at.is_some_and(|at| state.running_time(at, now) > EXIT_DELAY_MAX);
+        if is_late && state.disk_fault.is_none() && !self.plan.is_hostile {
             let violation = format!("I-28: member {member} still runs without shared memory");
             return Err(self.failure(violation));
         }

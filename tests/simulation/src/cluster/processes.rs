@@ -44,6 +44,8 @@ pub(super) struct Member {
     /// When its process starts next, if the member is down. With [`Nanos::MAX`] it stays down.
     pub(super) start_at: Nanos,
     pub(super) paused_until: Nanos,
+    /// Until when its clocks run at a fraction of their speed; [`Nanos::MAX`] while they do.
+    pub(super) slow_clock_until: Nanos,
     /// A process without agents, through which the test reads the disk of the member.
     pub(super) observer: ProcessId,
     /// The present fault of its disk, and when this fault ends.
@@ -94,6 +96,7 @@ impl Member {
             threads: Threads::Shared,
             start_at,
             paused_until: Nanos(0),
+            slow_clock_until: Nanos(0),
             observer,
             disk_fault: None,
             fault_since_start: None,
@@ -113,6 +116,11 @@ impl Member {
             memory_faults: MemoryFaults::default(),
             purges: PurgeHistory::default(),
         }
+    }
+
+    /// For how long the member's timers have run undisturbed since `at`; negative while they don't.
+    pub(super) fn running_time(&self, at: Nanos, now: Nanos) -> Nanos {
+        now - at.max(self.paused_until).max(self.slow_clock_until)
     }
 
     /// Called when the process, or one of its agents, is paused for `span` from `now` on. After a
@@ -421,8 +429,7 @@ impl SimulationRun {
         // election, or soon after the request for a snapshot.
         let is_allowed =
             elections != state.elections_before || at < self.last_snapshot + SNAPSHOT_TIME_MAX;
-        if now > at.max(state.paused_until) + EXIT_DELAY_MAX && !is_allowed && !self.plan.is_hostile
-        {
+        if state.running_time(at, now) > EXIT_DELAY_MAX && !is_allowed && !self.plan.is_hostile {
             let violation = format!("I-11: member {member} still runs after {failed} failed syncs");
             return Err(self.failure(violation));
         }

@@ -113,10 +113,12 @@ impl SimulationRun {
     pub(super) fn depose_leader(&mut self, number: u64) {
         let hosts: Vec<_> = self.members.iter().map(|member| member.host).collect();
         if !number.is_multiple_of(10) {
-            hosts.iter().for_each(|&host| self.world.set_clock_drift(host, 0));
+            self.end_drift(&hosts);
             return self.heal_links();
         }
-        let Some(leader) = self.checker.leader().map(|leader| hosts[leader]) else { return };
+        let Some(leader) = self.checker.leader() else { return };
+        self.members[leader].slow_clock_until = Nanos::MAX;
+        let leader = hosts[leader];
         for &other in hosts.iter().filter(|&&host| host != leader) {
             self.world.refuse(other, leader);
             self.world.refuse(leader, other);

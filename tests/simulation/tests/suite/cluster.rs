@@ -144,3 +144,14 @@ fn a_missing_rule_of_progress_is_found() {
         assert!(violation.starts_with(invariant), "{bug:?}: {violation}");
     }
 }
+
+#[test]
+fn a_member_with_a_slow_clock_gets_more_time_to_miss_its_shared_memory() {
+    let text = "seed 6\nlisted all\nhostile no\nmembers 3\nrate 8\npoints none\nend 8000
+                at 2000 remove-memory 47000\nat 2001 depose-leader 52000
+                at 7000 depose-leader 52001";
+    let outcome = run_scenario(&text.parse().unwrap(), InjectedBug::None).unwrap();
+    let counts =
+        [FaultKind::RemoveMemory, FaultKind::DeposeLeader].map(|it| outcome.fault_count(it));
+    assert_eq!(counts, [1, 1]);
+}
