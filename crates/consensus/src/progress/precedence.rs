@@ -101,6 +101,17 @@ impl Context {
             && self.peers().any(|member| self.is_outranked_by(member.id) && self.could_win(member))
     }
 
+    /// The highest term in which this member, or a running one that would vote for it, has no vote
+    /// left. A candidate begins above it, or it would lose one ballot for each that it has missed.
+    pub(crate) fn last_used_term(&mut self) -> LeadershipTermId {
+        let (own, log) = (self.votes.candidate(), self.own_log());
+        let is_voter =
+            |it: &&Member| self.report_of(it.id).is_some() && self.members.would_vote(it, log);
+        let introductions = self.peers().filter(is_voter).filter_map(|it| it.introduction.as_ref());
+        let highest = introductions.map(|it| it.candidate).fold(own, Ord::max);
+        if self.is_plausible(highest) { highest } else { own }
+    }
+
     /// Whether a quorum may vote for another member, by the logs that have been reported so far.
     fn could_win(&self, candidate: &Member) -> bool {
         let is_heard = |member: &Member| {

@@ -365,6 +365,25 @@ fn a_veto_defeats_a_quorum_only_in_the_first_term_after_its_log() {
     }
 }
 
+#[test]
+fn a_candidate_skips_the_terms_that_a_voter_has_used_up() {
+    for (used, expected) in [(-1, 0), (0, 1), (7, 8), (i64::MAX - 1, 0)] {
+        let mut bench = member(3, &Recovery::empty());
+        let mut introduction = bench.core.introduction();
+        introduction.candidate = term(used);
+        (0..100).find(|_| {
+            bench.core.introduce(ONE, &introduction);
+            bench.core.on_progress_report(&report(ONE), at(bench.ms));
+            for id in [ONE, TWO] {
+                bench.receive(canvass(id, -1, 0));
+            }
+            bench.tick(10);
+            bench.core.election_state() == ElectionState::CandidateBallot
+        });
+        assert_eq!(bench.core.introduction().candidate, term(expected), "after {used}");
+    }
+}
+
 /// A follower of member 1, which reports a longer log.
 fn follower_behind() -> (Bench, ProgressReport) {
     let recovery = Recovery { terms: records(&[(0, 0)]), ..Recovery::empty() };
