@@ -177,6 +177,10 @@ impl SimulationRun {
             _ if before == all => all - 1,
             _ => all,
         };
+        // Two members are no quorum without the one whose log is corrupt.
+        if after <= 2 && (0..after).any(|member| self.checker.is_corrupt(member)) {
+            return;
+        }
         self.set_member_list(Some(after));
         for member in 0..before.max(after) {
             self.end_member(member, DOWN_TIME_MAX_MS, rng, World::stop);
