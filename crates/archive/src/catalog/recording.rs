@@ -128,7 +128,7 @@ impl Recording {
     }
 
     /// Whether the numbers are in range, so that calculations with them cannot overflow.
-    pub(super) fn has_valid_numbers(&self) -> bool {
+    pub(crate) fn has_valid_numbers(&self) -> bool {
         let is_power_of_two = |length: i32| length.count_ones() == 1;
         let is_aligned = |position: i64| position >= 0 && position % 32 == 0;
         wire::position::is_term_length(self.term_buffer_length)

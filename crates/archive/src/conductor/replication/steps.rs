@@ -131,6 +131,7 @@ impl Replication {
         descriptor: SourceRecording,
         archive: &mut Conductor,
     ) -> Result<(), ReplicationEnd> {
+        let copy = empty_copy_of(&descriptor)?;
         let start = descriptor.start_position.0;
         if self.parameters.file_io_max_length.is_some_and(|length| length < descriptor.mtu_length) {
             let text = "file io max length is below the mtu of the source recording";
@@ -142,8 +143,7 @@ impl Replication {
         }
         let is_new = self.recording_id == NONE;
         if is_new {
-            let recording = empty_copy_of(&descriptor);
-            self.recording_id = archive.add_recording(recording).map_err(Refusal::from)?;
+            self.recording_id = archive.add_recording(copy).map_err(Refusal::from)?;
             self.position = start;
         } else {
             archive.check_inactive(self.recording_id)?;
@@ -151,7 +151,6 @@ impl Replication {
             self.position = recording.stop_position;
             // An empty recording takes over the start position and properties of the source.
             if recording.start_position == recording.stop_position {
-                let copy = empty_copy_of(&descriptor);
                 let id = self.recording_id;
                 archive.catalog.update(id, |it| *it = copy).map_err(Refusal::from)?;
                 self.position = start;
@@ -578,9 +577,10 @@ fn destination_of(channel: &ChannelUri) -> String {
     destination.to_string()
 }
 
-/// An empty recording with the properties of the source recording.
-fn empty_copy_of(descriptor: &SourceRecording) -> Recording {
-    Recording {
+/// An empty recording with the properties of the source recording. They come from the network, and
+/// a catalog with invalid ones would keep the archive from starting again.
+fn empty_copy_of(descriptor: &SourceRecording) -> Result<Recording, Refusal> {
+    let copy = Recording {
         start_timestamp: descriptor.start_timestamp_ms,
         stop_timestamp: descriptor.start_timestamp_ms,
         start_position: descriptor.start_position.0,
@@ -595,12 +595,56 @@ fn empty_copy_of(descriptor: &SourceRecording) -> Recording {
         original_channel: descriptor.original_channel.clone(),
         source_identity: descriptor.source_identity.clone(),
         ..Recording::default()
+    };
+    if copy.has_valid_numbers() {
+        return Ok(copy);
     }
+    let SourceRecording { id, segment_length, term_length, mtu_length, .. } = descriptor;
+    Err(Refusal::generic(format!(
+        "source recording {id} has segment length {segment_length}, term length {term_length}, \
+         mtu {mtu_length} and start position {}: segments and terms must be powers of two from \
+         64 KiB, each length at most the one before, and the position a multiple of 32 from 0",
+        copy.start_position
+    )))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use wire::position::{SessionId, TermId};
+
+    #[test]
+    fn a_source_recording_that_the_catalog_could_not_load_again_is_refused() {
+        let copy = |segment_length, term_length, mtu_length, start| {
+            empty_copy_of(&SourceRecording {
+                id: 7,
+                start_timestamp_ms: 0,
+                stop_timestamp_ms: None,
+                start_position: Position(start),
+                stop_position: None,
+                initial_term_id: TermId(0),
+                segment_length,
+                term_length,
+                mtu_length,
+                session_id: SessionId(1),
+                stream_id: StreamId(1),
+                stripped_channel: String::new(),
+                original_channel: String::new(),
+                source_identity: String::new(),
+            })
+        };
+        assert_eq!(copy(131_072, 65_536, 1_408, 96).unwrap().stop_position, 96);
+        for (result, value) in [
+            (copy(537_001_984, 65_536, 1_408, 0), "segment length 537001984"),
+            (copy(0, 65_536, 1_408, 0), "segment length 0"),
+            (copy(131_072, 65_537, 1_408, 0), "term length 65537"),
+            (copy(131_072, 65_536, 66_944, 0), "mtu 66944"),
+            (copy(131_072, 65_536, 1_408, 1), "position 1"),
+            (copy(131_072, 65_536, 1_408, -32), "position -32"),
+        ] {
+            assert!(result.unwrap_err().message.contains(value), "{value}");
+        }
+    }
 
     #[test]
     fn a_replay_ends_only_when_the_source_reports_a_position_that_the_copy_has_reached() {
