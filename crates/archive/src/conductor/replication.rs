@@ -21,6 +21,7 @@
 //! The response to the replication request contains the id of the replication. All later signals
 //! and errors have this id as correlation id.
 
+mod empty_copy;
 mod steps;
 
 use archive_client::{
