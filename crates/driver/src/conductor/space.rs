@@ -91,6 +91,14 @@ impl ReservedSpace {
         position.max(self.reserved - self.margin)
     }
 
+    /// Has `reserve` get space at once for the first messages of a publisher at `position`.
+    pub(crate) fn reserve_now(&mut self, position: i64, reserve: impl FnOnce(Range<i64>) -> bool) {
+        let end = position + self.margin + RESERVATION_LENGTH_MIN.min(self.term_length / 4);
+        if reserve(position..end) {
+            self.reserved = self.reserved.max(end);
+        }
+    }
+
     /// Returns the next range of the file to reserve for a stream that is at `position`. The caller
     /// must start a job for this range, and report the outcome. Returns `None` if nothing is due,
     /// while a job is running, and after a failure until `retry` is called.

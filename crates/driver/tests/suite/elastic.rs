@@ -189,6 +189,24 @@ fn the_driver_reserves_for_a_publisher_that_does_not() {
 }
 
 #[test]
+fn the_first_offer_of_such_a_publisher_does_not_wait_for_a_background_job() {
+    for carried in [0, 100] {
+        let mut stream = Stream::new(CHANNEL);
+        stream.carry(carried, 8_000, Nanos::from_millis(1));
+        let Hosts { world, ids, .. } = &mut stream.hosts;
+        let mut foreign = crate::common::Client::connect(world, ids[0], DIRECTORY);
+        world.set_background_delay(Nanos::from_secs(1), Nanos::from_secs(1));
+        let publication = foreign.add_publication(world, CHANNEL);
+        publication.offer(&message(carried, 512 << 10)).unwrap();
+        for _ in 0..50 {
+            stream.hosts.run(Nanos::from_millis(1));
+            stream.poll(512 << 10);
+        }
+        assert_eq!(stream.received, carried + 1);
+    }
+}
+
+#[test]
 fn a_silent_stream_of_a_client_sends_little_and_wakes_at_once() {
     let mut stream = Stream::new(&format!("{CHANNEL}|greet=5"));
     stream.carry(1, 100, Nanos::from_millis(1));

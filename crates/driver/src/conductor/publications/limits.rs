@@ -68,10 +68,15 @@ impl PublicationRecord {
 
     /// Called before a client gets the log whose library does not reserve pages.
     pub(crate) fn on_foreign_publisher(&mut self, is_space_scarce: bool) {
-        if let Some(elastic) = &mut self.elastic {
-            elastic.on_foreign_publisher();
-            self.update(is_space_scarce);
+        let Some(elastic) = &mut self.elastic else { return };
+        // Otherwise the limit falls to the position until a job has reserved pages, and the first
+        // offer to a connected publication fails. Services of Aeron often do not repeat it.
+        if is_space_scarce && !elastic.has_foreign_publisher() {
+            let position = self.log.producer_position().0;
+            self.space.reserve_now(position, |positions| elastic.pages.make_room(positions));
         }
+        elastic.on_foreign_publisher();
+        self.update(is_space_scarce);
     }
 
     /// Whether the publishers reserve the pages of the log, so that the driver does not have to.
