@@ -64,6 +64,10 @@ fn create_new(path: &Path) -> io::Result<fs::File> {
 }
 
 impl Files for OsFiles {
+    fn open_for_reading(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        Ok(Arc::new(OsFile(fs::File::open(path)?)))
+    }
+
     fn read_start(&self, path: &Path, length_max: u64) -> io::Result<Vec<u8>> {
         crate::read_only::read(path, length_max)
     }

@@ -40,6 +40,12 @@ pub trait Files: Send + Sync {
     /// `NotFound`, or any other I/O error.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
+    /// Opens an existing file, which may be read-only. Writes to the result may fail.
+    #[doc(hidden)]
+    fn open_for_reading(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        self.open(path)
+    }
+
     /// The first `length_max` bytes of a file, which may be read-only.
     #[doc(hidden)]
     fn read_start(&self, path: &Path, length_max: u64) -> io::Result<Vec<u8>> {
@@ -174,8 +180,8 @@ pub trait Files: Send + Sync {
     }
 
     /// Blocks for `span`. A starting process calls this to watch whether another process changes a
-    /// file. Returns false without blocking in a simulation, where nothing can change while an
-    /// agent works.
+    /// file, and a long background task to give its core away. Returns false without blocking in a
+    /// simulation, where nothing can change while an agent works.
     fn pause(&self, span: Nanos) -> bool {
         let _ = span;
         false

@@ -5,15 +5,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 
-use runtime::Ports;
 use runtime::background::{Background, Job, Outcome};
-use runtime::files::{File, Files, SyncKind, write_all_at};
+use runtime::files::{File, Files, SyncKind, read_exact_at, write_all_at};
+use runtime::{Nanos, Ports};
 use wire::cluster::feed::Mark;
 
 use super::tail::Chunk;
 
 /// No chunk is longer.
 pub(super) const FILE_LENGTH_MAX: usize = 2 << 20;
+/// A file is read and checked in pieces, with pauses between them. A whole one takes a millisecond
+/// or more, for which every thread that shares the core would wait, and with it the clients.
+const PIECE_LENGTH_MIN: usize = 32 << 10;
+const PIECE_PAUSE: Nanos = Nanos::from_micros(100);
 
 /// A file. Its name has both marks, so a listing shows what is missing.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -120,17 +124,12 @@ impl Disk {
         result
     }
 
-    pub(super) fn read(&mut self, span: Span) -> Task<Chunk> {
+    /// Pieces grow with the rate of the feed, so that the pauses do not limit it.
+    pub(super) fn read(&mut self, span: Span, bytes_per_second: i64) -> Task<Chunk> {
+        let piece = usize::try_from(bytes_per_second >> 10).unwrap_or(0).max(PIECE_LENGTH_MIN);
         self.run(move |files, directory| {
-            let mut chunk = Chunk::after(span.before);
-            chunk.extend(&files.read_start(&directory.join(span.name()), FILE_LENGTH_MAX as u64)?);
-            match chunk.last == span.last && chunk.is_whole() {
-                true => Ok(chunk),
-                false => Err(io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("damaged after event {}", chunk.last.number),
-                )),
-            }
+            let file = files.open_for_reading(&directory.join(span.name()))?;
+            read_chunk(&*file, (span, piece), || _ = files.pause(PIECE_PAUSE))
         })
     }
 
@@ -142,5 +141,74 @@ impl Disk {
         let (sender, receiver) = sync_channel(1);
         self.queue.run(Box::new(move || drop(sender.send(task(&*files, directory)))));
         Task(receiver)
+    }
+}
+
+fn read_chunk(
+    file: &dyn File,
+    (span, piece_length): (Span, usize),
+    mut pause: impl FnMut(),
+) -> io::Result<Chunk> {
+    let length = file.length()?.min(FILE_LENGTH_MAX as u64) as usize;
+    let (mut chunk, mut buffer) = (Chunk::after(span.before), vec![0; length.min(piece_length)]);
+    chunk.bytes.reserve_exact(length);
+    for offset in (0..length).step_by(piece_length) {
+        if offset > 0 {
+            pause();
+        }
+        let piece = &mut buffer[..piece_length.min(length - offset)];
+        read_exact_at(file, piece, offset as u64)?;
+        chunk.extend(piece);
+    }
+    match chunk.last == span.last && chunk.is_whole() {
+        true => Ok(chunk),
+        false => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("damaged after event {}", chunk.last.number),
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::super::tail::Tail;
+    use super::*;
+
+    /// A chunk of ten events, of which some cross the ends of pieces, and its file.
+    fn stored(world: &mut sim::World) -> (Chunk, Arc<dyn File>) {
+        let host = world.add_host("member", &[Ipv4Addr::new(10, 0, 0, 1).into()]);
+        let process = world.spawn_observer(host);
+        let mut tail = Tail::default();
+        (0..10).for_each(|it| tail.push(0, &vec![it; usize::from(it) * 5_000]));
+        let file = world.ports(process).files.create("/events".as_ref()).unwrap();
+        write_all_at(&*file, &tail.open.bytes, 0).unwrap();
+        (tail.open, file)
+    }
+
+    #[test]
+    fn the_reader_gives_its_core_away_between_the_pieces_of_a_file() {
+        let (world, mut pauses) = (&mut sim::World::new(1), 0);
+        let (chunk, file) = stored(world);
+        let read =
+            read_chunk(&*file, (Span::of(&chunk), PIECE_LENGTH_MIN), || pauses += 1).unwrap();
+        assert_eq!((pauses, &read.bytes), (6, &chunk.bytes));
+        assert!((0..=10).all(|after| read.page(after, 1) == chunk.page(after, 1)));
+    }
+
+    #[test]
+    fn a_changed_short_or_long_file_is_damaged() {
+        let world = &mut sim::World::new(1);
+        let (chunk, file) = stored(world);
+        let (span, end) = (Span::of(&chunk), chunk.bytes.len() as u64);
+        let error =
+            || read_chunk(&*file, (span, PIECE_LENGTH_MIN), || {}).err().unwrap().to_string();
+        for (length, last) in [(end + 1, 10), (end - 1, 9), (2 * PIECE_LENGTH_MIN as u64, 5)] {
+            file.set_length(length).unwrap();
+            assert_eq!(error(), format!("damaged after event {last}"));
+        }
+        write_all_at(&*file, &[0], PIECE_LENGTH_MIN as u64).unwrap();
+        assert_eq!(error(), "damaged after event 4");
     }
 }

@@ -83,7 +83,7 @@ impl Feed {
             let store = self.store.get_or_insert_with(|| {
                 let parent = config.feed_directory.as_ref().unwrap_or(&config.directory);
                 let directory = parent.join(format!("feed-{}", config.service_id));
-                Box::new(Store::new(&self.ports, directory, now.mono))
+                Box::new(Store::new(&self.ports, directory, config.feed_rate, now.mono))
             });
             work = work.and(store.poll(now.mono, cycle.pending_errors));
             if store.has_failed_sync {

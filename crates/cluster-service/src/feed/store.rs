@@ -43,6 +43,8 @@ pub(super) struct Store {
     writing: Writing,
     /// A queue of its own, so that no consumer delays a write.
     reader: Disk,
+    /// The rate of the feed.
+    bytes_per_second: i64,
     reading: Option<(Span, Task<Chunk>)>,
     /// The most recently used last.
     cache: VecDeque<Arc<Chunk>>,
@@ -56,7 +58,12 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) fn new(ports: &Ports, directory: PathBuf, now: Nanos) -> Self {
+    pub(super) fn new(
+        ports: &Ports,
+        directory: PathBuf,
+        bytes_per_second: i64,
+        now: Nanos,
+    ) -> Self {
         Self {
             index: Index::default(),
             is_listed: false,
@@ -67,6 +74,7 @@ impl Store {
             writer: Disk::new(ports, directory.clone()),
             writing: Writing::Idle(now),
             reader: Disk::new(ports, directory),
+            bytes_per_second,
             reading: None,
             cache: VecDeque::new(),
             unchecked: BTreeMap::new(),
@@ -92,7 +100,7 @@ impl Store {
         let unwritten = self.unwritten.iter().find(|it| it.last == span.last);
         let has_failed = self.unchecked.get(&span.last.number).is_some_and(|count| *count > 0);
         if unwritten.is_none() && self.reading.is_none() && !has_failed {
-            self.reading = Some((span, self.reader.read(span)));
+            self.reading = Some((span, self.reader.read(span, self.bytes_per_second)));
         }
         unwritten.map(Arc::as_ref)
     }
@@ -201,12 +209,14 @@ impl Store {
             && let Some(&span) = self.unreadable.front()
         {
             self.unreadable.rotate_left(1);
-            self.reading = Some((span, self.reader.read(span)));
+            self.reading = Some((span, self.reader.read(span, self.bytes_per_second)));
             return;
         }
         let Some((&number, _)) = next else { return };
         match self.index.files.get(&number) {
-            Some(&span) => self.reading = Some((span, self.reader.read(span))),
+            Some(&span) => {
+                self.reading = Some((span, self.reader.read(span, self.bytes_per_second)))
+            }
             None => drop(self.unchecked.remove(&number)),
         }
     }
