@@ -37,6 +37,6 @@ runtime::config! {
         /// Time until the headers of the next request are complete, or a WebSocket answers a ping.
         idle_timeout: Nanos = Nanos::from_secs(75), "coracle.gateway.idle.timeout";
         /// Threads that serve connections.
-        threads: usize = 1, "coracle.gateway.threads";
+        threads: usize = 2, "coracle.gateway.threads";
     }
 }
