@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use runtime::random::Rng;
-use wire::numbered::envelope::{Envelope, KEY_REUSED, NO_GATEWAY};
+use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL, NO_GATEWAY};
 
 use super::oracle::{AppliedEvent, Oracle};
 
@@ -64,6 +64,11 @@ pub(super) struct Execution {
 }
 
 impl Oracle {
+    /// The room of the main service: for about eight keys, or for all.
+    pub(super) const fn key_bytes(&self) -> usize {
+        if self.keeps_few_keys { 2 << 10 } else { 1 << 20 }
+    }
+
     /// Their key, if they have one, is only that of a client.
     const fn are_clients_gateways(&self) -> bool {
         self.principal.is_none()
@@ -97,6 +102,10 @@ impl Oracle {
             all.into_iter().flatten().filter(|it| it.applied.position <= self.committed);
         let is_right = match answer {
             NO_GATEWAY => !is_permitted,
+            KEYS_FULL => {
+                self.totals.refused_keys += 1;
+                is_permitted && self.keeps_few_keys
+            }
             KEY_REUSED => committed.any(|it| it.body != request.body),
             _ => committed.any(|it| {
                 let state = [it.event_count, it.applied.hash].map(u64::to_le_bytes);

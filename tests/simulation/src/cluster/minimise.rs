@@ -155,6 +155,7 @@ impl Search {
         self.try_change(|it| it.plan.has_secret = false);
         self.try_change(|it| it.plan.has_queries = false);
         self.try_change(|it| it.plan.has_feed = false);
+        self.try_change(|it| it.plan.keeps_few_keys = false);
         self.try_change(|it| it.plan.has_idempotency_keys = false);
         self.try_change(|it| it.plan.has_reports = false);
         self.try_change(|it| it.plan.has_batches = false);

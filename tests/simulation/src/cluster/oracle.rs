@@ -114,6 +114,7 @@ pub(super) struct Oracle {
     pub(super) feed: Option<Feed>,
     /// `None` unless clients send requests with idempotency keys.
     pub(super) keyed: Option<Executions>,
+    pub(super) keeps_few_keys: bool,
     /// The reports for each client name.
     pub(super) reports: BTreeMap<i64, Reports>,
     /// Whether the main service sends reports.
@@ -178,6 +179,7 @@ impl Oracle {
             programs: Vec::new(),
             feed: None,
             keyed: None,
+            keeps_few_keys: false,
             has_state_hashes: false,
             standby: None,
             executed_messages: BTreeMap::new(),

@@ -307,6 +307,8 @@ pub struct Plan {
     /// Whether the main service emits events, and the first client consumes them.
     pub(super) has_feed: bool,
     pub(super) has_idempotency_keys: bool,
+    /// Whether the main service has room for only a few of them.
+    pub(super) keeps_few_keys: bool,
     /// Whether the main service sends reports through an `Outbox`.
     pub(super) has_reports: bool,
     /// Whether the services accept batches of numbered messages.
@@ -387,6 +389,7 @@ impl Plan {
             has_queries: false,
             has_feed: false,
             has_idempotency_keys: false,
+            keeps_few_keys: false,
             has_reports: false,
             has_batches: false,
             has_nat: false,
@@ -438,6 +441,7 @@ impl Plan {
         };
         self.has_feed = rng.chance(0.4);
         self.has_idempotency_keys = rng.chance(0.3);
+        self.keeps_few_keys = self.has_idempotency_keys && rng.chance(0.5);
     }
 
     /// The secret; empty if there is none.

@@ -98,6 +98,7 @@ fn new_oracle(scenario: &Scenario, plan: &Plan) -> Oracle {
     (oracle.has_batches, oracle.standby) = (plan.has_batches, has_standby.then_some(plan.members));
     oracle.principal = (plan.wire == Some(Wire::Keys)).then_some(CLIENT);
     oracle.keyed = plan.has_idempotency_keys.then(Default::default);
+    oracle.keeps_few_keys = plan.keeps_few_keys;
     oracle.feed = plan.has_feed.then(Default::default);
     let has = |kind| scenario.fault_events.iter().any(|event| event.kind == kind);
     // The leader asks only the members in its list.

@@ -90,6 +90,8 @@ totals! {
     consumed: "events consumed",
     /// Requests that got the answer which their idempotency key had got before.
     repeated_keys: "keys repeated",
+    /// Requests that were refused because there was no room for their key.
+    refused_keys: "keys without room",
     /// Datagrams lost outside of bursts.
     lost: "lost",
     /// Datagrams lost in bursts.

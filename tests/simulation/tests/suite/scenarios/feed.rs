@@ -84,3 +84,19 @@ fn a_repeated_key_emits_no_second_event_after_its_sender_and_the_leader_have_die
     }
     Ok(())
 }
+
+#[test]
+fn a_service_without_room_refuses_new_keys_and_forgets_no_old_one() -> TestResult {
+    let settings = format!("{SETTINGS}\nidempotency-keys yes\nfew-keys yes");
+    let mut fixture = Fixture::with_settings(5, 3, &settings)?;
+    for _ in 0..3 {
+        fixture.run(6_000)?;
+        let leader = fixture.leader()?;
+        fixture.cut_power(leader);
+        fixture.start(leader);
+    }
+    let totals = fixture.finish()?.totals;
+    assert!(totals.refused_keys > 50 && totals.repeated_keys > 20, "{totals:?}");
+    assert!(totals.snapshot_restarts > 0, "{totals:?}");
+    Ok(())
+}
