@@ -36,6 +36,7 @@ pub struct Image {
     /// Copy of the current fragment: see [`ReadMode`].
     copy: Vec<u8>,
     is_overtaken: bool,
+    outlasts_revocation: bool,
 }
 
 /// The fields of an image that the conductor provides.
@@ -116,8 +117,15 @@ impl Image {
     pub(crate) fn new(setup: ImageSetup) -> Self {
         // `max`: a corrupt counter must not lead to a negative offset in the log.
         let position = Position(setup.position.get().max(0));
-        let (copy, is_overtaken) = (Vec::new(), false);
-        Self { setup, position, join_position: position, copy, is_overtaken }
+        let (copy, is_overtaken, outlasts_revocation) = (Vec::new(), false, false);
+        Self { setup, position, join_position: position, copy, is_overtaken, outlasts_revocation }
+    }
+
+    /// Lets controlled polls read what has arrived of a revoked stream, also once the image is
+    /// closed. That data stays intact: nobody appends to such a log, so no driver cleans it.
+    #[doc(hidden)]
+    pub const fn outlast_revocation(&mut self) {
+        self.outlasts_revocation = true;
     }
 
     /// The counter that changes when data arrives for a sleeping image. Only elastic images from
@@ -193,7 +201,11 @@ impl Image {
         limit: usize,
         mut on_fragment: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        if self.is_closed() || should_inject(Point::PollNothing) {
+        let may_read = match self.is_closed() {
+            true => self.outlasts_revocation && self.is_revoked() && !self.is_overtaken,
+            false => !should_inject(Point::PollNothing),
+        };
+        if !may_read {
             return 0;
         }
         let limit = if should_inject(Point::PollOne) { limit.min(1) } else { limit };

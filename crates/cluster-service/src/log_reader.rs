@@ -4,7 +4,8 @@
 //! command --> subscription --> image with the session id in the command --> reading --> end
 //! ```
 
-use client::{Action, CorrelationId, Handle, ImageAssembler, Pending, Subscription};
+use client::{Action, Handle, Image, ImageAssembler, Pending, Subscription};
+use runtime::point::is_bug_injected;
 use runtime::{Nanos, Now};
 use wire::cluster::ingress::payload_length_max;
 use wire::position::{Position, SessionId, StreamId};
@@ -103,6 +104,8 @@ impl Joining {
         }
         if let SubscriptionState::Open(subscription) = &mut self.state
             && let Some(image) = subscription.image_by_session(SessionId(self.join.session_id))
+            && let id = image.correlation_id()
+            && let Some(image) = subscription.take_image(id)
         {
             let (actual, expected) = (image.join_position(), self.join.position);
             if actual != expected {
@@ -111,8 +114,7 @@ impl Joining {
                     actual.0, expected.0
                 ));
             }
-            let image_id = image.correlation_id();
-            return Ok(self.start_reading(image_id));
+            return Ok(self.start_reading(image));
         }
         let deadline = self.started + timeout;
         if now.mono >= deadline {
@@ -126,14 +128,19 @@ impl Joining {
         Ok((Some(self), JoinProgress::Waiting { done, due }))
     }
 
-    fn start_reading(self, image_id: CorrelationId) -> (Option<Self>, JoinProgress) {
+    fn start_reading(self, mut image: Image) -> (Option<Self>, JoinProgress) {
         let SubscriptionState::Open(subscription) = self.state else {
             unreachable!("the subscription is open");
         };
+        // A leader's archive revokes a catch-up that it stops. The module may have read more of it
+        // than the service, and the next log begins where the module is.
+        if !is_bug_injected("revoked-log-unread") {
+            image.outlast_revocation();
+        }
         let reader = LogReader {
             join: self.join,
             subscription,
-            image_id,
+            image,
             assembler: ImageAssembler::new(),
             initial_assembler: ImageAssembler::new(),
             image_position: None,
@@ -155,7 +162,7 @@ impl Joining {
 pub(crate) struct LogReader {
     pub(crate) join: LogToJoin,
     subscription: Subscription,
-    image_id: CorrelationId,
+    image: Image,
     assembler: ImageAssembler,
     /// `assembler` as it was at the start of this log. Kept because the next log may start at the
     /// same position.
@@ -226,14 +233,13 @@ impl LogReader {
         let mut progress = Progress::default();
         let bound = limit.min(self.join.max_position);
         self.subscription.update();
-        let (id, assembler) = (self.image_id, &mut self.assembler);
-        let mut images = self.subscription.images_mut();
-        let Some(image) = images.find(|image| image.correlation_id() == id) else {
-            // The image was closed, so the log has ended.
+        let (image, assembler) = (&mut self.image, &mut self.assembler);
+        let (is_closed, before) = (image.is_closed(), image.position());
+        if is_closed && !image.is_revoked() {
             let last_position = self.image_position.unwrap_or(host.event.position);
             progress.end = Some(last_position.min(self.join.max_position));
             return Ok(progress);
-        };
+        }
         if self.image_position.is_none() {
             let term_length = image.term_length();
             host.requests.set_longest_message(payload_length_max(term_length));
@@ -263,7 +269,9 @@ impl LogReader {
         }
         let position = image.position();
         self.image_position = Some(position);
-        let has_ended = position >= self.join.max_position || image.is_end_of_stream();
+        let is_exhausted = is_closed && position == before && limit >= self.join.max_position;
+        let has_ended =
+            position >= self.join.max_position || image.is_end_of_stream() || is_exhausted;
         // Only a pass that reads nothing reports the end. So the requests and the snapshot that
         // follow from the last event are handled first.
         if progress.fragments == 0 && has_ended {

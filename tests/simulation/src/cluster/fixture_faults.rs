@@ -182,6 +182,14 @@ impl Fixture {
         lock(&self.simulation.oracle).service_faults.diverge(member);
     }
 
+    /// Makes each event take `millis` milliseconds in the main service of a member; 0 ends that.
+    pub fn slow_down_service(&mut self, member: usize, millis: i64) {
+        let times = &mut lock(&self.simulation.oracle).service_times;
+        times.release(member);
+        times.per_event.remove(&member);
+        times.per_event.extend((millis > 0).then_some((member, Nanos::from_millis(millis))));
+    }
+
     /// Makes the main services react to the next client message: they schedule `timers` timers, all
     /// with the same deadline.
     pub fn schedule_timer_burst(&mut self, timers: u64) {

@@ -315,6 +315,27 @@ fn a_closed_image_reports_end_of_stream_and_revocation() {
 }
 
 #[test]
+fn a_closed_image_is_read_only_on_request_and_if_its_stream_was_revoked() {
+    for (is_requested, is_revoked) in [(false, true), (true, false), (true, true)] {
+        let (mut fixture, publication, mut subscription) = pair();
+        let id = publication.registration_id();
+        send(&publication, &["1", "2"]);
+        let mut image = subscription.take_image(id).unwrap();
+        if is_requested {
+            image.outlast_revocation();
+        }
+        if is_revoked {
+            fixture.driver.publications[&id].log.set_revoked();
+        }
+        fixture.driver.unlink(id, subscription.registration_id());
+        fixture.step();
+        assert!(image.is_closed());
+        let count = image.controlled_poll(10, |_| Action::Continue);
+        assert_eq!(count, if is_requested && is_revoked { 2 } else { 0 });
+    }
+}
+
+#[test]
 fn an_untethered_image_closes_when_its_data_is_overwritten() {
     let mut fixture = Fixture::new();
     let pending = fixture.client.add_subscription("aeron:ipc?tether=false", STREAM);

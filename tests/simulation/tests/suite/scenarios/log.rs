@@ -122,6 +122,34 @@ fn s_33_a_follower_catches_up_while_the_log_grows() -> TestResult {
     Ok(())
 }
 
+/// A leader steps down while a follower catches up whose service is behind its module.
+fn stop_a_catch_up(bug: &'static str) -> TestResult {
+    let mut fixture = Fixture::with_settings(35, 5, "rate 200\nsnapshots 0")?;
+    runtime::point::inject_bug(bug);
+    let leader = fixture.leader()?;
+    let slow = fixture.others(&[leader])[0];
+    fixture.await_answers(10)?;
+    fixture.kill(slow);
+    let left_at = fixture.committed();
+    fixture.await_answers(3_000)?;
+    fixture.start(slow);
+    assert!(fixture.wait(10_000, |it| it.applied(slow) > left_at)?);
+    fixture.slow_down_service(slow, 200);
+    fixture.partition(&[leader, slow]);
+    assert!(fixture.wait(5_000, |it| !it.members()[leader].is_leading)?);
+    assert!(fixture.applied(slow) < fixture.members()[slow].commit);
+    fixture.run(2_000)?;
+    fixture.slow_down_service(slow, 0);
+    fixture.finish().map(drop)
+}
+
+#[test]
+fn a_slow_service_reads_the_rest_of_a_catch_up_that_the_leader_has_stopped() -> TestResult {
+    let failure = stop_a_catch_up("revoked-log-unread").unwrap_err();
+    assert!(failure.description.contains("cannot join the log"), "{}", failure.description);
+    stop_a_catch_up("")
+}
+
 #[test]
 fn s_34_a_leader_whose_disk_is_slow_commits_no_more_than_it_has() -> TestResult {
     let mut fixture = Fixture::with_settings(34, 3, "sync all")?;
