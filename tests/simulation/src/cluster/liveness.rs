@@ -22,6 +22,9 @@ const WAIT_MAX: Nanos = Nanos::from_secs(5);
 /// The same if a service is sick, or a disk or core is slow. Members are more patient with a
 /// service: see docs/internals/progress.md.
 const PATIENT_WAIT_MAX: Nanos = Nanos::from_secs(10);
+/// The same if clients do not reach a member. After a late answer a client waits for 2.8 s until it
+/// asks who leads. The stall timeout, of up to 2.4 s, begins with the first redirect 0.3 s later.
+const INGRESS_WAIT_MAX: Nanos = Nanos::from_millis(6_500);
 /// Is added if a sick leader takes a snapshot during the wait. Members are as patient with a
 /// snapshot as with a service, and a slow service that was just within the limit starts afresh.
 const SNAPSHOT_MARGIN: Nanos = Nanos::from_secs(5);
@@ -63,9 +66,12 @@ pub(super) struct Liveness {
 
 impl Liveness {
     pub(super) fn on_sick_member(&mut self, kind: FaultKind, description: String) {
-        use FaultKind::{HungService, SlowIo, SlowService, SlowSync, Starved};
-        let is_patient = matches!(kind, HungService | SlowService | SlowSync | SlowIo | Starved);
-        let wait_max = if is_patient { PATIENT_WAIT_MAX } else { WAIT_MAX };
+        use FaultKind::{DropIngress, HungService, SlowIo, SlowService, SlowSync, Starved};
+        let wait_max = match kind {
+            HungService | SlowService | SlowSync | SlowIo | Starved => PATIENT_WAIT_MAX,
+            DropIngress => INGRESS_WAIT_MAX,
+            _ => WAIT_MAX,
+        };
         (self.wait_max, self.majority_since) = (self.wait_max.max(wait_max), None);
         self.in_service_since = None;
         self.due_purges.clear();
