@@ -124,7 +124,7 @@ impl Disk {
         result
     }
 
-    /// Pieces grow with the rate of the feed, so that the pauses do not limit it.
+    /// Pieces grow with the rate of the feed, so that a higher rate has fewer pauses.
     pub(super) fn read(&mut self, span: Span, bytes_per_second: i64) -> Task<Chunk> {
         let piece = usize::try_from(bytes_per_second >> 10).unwrap_or(0).max(PIECE_LENGTH_MIN);
         self.run(move |files, directory| {
