@@ -21,6 +21,7 @@ mod roles;
 mod shape;
 mod side;
 mod udp;
+mod warm_up;
 
 use std::path::PathBuf;
 
@@ -97,10 +98,10 @@ struct Settings {
     /// Length in seconds of the measurements that do not end by themselves.
     #[arg(long, default_value_t = 3)]
     seconds: u16,
-    /// Seconds of warm-up, for the JIT compiler and the caches. Some measurements have a fixed
-    /// warm-up or none.
-    #[arg(long, default_value_t = 4)]
-    warm_up: u16,
+    /// Warm up for exactly this many seconds. Without this option, each side warms up until its
+    /// rate is level: Coracle for 4 to 15 seconds, Aeron for 30 to 90.
+    #[arg(long)]
+    warm_up: Option<u16>,
     /// Before each pair, wait up to this many seconds until other processes are idle.
     #[arg(long, value_name = "SECONDS", default_value_t = 0)]
     patience: u16,
@@ -205,7 +206,7 @@ fn prepare(settings: &Settings) -> Result<([WorkDirectory; 2], BenchConfig), Fai
         pairs: settings.pairs.max(1),
         quiet_timeout: Nanos::from_secs(i64::from(settings.patience)),
         duration: Nanos::from_secs(i64::from(settings.seconds.max(1))),
-        warm_up: Nanos::from_secs(i64::from(settings.warm_up.max(1))),
+        warm_up: settings.warm_up.map(|seconds| Nanos::from_secs(i64::from(seconds.max(1)))),
         touch_bytes: usize::from(settings.touch) << 30,
         coracle_options: settings.coracle_options.clone(),
         aeron_options: settings.aeron_options.clone(),

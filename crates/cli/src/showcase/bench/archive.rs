@@ -10,20 +10,17 @@ pub(crate) const CASES: [Case; 2] = [
         title: "archive record, 1 KiB",
         topology: "one process with driver and archive, each on its own thread, and a second \
                    process with the publisher (exclusive, IPC, offer); all threads yield; after a \
-                   warm-up with 256 MiB of messages, the recording of 1 GiB is measured; sync \
+                   warm-up whose segments are deleted, the recording of 1 GiB is measured; sync \
                    level 0, terms of 64 MiB",
         columns: RATE_COLUMNS,
-        measure: |runner| {
-            let counts = [("warm-up-count", "262144".to_string()), ("count", COUNT.to_string())];
-            measure(runner, "record", &counts)
-        },
+        measure: |runner| measure(runner, "record", &[("count", COUNT.to_string())]),
     },
     Case {
         title: "archive replay, 1 KiB",
         topology: "one process with driver and archive, each on its own thread, and a second \
                    process with the client; all threads yield; a recording of 1 GiB is replayed \
-                   twice over IPC, and the second replay is measured, from the request to the last \
-                   message; sync level 0, terms of 64 MiB",
+                   over IPC again and again, and the first replay after the warm-up is measured, \
+                   from the request to the last message; sync level 0, terms of 64 MiB",
         columns: RATE_COLUMNS,
         measure: |runner| {
             let channel = ("replay-channel", "aeron:ipc".to_string());
@@ -42,10 +39,11 @@ fn measure(runner: &mut Runner<'_>, role: &str, role_options: &Options) -> Resul
     // Another benchmark on this machine is unlikely to use this port.
     let control_port = 20_000 + std::process::id() % 5000 * 2;
     let idle = ("idle", "yield".to_string());
+    let segments = runner.disk_directory().join("archive").display().to_string();
     let archive = [
         directory.clone(),
         idle.clone(),
-        ("aeron.archive.dir", runner.disk_directory().join("archive").display().to_string()),
+        ("aeron.archive.dir", segments.clone()),
         ("aeron.archive.control.channel", format!("aeron:udp?endpoint=127.0.0.1:{control_port}")),
         ("aeron.archive.replication.channel", "aeron:udp?endpoint=127.0.0.1:0".to_string()),
         ("aeron.archive.recording.events.enabled", "false".to_string()),
@@ -56,10 +54,12 @@ fn measure(runner: &mut Runner<'_>, role: &str, role_options: &Options) -> Resul
     let client_options = [
         directory,
         idle,
+        ("segments", segments),
         ("length", "1024".to_string()),
         ("channel", "aeron:ipc".to_string()),
         ("stream", "1001".to_string()),
     ];
-    let client = runner.start(role, &[&client_options, role_options].concat())?;
+    let options = [&client_options, role_options, &runner.duration_options()].concat();
+    let client = runner.start(role, &options)?;
     Ok(runner.measure(client)?.rate())
 }

@@ -36,7 +36,7 @@ pub(crate) fn cases(length: Option<u32>, shape: &ClusterShape) -> &'static [Case
 const COLD_START: usize = 4;
 const FAILOVER: usize = 5;
 
-static CASES: [Case; 7] = [
+static CASES: [Case; 8] = [
     Case {
         title: "cluster round trip, 100 B",
         topology: ROUND_TRIP_TOPOLOGY,
@@ -77,7 +77,15 @@ static CASES: [Case; 7] = [
                    messages of 100 B per second; time from SIGKILL of the leader to the first echo \
                    of a message that was sent after it",
         columns: &[Column { name: "outage ms", better: Better::Less }],
-        measure: failover,
+        measure: |runner| failover(runner, &[]),
+    },
+    Case {
+        title: "cluster failover with equal timeouts",
+        topology: "members and client of \"cluster failover\", but both sides have these timeouts: \
+                   heartbeats every 50 ms, an election after 400 ms of silence, ballots of 150 ms, \
+                   reports of positions every 20 ms",
+        columns: &[Column { name: "outage ms", better: Better::Less }],
+        measure: |runner| failover(runner, &EQUAL_TIMEOUTS),
     },
     rolling_restart::CASE,
 ];
@@ -146,6 +154,14 @@ const MANY_SESSIONS: u32 = 100;
 /// Limits on the messages that a member processes in a pass, from its clients and from the log.
 const FRAGMENT_LIMITS: [&str; 2] =
     ["aeron.cluster.ingress.fragment.limit", "aeron.cluster.log.fragment.limit"];
+
+/// The timeouts of the profile `safe` that take part in a failover.
+const EQUAL_TIMEOUTS: [(&str, &str); 4] = [
+    ("aeron.cluster.leader.heartbeat.timeout", "400ms"),
+    ("aeron.cluster.leader.heartbeat.interval", "50ms"),
+    ("aeron.cluster.election.timeout", "150ms"),
+    ("aeron.cluster.election.status.interval", "20ms"),
+];
 
 type OptionList = Vec<(&'static str, String)>;
 
@@ -438,8 +454,13 @@ fn cold_start(runner: &mut Runner<'_>) -> Result<Run, Failure> {
     Ok(Run { values: vec![millis, largest_node_mib(runner, &members)?], usage })
 }
 
-fn failover(runner: &mut Runner<'_>) -> Result<Run, Failure> {
-    let members = start_members(runner, Setup::Defaults)?;
+fn failover(runner: &mut Runner<'_>, timeouts: &[(&'static str, &str)]) -> Result<Run, Failure> {
+    let mut members = Vec::new();
+    for member in 0..runner.config.shape.members {
+        let mut options = member_options(runner, Setup::Defaults, member);
+        options.extend(timeouts.iter().map(|&(name, value)| (name, value.to_string())));
+        members.push(runner.start("member", &options)?);
+    }
     let kill_time_path = runner.memory_directory().join("killed");
     let mut options = client_options(runner, Setup::RoundTrip, 100);
     options.extend([
@@ -447,8 +468,9 @@ fn failover(runner: &mut Runner<'_>) -> Result<Run, Failure> {
         ("killed", kill_time_path.display().to_string()),
     ]);
     let client = runner.start("outage", &options)?;
+    runner.warm_up(client)?;
+    // With short timeouts, the leader may have changed during the warm-up.
     let leader: usize = runner.wait_for_line(client, "LEADER")?.parse()?;
-    runner.wait_for_line(client, "MEASURING")?;
     let before = runner.sample()?;
     let leader = *members.get(leader).ok_or("the leader is not in the list of members")?;
     // The client compares this time with its own clock: both are the machine's monotonic clock.
@@ -502,7 +524,8 @@ mod tests {
         };
         let default = ClusterShape::default();
         let all = titles(None, default);
-        assert_eq!(all[4..], ["cluster cold start", "cluster failover", "cluster rolling restart"]);
+        assert_eq!(all[4..6], ["cluster cold start", "cluster failover"]);
+        assert_eq!(all[6..], ["cluster failover with equal timeouts", "cluster rolling restart"]);
         assert_eq!(titles(None, ClusterShape { members: 1, ..default }), all[..5]);
         assert_eq!(titles(None, ClusterShape { sessions: 2, ..default }), all[..4]);
         assert_eq!(titles(None, ClusterShape { sync_level: 1, ..default }), all[..4]);

@@ -1,6 +1,7 @@
 //! Measures Coracle and Aeron in turn. A pair is one run of Coracle and one of Aeron, both with the
 //! same [`Case`].
 
+use std::cell::RefCell;
 use std::path::PathBuf;
 
 use coracle::os;
@@ -10,6 +11,7 @@ use super::cpu::{Sample, Usage};
 use super::report::{self, Better, Column, Pair, Run};
 use super::shape::ClusterShape;
 use super::side::{AeronRoles, Options, Process, Side};
+use super::warm_up::{Plan, WarmUp};
 use super::{latency, memory};
 use crate::Failure;
 use crate::terminal::output;
@@ -40,8 +42,8 @@ pub(crate) struct BenchConfig {
     pub(crate) quiet_timeout: Nanos,
     /// Duration of a measurement.
     pub(crate) duration: Nanos,
-    /// Duration of the warm-up before each measurement.
-    pub(crate) warm_up: Nanos,
+    /// Duration of the warm-up before each measurement; `None` if it lasts until the rate is level.
+    pub(crate) warm_up: Option<Nanos>,
     /// How many bytes of memory to write to before each measurement: see [`memory::touch`].
     pub(crate) touch_bytes: usize,
     /// Options of Coracle's processes, which override those of the case.
@@ -104,7 +106,13 @@ pub(crate) fn run_pairs(
     note: impl Fn(&Run) -> &'static str,
 ) -> Result<Vec<Pair>, Failure> {
     output::print(format_args!("{}", report::header(columns)))?;
-    let run = |side| Runner::open(config, side).and_then(|mut runner| measure(&mut runner));
+    let warm_ups = RefCell::new(Vec::new());
+    let run = |side| {
+        let mut runner = Runner::open(config, side)?;
+        let run = measure(&mut runner);
+        warm_ups.borrow_mut().extend(runner.warm_up_line());
+        run
+    };
     let measure_coracle = || sides.coracle.then(|| run(Side::Coracle)).transpose();
     let roles = config.aeron.as_ref().filter(|_| sides.aeron);
     let measure_aeron = || roles.map(|roles| run(Side::Aeron(roles))).transpose();
@@ -127,7 +135,8 @@ pub(crate) fn run_pairs(
                 coracle: measure_coracle()?,
             }
         };
-        output::print(format_args!("{}", report::pair_rows(number, &pair, &note)))?;
+        let rows = report::pair_rows(number, &pair, &note);
+        output::print(format_args!("{rows}{}", warm_ups.take().concat()))?;
         pairs.push(pair);
     }
     output::print(format_args!("{}\n", report::summary(&pairs, columns)))?;
@@ -199,6 +208,7 @@ pub(crate) struct Runner<'a> {
     pub(crate) config: &'a BenchConfig,
     side: Side<'a>,
     processes: Vec<Process>,
+    warm_up: WarmUp,
 }
 
 /// Index of a process in [`Runner::processes`].
@@ -207,11 +217,52 @@ pub(crate) struct ProcessIndex(usize);
 
 impl<'a> Runner<'a> {
     fn open(config: &'a BenchConfig, side: Side<'a>) -> Result<Self, Failure> {
-        let runner = Self { config, side, processes: Vec::new() };
+        let warm_up = WarmUp::new(Self::plan(config, side));
+        let runner = Self { config, side, processes: Vec::new(), warm_up };
         std::fs::create_dir_all(runner.memory_directory())?;
         std::fs::create_dir_all(runner.disk_directory())?;
         memory::touch(config.touch_bytes);
         Ok(runner)
+    }
+
+    fn plan(config: &BenchConfig, side: Side<'_>) -> Plan {
+        let plan = if matches!(side, Side::Aeron(_)) { Plan::JVM } else { Plan::CORACLE };
+        config.warm_up.map_or(plan, |span| plan.fixed(span))
+    }
+
+    /// The file that tells a role to end its warm-up.
+    fn warm_file(&self) -> PathBuf {
+        self.memory_directory().join("warm")
+    }
+
+    /// Follows the warm-up of a process, ends it in time, and waits until the process measures.
+    ///
+    /// # Errors
+    /// The process fails.
+    pub(crate) fn warm_up(&mut self, process: ProcessIndex) -> Result<(), Failure> {
+        let (files, warm_file) = (os::ports(None)?.files, self.warm_file());
+        let (disk, mut warm_up) = (self.disk_directory(), self.warm_up.clone());
+        let space = files.usable_space(&disk)?;
+        self.process(process)?.watch_until("MEASURING", |line| {
+            if let Some(step) = line.strip_prefix("WARMING ")
+                && warm_up.on_step(step, files.usable_space(&disk)? < space / 2)?
+            {
+                std::fs::write(&warm_file, "")?;
+            }
+            Ok(())
+        })?;
+        self.warm_up = warm_up;
+        Ok(())
+    }
+
+    /// The line of the report about the warm-up of this run, if it had one.
+    fn warm_up_line(&self) -> Option<String> {
+        let name = match self.side {
+            Side::Coracle => "Coracle",
+            Side::Encrypted(_) => "encrypted",
+            Side::Aeron(_) => "Aeron",
+        };
+        self.warm_up.has_begun().then(|| format!("    warm-up, {name}: {}\n", self.warm_up))
     }
 
     /// Whether this run measures Coracle.
@@ -349,16 +400,21 @@ impl<'a> Runner<'a> {
     /// # Errors
     /// The process fails.
     pub(crate) fn measure(&mut self, process: ProcessIndex) -> Result<Measurement, Failure> {
-        self.wait_for_line(process, "MEASURING")?;
+        self.warm_up(process)?;
         let before = self.sample()?;
         let line = self.wait_for_line(process, "MEASURED")?;
         Measurement::parse(&line, self.sample()?.since(before))
     }
 
-    /// Options for roles that measure: the duration of warm-up and measurement, in milliseconds.
-    pub(crate) fn duration_options(&self) -> [(&'static str, String); 2] {
+    /// Options for roles that measure: the longest warm-up and the duration of the measurement, in
+    /// milliseconds, and the file that ends the warm-up.
+    pub(crate) fn duration_options(&self) -> [(&'static str, String); 3] {
         let millis = |span: Nanos| span.as_millis().to_string();
-        [("warm-up-ms", millis(self.config.warm_up)), ("measure-ms", millis(self.config.duration))]
+        [
+            ("warm-up-ms", millis(Self::plan(self.config, self.side).limit)),
+            ("warm", self.warm_file().display().to_string()),
+            ("measure-ms", millis(self.config.duration)),
+        ]
     }
 
     /// Measures round trips with a process in the role `ping`, for the columns

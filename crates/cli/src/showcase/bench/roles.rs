@@ -10,6 +10,7 @@
 //! - `READY`: the parent may start the next process.
 //! - `SERVING`: the member's election is complete, so it leads or follows.
 //! - `LEADER`: the id of the leader, which the parent has to kill or restart.
+//! - `WARMING`: a step of the warm-up is done. Its messages and nanoseconds follow.
 //! - `MEASURING`: the warm-up is over, and the measurement begins.
 //! - `MEASURED`, or another word in some benchmarks: the result.
 //! - `FAIL`: the role has failed. The reason follows.
@@ -21,7 +22,7 @@ mod growth;
 mod transport;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use coracle::os;
 use coracle::os::thread::AgentThread;
@@ -42,6 +43,8 @@ const POLLS_PER_CLOCK_READ: u32 = 64;
 const POLL_INTERVAL: Nanos = Nanos::from_millis(100);
 /// How long to wait at most for a connection or a recording.
 const WAIT_MAX: Nanos = Nanos::from_secs(20);
+/// Duration of a step of the warm-up.
+const WARM_UP_STEP: Nanos = Nanos::from_millis(500);
 
 /// Runs a role until it is done. Roles that serve others, such as `driver`, run until the process
 /// is killed.
@@ -240,6 +243,32 @@ fn serve(threads: &[AgentThread]) -> Result<(), Failure> {
         os::thread::sleep(POLL_INTERVAL);
     }
     Err("a thread of this process has ended".into())
+}
+
+/// Repeats `step` until the parent process ends the warm-up, or until its limit. `step` works for
+/// about the time that it is given, and returns the number of its messages.
+fn warm_up(
+    options: &Options,
+    mut step: impl FnMut(Nanos) -> Result<u64, Failure>,
+) -> Result<(), Failure> {
+    let warm_file = Path::new(options.text("warm")?);
+    let mut start = os::clock::now_mono();
+    let limit = start + options.duration("warm-up-ms")?;
+    while start < limit && !warm_file.exists() {
+        let messages = step(WARM_UP_STEP)?;
+        let end = os::clock::now_mono();
+        println!("WARMING {messages} {}", (end - start).0);
+        start = end;
+    }
+    Ok(())
+}
+
+/// Room for the times of a run. Its pages are written once, as a JVM does, so that the measurement
+/// has no page faults from them.
+fn room_for_times(options: &Options) -> Result<Vec<i64>, Failure> {
+    let mut times = std::hint::black_box(vec![1; options.number("samples")?]);
+    times.clear();
+    Ok(times)
 }
 
 /// Prints the result of a role for the parent process.

@@ -194,8 +194,21 @@ impl Process {
     /// # Errors
     /// The process ended without such a line, or reported a failure.
     pub(crate) fn wait_for_line(&mut self, beginning: &str) -> Result<String, Failure> {
+        self.watch_until(beginning, |_| Ok(()))
+    }
+
+    /// Like [`Self::wait_for_line`], but passes each line to `on_line` first.
+    ///
+    /// # Errors
+    /// As for [`Self::wait_for_line`], or `on_line` fails.
+    pub(crate) fn watch_until(
+        &mut self,
+        beginning: &str,
+        mut on_line: impl FnMut(&str) -> Result<(), Failure>,
+    ) -> Result<String, Failure> {
         for line in self.lines.by_ref() {
             let line = line?;
+            on_line(&line)?;
             if let Some(rest) = line.strip_prefix(beginning) {
                 return Ok(rest.trim().to_string());
             }

@@ -39,7 +39,7 @@ fn measure(runner: &mut Runner<'_>) -> Result<Run, Failure> {
     options.extend([("interval-us", "100".to_string()), ("done", done_path.display().to_string())]);
     let client = runner.start("count-echoes", &options)?;
     let leader: u32 = runner.wait_for_line(client, "LEADER")?.parse()?;
-    runner.wait_for_line(client, "MEASURING")?;
+    runner.warm_up(client)?;
     let before = runner.sample()?;
     members.sort_by_key(|&(id, _)| id == leader);
     for (id, process) in members {

@@ -2,10 +2,12 @@ import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.nio.ByteOrder;
 import java.nio.channels.FileChannel;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardOpenOption;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.function.LongUnaryOperator;
 import org.agrona.concurrent.BackoffIdleStrategy;
 import org.agrona.concurrent.BusySpinIdleStrategy;
 import org.agrona.concurrent.IdleStrategy;
@@ -18,6 +20,8 @@ import org.agrona.concurrent.YieldingIdleStrategy;
  * when it begins, and MEASURED with the result. All roles end when standard input ends.
  */
 public final class Bench {
+    private static final long WARM_UP_STEP_NS = 500_000_000;
+
     private final Map<String, String> options = new HashMap<>();
 
     private Bench(final String[] arguments) {
@@ -56,6 +60,23 @@ public final class Bench {
             case "backoff" -> new BackoffIdleStrategy(10, 20, 1_000, 1_000_000);
             default -> throw new IllegalArgumentException("idle=" + name);
         };
+    }
+
+    /**
+     * Repeats a step until the parent process ends the warm-up, or until its limit. The step works
+     * for about the nanoseconds that it is given, and returns the number of its messages.
+     */
+    void warmUp(final LongUnaryOperator step) {
+        final Path warmFile = Path.of(text("warm"));
+        long start = System.nanoTime();
+        final long limit = start + nanos("warm-up-ms");
+        while (start - limit < 0 && !Files.exists(warmFile)) {
+            final long messages = step.applyAsLong(WARM_UP_STEP_NS);
+            final long end = System.nanoTime();
+            System.out.println("WARMING " + messages + " " + (end - start));
+            System.out.flush();
+            start = end;
+        }
     }
 
     static void printMeasuring() {

@@ -9,6 +9,9 @@ import io.aeron.archive.codecs.SourceLocation;
 import io.aeron.archive.status.RecordingPos;
 import io.aeron.driver.MediaDriver;
 import io.aeron.logbuffer.FragmentHandler;
+import java.io.File;
+import java.util.Arrays;
+import java.util.Comparator;
 import org.agrona.concurrent.IdleStrategy;
 import org.agrona.concurrent.UnsafeBuffer;
 import org.agrona.concurrent.status.CountersReader;
@@ -71,6 +74,8 @@ final class BenchArchive {
             while (counters.getCounterValue(counter) < publication.position()) {
                 idle.idle();
             }
+            // Reads the archive's pings, which would otherwise fill their stream.
+            archive.checkForErrorResponse();
         }
 
         @Override
@@ -84,7 +89,11 @@ final class BenchArchive {
     static void record(final Bench bench) {
         final long count = bench.number("count");
         try (Recording recording = new Recording(bench)) {
-            recording.write(bench.number("warm-up-count"));
+            bench.warmUp(span -> {
+                recording.write(count);
+                deleteOldSegments(bench.text("segments"));
+                return count;
+            });
             final long position = recording.publication.position();
             Bench.printMeasuring();
             final long start = System.nanoTime();
@@ -94,11 +103,26 @@ final class BenchArchive {
         }
     }
 
+    /** Deletes all segment files but the last two, so that the warm-up does not fill the disk. */
+    private static void deleteOldSegments(final String directory) {
+        final File[] segments = new File(directory).listFiles((parent, name) -> name.endsWith(".rec"));
+        Arrays.sort(segments, Comparator.comparingLong(
+            file -> Long.parseLong(file.getName().split("[-.]")[1])));
+        for (int i = 0; i < segments.length - 2; i++) {
+            if (!segments[i].delete()) {
+                throw new IllegalStateException("cannot delete " + segments[i]);
+            }
+        }
+    }
+
     static void replay(final Bench bench) {
         final long count = bench.number("count");
         try (Recording recording = new Recording(bench)) {
             recording.write(count);
-            replayAll(bench, recording, count);
+            bench.warmUp(span -> {
+                replayAll(bench, recording, count);
+                return count;
+            });
             Bench.printMeasuring();
             final long start = System.nanoTime();
             replayAll(bench, recording, count);

@@ -304,7 +304,10 @@ final class BenchCluster {
     static void load(final Bench bench) throws IOException {
         final Load load = new Load(bench);
         load.open();
-        load.run(bench.nanos("warm-up-ms"));
+        bench.warmUp(span -> {
+            load.run(span);
+            return load.count;
+        });
         Bench.printMeasuring();
         final long start = System.nanoTime();
         final long end = load.run(bench.nanos("measure-ms"));
@@ -351,48 +354,61 @@ final class BenchCluster {
     private static final class Outage extends Session {
         long killedAt = Long.MAX_VALUE;
         long echoedAt = -1;
+        final long interval;
+        long nextSend;
+        long echoes;
 
-        Outage(final Bench bench) {
+        Outage(final Bench bench) throws ReflectiveOperationException {
             super(bench, true);
+            interval = bench.number("interval-us") * 1_000;
+            try {
+                // By default the client gives up after twice the members' heartbeat timeout.
+                AeronCluster.Context.class.getMethod("newLeaderTimeoutNs", long.class)
+                    .invoke(context, TIMEOUT_NS);
+            } catch (final NoSuchMethodException ignored) {
+                // Earlier releases of Aeron have no such timeout.
+            }
         }
 
         @Override
         void onEcho(final long sent) {
+            echoes++;
             if (sent > killedAt && echoedAt < 0) {
                 echoedAt = System.nanoTime();
             }
         }
+
+        /** Sends and receives for a span, and returns the number of echoes. */
+        long run(final long span) {
+            final long end = System.nanoTime() + span;
+            echoes = 0;
+            for (long now = System.nanoTime(); now - end < 0; now = System.nanoTime()) {
+                final int done = poll();
+                for (; nextSend <= now; nextSend += interval) {
+                    send(now);
+                }
+                if (done == 0) {
+                    idle.idle();
+                }
+            }
+            return echoes;
+        }
     }
 
-    static void outage(final Bench bench) throws IOException, InterruptedException {
+    static void outage(final Bench bench)
+        throws IOException, InterruptedException, ReflectiveOperationException {
         final Outage outage = new Outage(bench);
         outage.open();
+        outage.nextSend = System.nanoTime();
+        bench.warmUp(outage::run);
+        Bench.printMeasuring();
         System.out.println("LEADER " + outage.clusters[0].leaderMemberId());
         System.out.flush();
-        final long interval = bench.number("interval-us") * 1_000;
         final Path path = Path.of(bench.text("killed"));
-        final long start = System.nanoTime();
-        long next = start;
-        long nextCheck = start + bench.nanos("warm-up-ms");
-        boolean isWarm = false;
         while (outage.echoedAt < 0) {
-            final int done = outage.poll();
-            final long now = System.nanoTime();
-            for (; next <= now; next += interval) {
-                outage.send(now);
-            }
-            if (outage.killedAt == Long.MAX_VALUE && now >= nextCheck) {
-                nextCheck = now + KILL_CHECK_INTERVAL_NS;
-                if (!isWarm) {
-                    isWarm = true;
-                    Bench.printMeasuring();
-                }
-                if (Files.exists(path)) {
-                    outage.killedAt = Long.parseLong(Files.readString(path));
-                }
-            }
-            if (done == 0) {
-                outage.idle.idle();
+            outage.run(KILL_CHECK_INTERVAL_NS);
+            if (outage.killedAt == Long.MAX_VALUE && Files.exists(path)) {
+                outage.killedAt = Long.parseLong(Files.readString(path));
             }
         }
         System.out.println("OUTAGE " + (outage.echoedAt - outage.killedAt));

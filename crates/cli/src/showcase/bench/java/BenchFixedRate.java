@@ -94,7 +94,10 @@ final class BenchFixedRate extends BenchCluster.Session {
     static void loadAtRate(final Bench bench) throws IOException {
         final BenchFixedRate client = new BenchFixedRate(bench);
         client.open();
-        client.run(bench.nanos("warm-up-ms"));
+        bench.warmUp(span -> {
+            client.run(span);
+            return client.latencies.total;
+        });
         Bench.printMeasuring();
         final long duration = client.run(bench.nanos("measure-ms"));
         client.latencies.write(bench.text("out"));

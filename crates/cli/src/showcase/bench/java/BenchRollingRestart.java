@@ -98,7 +98,11 @@ final class BenchRollingRestart {
         client.open();
         System.out.println("LEADER " + client.clusters[0].leaderMemberId());
         client.nextSend = System.nanoTime();
-        client.run(bench.nanos("warm-up-ms"));
+        bench.warmUp(span -> {
+            final int before = client.accepted;
+            client.run(span);
+            return client.accepted - before;
+        });
         client.longestGap = 0;
         Bench.printMeasuring();
         while (!Files.exists(Path.of(bench.text("done")))) {

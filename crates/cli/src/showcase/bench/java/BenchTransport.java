@@ -81,8 +81,11 @@ final class BenchTransport {
             while (!subscription.isConnected()) {
                 idle.idle();
             }
-            final long begin = System.nanoTime();
-            poll(subscription, handler, idle, begin + bench.nanos("warm-up-ms"));
+            bench.warmUp(span -> {
+                final long before = count.messages;
+                poll(subscription, handler, idle, System.nanoTime() + span);
+                return count.messages - before;
+            });
             final long messages = count.messages;
             final long bytes = count.bytes;
             Bench.printMeasuring();
@@ -171,7 +174,10 @@ final class BenchTransport {
             while (!subscription.isConnected() || !publication.isConnected()) {
                 Thread.yield();
             }
-            pinger.run(bench.nanos("warm-up-ms"));
+            bench.warmUp(span -> {
+                pinger.run(span);
+                return pinger.count;
+            });
             Bench.printMeasuring();
             final long start = System.nanoTime();
             pinger.run(bench.nanos("measure-ms"));

@@ -13,7 +13,7 @@ use coracle::prelude::*;
 use coracle::wire::counters::CounterTypeId;
 
 use super::transport::start_driver;
-use super::{ClientIdle, FRAGMENT_LIMIT, Options, offer, print_result, serve, wait_until};
+use super::{ClientIdle, FRAGMENT_LIMIT, Options, offer, print_result, serve, wait_until, warm_up};
 use crate::Failure;
 
 /// Type of the archive's counters that show how far a stream is recorded. A key begins with the
@@ -108,7 +108,11 @@ impl RecordedPublication {
 pub(super) fn record(options: &Options) -> Result<(), Failure> {
     let count = options.number("count")?;
     let mut recorded = RecordedPublication::start(options)?;
-    recorded.write(options.number("warm-up-count")?)?;
+    warm_up(options, |_| {
+        recorded.write(count)?;
+        delete_old_segments(options.text("segments")?)?;
+        Ok(count)
+    })?;
     let position = recorded.publication.position();
     println!("MEASURING");
     let start = os::clock::now_mono();
@@ -119,13 +123,26 @@ pub(super) fn record(options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Records `count` messages and replays them twice. Measures the second replay, when everything is
-/// warm.
+/// Deletes all segment files but the last two, so that a long warm-up does not fill the disk. A
+/// purge by the archive would still be at work when the measurement begins.
+fn delete_old_segments(directory: &str) -> Result<(), Failure> {
+    let position = |name: &str| name.strip_suffix(".rec")?.split_once('-')?.1.parse::<u64>().ok();
+    let mut segments = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        segments.extend(entry.file_name().to_str().and_then(position).map(|at| (at, entry.path())));
+    }
+    segments.sort();
+    Ok(segments.iter().rev().skip(2).try_for_each(|(_, path)| std::fs::remove_file(path))?)
+}
+
+/// Records `count` messages and replays them again and again. Measures the first replay after the
+/// warm-up.
 pub(super) fn replay(options: &Options) -> Result<(), Failure> {
     let (count, channel) = (options.number("count")?, options.text("replay-channel")?);
     let mut recorded = RecordedPublication::start(options)?;
     recorded.write(count)?;
-    recorded.replay(channel, count)?;
+    warm_up(options, |_| recorded.replay(channel, count).map(|()| count))?;
     println!("MEASURING");
     let start = os::clock::now_mono();
     recorded.replay(channel, count)?;

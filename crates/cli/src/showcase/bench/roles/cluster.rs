@@ -20,7 +20,7 @@ use coracle::runtime::{Nanos, Now};
 use coracle::{Node, client, driver, os};
 
 use super::transport::start_driver;
-use super::{FRAGMENT_LIMIT, Options, print_result};
+use super::{FRAGMENT_LIMIT, Options, print_result, room_for_times, warm_up};
 use crate::Failure;
 use crate::showcase::bench::latency;
 
@@ -329,10 +329,10 @@ pub(super) fn load(options: &Options) -> Result<(), Failure> {
     let mut sessions = Sessions::start(options, false)?;
     sessions.open()?;
     let window = options.number("window")?;
-    let times = Vec::with_capacity(options.number("samples")?);
+    let times = room_for_times(options)?;
     let mut load =
         Load { sessions, window, in_flight: 0, last_echo_at: os::clock::now_mono(), times };
-    load.run(options.duration("warm-up-ms")?)?;
+    warm_up(options, |span| load.run(span).map(|_| load.times.len() as u64))?;
     println!("MEASURING");
     let start = os::clock::now_mono();
     let end = load.run(options.duration("measure-ms")?)?;
@@ -362,6 +362,41 @@ pub(super) fn first_echo(options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The client of [`outage`].
+struct Outage {
+    sessions: Sessions,
+    interval: Nanos,
+    next_send: Nanos,
+    killed_at: Nanos,
+    /// When the first echo arrived of a message that was sent after the kill.
+    echoed_at: Option<Nanos>,
+}
+
+impl Outage {
+    /// Sends and receives for `span`. Returns the number of echoes.
+    fn run(&mut self, span: Nanos) -> Result<u64, Failure> {
+        let (end, mut echoes) = (os::clock::now_mono() + span, 0);
+        loop {
+            let now = os::clock::now();
+            let mut done = self.sessions.step(now)?;
+            done += self.sessions.poll(now, |sent| {
+                echoes += 1;
+                if sent > self.killed_at && self.echoed_at.is_none() {
+                    self.echoed_at = Some(os::clock::now_mono());
+                }
+            });
+            while self.next_send <= now.mono {
+                self.sessions.send(os::clock::now_mono())?;
+                self.next_send = self.next_send + self.interval;
+            }
+            self.sessions.idle(done, now);
+            if now.mono >= end {
+                return Ok(echoes);
+            }
+        }
+    }
+}
+
 /// Measures how long a cluster does not answer after its leader was killed.
 ///
 /// Sends at a fixed rate, also while messages are lost. The parent kills the leader, and writes the
@@ -370,42 +405,24 @@ pub(super) fn first_echo(options: &Options) -> Result<(), Failure> {
 pub(super) fn outage(options: &Options) -> Result<(), Failure> {
     let mut sessions = Sessions::start(options, true)?;
     sessions.open()?;
-    let leader = sessions.clusters.first().and_then(ClusterClient::leader_member_id);
-    println!("LEADER {}", leader.ok_or("the cluster has no leader")?);
     let interval = Nanos::from_micros(options.number::<u32>("interval-us")?.into());
+    let next_send = os::clock::now_mono();
+    let mut client =
+        Outage { sessions, interval, next_send, killed_at: Nanos::MAX, echoed_at: None };
+    warm_up(options, |span| client.run(span))?;
+    println!("MEASURING");
+    let leader = client.sessions.clusters.first().and_then(ClusterClient::leader_member_id);
+    println!("LEADER {}", leader.ok_or("the cluster has no leader")?);
     let path = Path::new(options.text("killed")?);
-    let start = os::clock::now_mono();
-    let warm_up_end = start + options.duration("warm-up-ms")?;
-    let (mut next_send, mut next_check) = (start, warm_up_end);
-    let (mut killed_at, mut echoed_at) = (Nanos::MAX, None);
-    let mut is_warm = false;
-    while echoed_at.is_none() {
-        let now = os::clock::now();
-        let mut done = sessions.step(now)?;
-        done += sessions.poll(now, |sent| {
-            if sent > killed_at && echoed_at.is_none() {
-                echoed_at = Some(os::clock::now_mono());
-            }
-        });
-        while next_send <= now.mono {
-            sessions.send(os::clock::now_mono())?;
-            next_send = next_send + interval;
+    while client.echoed_at.is_none() {
+        client.run(KILL_CHECK_INTERVAL)?;
+        if client.killed_at == Nanos::MAX
+            && let Ok(text) = std::fs::read_to_string(path)
+        {
+            client.killed_at = Nanos(text.parse()?);
         }
-        if now.mono >= next_check {
-            if !is_warm {
-                is_warm = true;
-                println!("MEASURING");
-            }
-            if let Ok(text) = std::fs::read_to_string(path) {
-                killed_at = Nanos(text.parse()?);
-                next_check = Nanos::MAX;
-            } else {
-                next_check = now.mono + KILL_CHECK_INTERVAL;
-            }
-        }
-        sessions.idle(done, now);
     }
-    println!("OUTAGE {}", echoed_at.map_or(0, |at| (at - killed_at).0));
+    println!("OUTAGE {}", client.echoed_at.map_or(0, |at| (at - client.killed_at).0));
     // Keeps the process alive, as in `first_echo`.
     os::thread::sleep(START_TIMEOUT);
     Ok(())

@@ -12,7 +12,7 @@ use coracle::connection::{DriverChoice, block_on};
 use coracle::runtime::Nanos;
 use coracle::{ClusterConnection, ConnectOptions, ConnectionError, os};
 
-use super::{Options, print_result};
+use super::{Options, print_result, warm_up};
 use crate::Failure;
 use crate::showcase::bench::latency;
 
@@ -47,7 +47,7 @@ pub(super) fn requests(options: &Options) -> Result<(), Failure> {
         let recorder = Recorder { end: os::clock::now_mono() + span, times, is_over: false.into() };
         recorder.run(&connection, &message, tasks).map(|()| recorder.times.into_inner())
     };
-    run(options.duration("warm-up-ms")?)?;
+    warm_up(options, |span| Ok(run(span)?.len() as u64))?;
     println!("MEASURING");
     let start = os::clock::now_mono();
     let times = run(options.duration("measure-ms")?)?;

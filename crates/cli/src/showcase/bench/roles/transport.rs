@@ -8,8 +8,8 @@ use coracle::runtime::Nanos;
 use coracle::{driver as media_driver, os};
 
 use super::{
-    ClientIdle, FRAGMENT_LIMIT, Options, POLLS_PER_CLOCK_READ, offer, print_result, serve,
-    wait_until,
+    ClientIdle, FRAGMENT_LIMIT, Options, POLLS_PER_CLOCK_READ, offer, print_result, room_for_times,
+    serve, wait_until, warm_up,
 };
 use crate::Failure;
 use crate::showcase::bench::latency;
@@ -80,8 +80,11 @@ pub(super) fn subscribe(options: &Options) -> Result<(), Failure> {
         subscription.is_connected()
     })?;
     let mut count = Count::default();
-    let begin = os::clock::now_mono();
-    poll(&mut subscription, &mut count, client_idle, begin + options.duration("warm-up-ms")?);
+    warm_up(options, |span| {
+        let before = count.messages;
+        poll(&mut subscription, &mut count, client_idle, os::clock::now_mono() + span);
+        Ok(count.messages - before)
+    })?;
     let before = count;
     println!("MEASURING");
     let start = os::clock::now_mono();
@@ -170,13 +173,13 @@ pub(super) fn ping(options: &Options) -> Result<(), Failure> {
         message: options.message()?,
         client_idle: options.client_idle()?,
         sequence: 0,
-        times: Vec::with_capacity(options.number("samples")?),
+        times: room_for_times(options)?,
     };
     wait_until("the other client", || {
         pinger.subscription.update();
         pinger.subscription.is_connected() && pinger.publication.is_connected()
     })?;
-    pinger.run(options.duration("warm-up-ms")?)?;
+    warm_up(options, |span| pinger.run(span).map(|()| pinger.times.len() as u64))?;
     println!("MEASURING");
     let start = os::clock::now_mono();
     pinger.run(options.duration("measure-ms")?)?;

@@ -11,7 +11,7 @@ use super::schedule::Schedule;
 use super::{ECHO_TIMEOUT, Sessions};
 use crate::Failure;
 use crate::showcase::bench::latency;
-use crate::showcase::bench::roles::{Options, print_result};
+use crate::showcase::bench::roles::{Options, print_result, warm_up};
 
 /// A client that sends at a fixed rate.
 ///
@@ -112,7 +112,7 @@ pub(in crate::showcase::bench::roles) fn load_at_rate(options: &Options) -> Resu
         last_echo_at: os::clock::now_mono(),
         latencies: latency::preallocated_histogram()?,
     };
-    client.run(options.duration("warm-up-ms")?)?;
+    warm_up(options, |span| client.run(span).map(|_| client.latencies.len()))?;
     println!("MEASURING");
     let duration = client.run(options.duration("measure-ms")?)?;
     latency::write_counts(Path::new(options.text("out")?), &client.latencies)?;

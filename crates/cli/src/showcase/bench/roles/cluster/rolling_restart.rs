@@ -12,7 +12,7 @@ use coracle::runtime::{Nanos, Now};
 
 use super::{START_TIMEOUT, Sessions, launch_member};
 use crate::Failure;
-use crate::showcase::bench::roles::Options;
+use crate::showcase::bench::roles::{Options, warm_up};
 
 /// How often to check whether a member's election is complete, and whether the restarts are over.
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
@@ -128,7 +128,11 @@ pub(in crate::showcase::bench::roles) fn count_echoes(options: &Options) -> Resu
         echoes: Echoes::default(),
         sessions_lost: 0,
     };
-    client.run(options.duration("warm-up-ms")?)?;
+    warm_up(options, |span| {
+        let before = client.echoes.has_arrived.len();
+        client.run(span)?;
+        Ok((client.echoes.has_arrived.len() - before) as u64)
+    })?;
     client.echoes.longest_gap = Nanos(0);
     println!("MEASURING");
     while !Path::new(options.text("done")?).exists() {
