@@ -11,54 +11,32 @@
 
 #![forbid(unsafe_code)]
 
-mod active;
-pub mod cluster;
-mod config;
 mod container;
-mod counters;
-pub mod deduplication;
-mod event_log;
 mod feed;
 mod host;
-mod link;
-mod log_reader;
-#[doc(hidden)]
-pub mod managed;
-mod mark;
-mod message_claim;
-pub mod outbox;
-mod progress_limit;
-mod query;
-mod query_link;
-pub mod replay;
-pub mod requests;
-pub mod service;
-mod service_client;
-mod session;
+mod interface;
 pub mod snapshot;
-mod snapshot_archive;
-mod snapshot_pieces;
-mod snapshot_records;
-mod snapshot_task;
-mod state_hash;
-#[cfg(test)]
-mod test_handle;
-pub mod testing;
-mod timers;
-pub mod trace;
+mod state;
+mod tools;
+
+#[doc(hidden)]
+pub use interface::managed;
+pub use interface::{cluster, requests, service};
+pub use state::{deduplication, outbox};
+pub use tools::{replay, testing, trace};
 
 pub use cluster::{Cluster, EventTooLong, SendError};
-pub use config::Config;
+pub use container::config::Config;
+pub use container::mark::MarkFileError;
+pub use container::service_client::ServiceClient;
 pub use container::{Container, RESTART_NEEDED};
 pub use deduplication::{Admission, Deduplication, DeduplicationLimits};
-pub use mark::MarkFileError;
-pub use message_claim::MessageClaim;
+pub use interface::message_claim::MessageClaim;
+pub use interface::query::{Query, QueryError};
 pub use outbox::{Outbox, OutboxError, OutboxLimits};
-pub use query::{Query, QueryError};
 pub use service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
-pub use service_client::ServiceClient;
 pub use snapshot::SnapshotWriter;
-pub use state_hash::StateHasher;
-pub use timers::Timers;
+pub use state::hash::StateHasher;
+pub use state::timers::Timers;
 pub use trace::Payload;
 pub use wire::cluster::{CloseReason, Role, TimeUnit};

@@ -18,7 +18,7 @@ use wire::cluster::query::ServiceAnswer;
 use wire::counters::table::service::{FEED_BYTES, FEED_GAPS, FEED_NEWEST, FEED_OLDEST};
 use wire::message::Message as _;
 
-use crate::active::CycleContext;
+use crate::container::active::CycleContext;
 use copier::{Copier, Progress};
 use reads::Reads;
 use store::Store;

@@ -1,7 +1,12 @@
 //! [`SnapshotWriter`]: collects the messages that a service writes into its snapshot.
 
+pub(crate) mod archive;
+pub(crate) mod container_part;
+pub(crate) mod pieces;
+mod progress_limit;
 mod records;
 mod sections;
+pub(crate) mod task;
 
 use self::sections::{SectionCalls, SectionProgress};
 use crate::requests::PAYLOAD_LENGTH_MAX;

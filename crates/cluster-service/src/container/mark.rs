@@ -28,7 +28,7 @@ use wire::cluster::mark::{
 use wire::message::Message;
 use wire::position::Position;
 
-use crate::config::Config;
+use crate::container::config::Config;
 
 /// Length of a memory page in bytes. The error log has at least this length.
 const PAGE_LENGTH: usize = 4096;

@@ -19,12 +19,12 @@
 use client::Handle;
 use runtime::{Nanos, Now, Work};
 
-use crate::config::Config;
+use crate::container::config::Config;
 use crate::feed::Feed;
 use crate::host::Host;
 use crate::service::Step;
 use crate::snapshot::PendingSnapshot;
-use crate::snapshot_archive::{RecordingDeletion, SnapshotRecording};
+use crate::snapshot::archive::{RecordingDeletion, SnapshotRecording};
 
 /// Time limit for a service to write the rest of a failed snapshot.
 const FINISHING_TIMEOUT: Nanos = Nanos::from_secs(60);

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use crate::cluster::Cluster;
 use crate::service::ClusterSessionId;
-use crate::state_hash::StateHasher;
+use crate::state::hash::StateHasher;
 
 /// Total length of a sent report's three headers (frame, session and report), rounded up.
 pub(super) const OVERHEAD_BYTES: usize = 96;

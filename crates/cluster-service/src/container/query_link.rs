@@ -18,10 +18,10 @@ use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::numbered::envelope::{Envelope, is_gateway, is_member};
 use wire::position::{Position, StreamId};
 
-use crate::config::Config;
+use crate::container::config::Config;
 use crate::feed::reads::Reads;
 use crate::host::Host;
-use crate::query::{Query, QueryError};
+use crate::interface::query::{Query, QueryError};
 
 /// Maximum number of fragments that one pass reads, so that queries delay the log only briefly.
 const FRAGMENT_LIMIT: usize = 64;

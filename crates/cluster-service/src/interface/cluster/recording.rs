@@ -7,7 +7,7 @@ use wire::position::StreamId;
 
 use super::{Cluster, Egress, Event, SendError};
 use crate::feed::tail::Tail;
-use crate::message_claim::MessageClaim;
+use crate::interface::message_claim::MessageClaim;
 use crate::requests::Requests;
 use crate::service::{ClusterSessionId, TimerId};
 use crate::trace::Output;

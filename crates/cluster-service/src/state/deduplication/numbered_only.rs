@@ -35,7 +35,7 @@ impl Deduplication {
 mod tests {
     use super::*;
     use crate::DeduplicationLimits;
-    use crate::test_handle::TestHandle;
+    use crate::tools::test_handle::TestHandle;
 
     #[test]
     fn only_messages_without_numbers_are_refused_and_counted() {

@@ -20,7 +20,7 @@ use wire::numbered::reports::{Acknowledgement, DeliveryState, ReportHeader, Repo
 use self::queue::Queue;
 use crate::cluster::Cluster;
 use crate::service::ClusterSessionId;
-use crate::state_hash::StateHasher;
+use crate::state::hash::StateHasher;
 
 /// Limits of an [`Outbox`]. They must be equal on all members. Each report counts with its length
 /// plus 96 bytes for its headers.

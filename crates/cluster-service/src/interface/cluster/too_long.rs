@@ -39,7 +39,7 @@ mod tests {
     use runtime::Nanos;
 
     use super::*;
-    use crate::test_handle::TestHandle;
+    use crate::tools::test_handle::TestHandle;
     use crate::{Admission, Deduplication, SendError};
 
     const SESSION: ClusterSessionId = ClusterSessionId(1);

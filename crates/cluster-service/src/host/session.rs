@@ -7,7 +7,7 @@ use wire::cluster::ingress::{SESSION_HEADER_LENGTH, SessionMessageHeader};
 use wire::position::StreamId;
 
 use crate::cluster::{Egress, SendError};
-use crate::message_claim::MessageClaim;
+use crate::interface::message_claim::MessageClaim;
 use crate::service::ClusterSessionId;
 
 /// How long the container waits for the driver to create the publication to a client, before it

@@ -34,7 +34,7 @@ impl Cluster<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_handle::TestHandle;
+    use crate::tools::test_handle::TestHandle;
 
     #[test]
     fn slow_and_closed_sessions_are_counted_and_the_others_get_the_message() {

@@ -9,7 +9,7 @@ use wire::position::Position;
 
 use crate::cluster::{Cluster, Egress, Event, Gauges, SendError};
 use crate::feed::tail::Tail;
-use crate::message_claim::MessageClaim;
+use crate::interface::message_claim::MessageClaim;
 use crate::requests::Requests;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};

@@ -13,25 +13,35 @@
 //! other within `Phase::Running`. If the member has fetched a snapshot from another member, the
 //! container begins again at `Connecting`, with a new instance of the service.
 
+pub(crate) mod active;
+pub(crate) mod config;
+pub(crate) mod counters;
+pub(crate) mod event_log;
+pub(crate) mod link;
+pub(crate) mod log_reader;
+pub(crate) mod mark;
+pub(crate) mod query_link;
+pub(crate) mod service_client;
+
 use client::{Client, Connecting, Handle, Pending, Publication, Subscription};
 use runtime::duty_cycle::{FullPassTimer, StallTracker};
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 use wire::position::{Position, StreamId};
 
-use crate::active::{Active, CycleContext, StopReason};
-use crate::config::Config;
-use crate::counters::{
+use crate::container::active::{Active, CycleContext, StopReason};
+use crate::container::config::Config;
+use crate::container::counters::{
     CommitPosition, ContainerCounters, GaugeCounters, PendingCounters, RecoveryState,
     is_restart_requested, next_search_time,
 };
-use crate::event_log::{Activity, ServiceEvents};
+use crate::container::event_log::{Activity, ServiceEvents};
+use crate::container::link::ModuleLink;
+use crate::container::mark::{MarkFileError, ServiceMark};
+use crate::container::service_client::ServiceClient;
 use crate::host::Host;
-use crate::link::ModuleLink;
 use crate::managed::read_skips;
-use crate::mark::{MarkFileError, ServiceMark};
 use crate::service::ClusteredService;
-use crate::service_client::ServiceClient;
-use crate::snapshot_archive::SnapshotLoad;
+use crate::snapshot::archive::SnapshotLoad;
 
 /// The cause with which a container ends if its service has to start again from a snapshot of
 /// another member, and has no [`ClusteredService::new_instance`].

@@ -7,7 +7,7 @@ use std::ops::Bound;
 use crate::cluster::Cluster;
 use crate::service::TimerId;
 use crate::snapshot::{InvalidRecord, encode_words, split_words};
-use crate::state_hash::StateHasher;
+use crate::state::hash::StateHasher;
 
 /// The timers that a service has set, as a part of its state.
 ///
@@ -109,7 +109,7 @@ const fn hash_of(timer: TimerId, deadline: i64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_handle::TestHandle;
+    use crate::tools::test_handle::TestHandle;
 
     const TIMER: TimerId = TimerId(7);
 

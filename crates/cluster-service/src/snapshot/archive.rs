@@ -12,14 +12,14 @@ use wire::cluster::retention::{RECORD_RATE_KEY, SNAPSHOT_OF_KEY};
 use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
-use crate::config::Config;
-use crate::counters::next_search_time;
+use crate::container::config::Config;
+use crate::container::counters::next_search_time;
 use crate::host::Host;
-use crate::progress_limit::ProgressLimit;
 use crate::service::Step;
 use crate::snapshot::PendingSnapshot;
-use crate::snapshot_pieces::Splitter;
-use crate::snapshot_records::{self, LoadProgress};
+use crate::snapshot::container_part::{self, LoadProgress};
+use crate::snapshot::pieces::Splitter;
+use crate::snapshot::progress_limit::ProgressLimit;
 
 /// Maximum number of fragments read in one pass.
 const FRAGMENT_LIMIT: usize = 50;
@@ -226,7 +226,7 @@ fn read_replay(
     let mut failure = None;
     let fragments = image.controlled_poll(FRAGMENT_LIMIT, |fragment| {
         assembler.on_fragment_controlled(fragment, |message| {
-            match snapshot_records::read(host, *progress, message.payload()) {
+            match container_part::read(host, *progress, message.payload()) {
                 Ok(next) => {
                     *progress = next;
                     Action::Continue
@@ -390,7 +390,7 @@ impl SnapshotRecording {
 impl Writing {
     fn new(publication: ExclusivePublication, host: &Host) -> Box<Self> {
         let mut pending = PendingSnapshot::default();
-        snapshot_records::write(host, &mut pending);
+        container_part::write(host, &mut pending);
         let empty_write_limit = ProgressLimit::new(EMPTY_WRITE_TIMEOUT);
         Box::new(Self {
             publication,

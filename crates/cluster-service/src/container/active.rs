@@ -24,16 +24,16 @@ use wire::cluster::retention::ACCEPTS_SNAPSHOT_COMMANDS;
 use wire::cluster::service::LOG_NOT_JOINED;
 use wire::position::Position;
 
-use crate::config::Config;
-use crate::counters::{CommitPosition, ContainerCounters};
+use crate::container::config::Config;
+use crate::container::counters::{CommitPosition, ContainerCounters};
+use crate::container::link::{LogToJoin, ModuleCommand, ModuleLink};
+use crate::container::log_reader::{IncompleteMessage, JoinProgress, Joining, LogReader};
+use crate::container::mark::ServiceMark;
+use crate::container::query_link::QueryLink;
 use crate::feed::Feed;
 use crate::host::Host;
-use crate::link::{LogToJoin, ModuleCommand, ModuleLink};
-use crate::log_reader::{IncompleteMessage, JoinProgress, Joining, LogReader};
-use crate::mark::ServiceMark;
-use crate::query_link::QueryLink;
-use crate::session::CHANNEL_WAIT_MAX;
-use crate::snapshot_task::{Progress, SnapshotTask};
+use crate::host::session::CHANNEL_WAIT_MAX;
+use crate::snapshot::task::{Progress, SnapshotTask};
 
 /// A module sends a service one join at a time, so only a few commands can be unread.
 const EARLIER_COMMANDS_MAX: usize = 64;

@@ -5,7 +5,7 @@ use wire::cluster::{CloseReason, Role};
 use wire::position::{Position, SessionId};
 
 use crate::cluster::Cluster;
-use crate::query::{Query, QueryError};
+use crate::interface::query::{Query, QueryError};
 use crate::snapshot::SnapshotWriter;
 use crate::trace::Payload;
 

@@ -11,7 +11,7 @@ use wire::cluster::{Role, TimeUnit};
 use wire::position::{Position, StreamId};
 
 use crate::feed::tail::Tail;
-use crate::message_claim::MessageClaim;
+use crate::interface::message_claim::MessageClaim;
 use crate::requests::{MessageTooLong, Requests};
 use crate::service::{ClusterSessionId, TimerId};
 

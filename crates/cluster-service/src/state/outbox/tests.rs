@@ -4,7 +4,7 @@ use cluster_client::reports::{ReportError, ReportEvent, ReportReceiver};
 use runtime::Nanos;
 
 use super::*;
-use crate::test_handle::TestHandle;
+use crate::tools::test_handle::TestHandle;
 
 const RECIPIENT: i64 = 7;
 

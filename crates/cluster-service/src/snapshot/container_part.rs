@@ -9,8 +9,8 @@ use wire::cluster::snapshot::{
 use wire::message::Message;
 
 use crate::host::Host;
+use crate::host::session::Session;
 use crate::service::ClusterSessionId;
-use crate::session::Session;
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};
 
 /// Writes the container's part of a snapshot.
@@ -144,7 +144,7 @@ fn on_begin_marker(host: &mut Host, marker: &SnapshotMarker) -> Result<(), Strin
 mod tests {
     use super::*;
     use crate::cluster::{Cluster, Egress};
-    use crate::config::Config;
+    use crate::container::config::Config;
     use crate::service::{ClusteredService, Step};
     use wire::position::Position;
 

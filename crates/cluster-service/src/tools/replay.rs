@@ -12,11 +12,11 @@ use wire::cluster::{CloseReason, Role};
 use wire::position::Position;
 
 use crate::cluster::Cluster;
-use crate::config::Config;
+use crate::container::config::Config;
 use crate::host::Host;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
+use crate::snapshot::container_part::{self, LoadProgress};
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};
-use crate::snapshot_records::{self, LoadProgress};
 use crate::trace::{LogEvent, Output};
 
 /// [`Replayer::state`] fails after this many successive calls of `take_snapshot` that write
@@ -93,7 +93,7 @@ impl Replayer {
     /// # Errors
     /// The message is invalid, or the service refuses it.
     pub fn on_snapshot(&mut self, message: &[u8]) -> Result<(), String> {
-        self.progress = snapshot_records::read(&mut self.host, self.progress, message)?;
+        self.progress = container_part::read(&mut self.host, self.progress, message)?;
         Ok(())
     }
 

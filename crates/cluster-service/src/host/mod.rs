@@ -4,6 +4,8 @@
 //! `log_reader` reads the log and passes the events to the host. The host uses the driver only to
 //! open the channels to clients.
 
+pub(crate) mod session;
+
 use std::any::Any;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -23,16 +25,16 @@ use wire::numbered::batch::Batch;
 use wire::position::{Position, SessionId};
 
 use crate::cluster::{Cluster, Event, Gauges};
-use crate::config::Config;
+use crate::container::config::Config;
 use crate::feed::tail::Tail;
+use crate::host::session::{Session, Sessions};
+use crate::interface::query::{Query, QueryError};
 use crate::managed::{self, Managed};
-use crate::query::{Query, QueryError};
 use crate::requests::Requests;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
-use crate::session::{Session, Sessions};
+use crate::snapshot::pieces::Joiner;
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};
-use crate::snapshot_pieces::Joiner;
-use crate::state_hash::next_hash_time;
+use crate::state::hash::next_hash_time;
 
 /// What to do after an event has been handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,9 @@
+//! What a service implements, and what it is given in each call.
+
+pub mod cluster;
+#[doc(hidden)]
+pub mod managed;
+pub(crate) mod message_claim;
+pub(crate) mod query;
+pub mod requests;
+pub mod service;

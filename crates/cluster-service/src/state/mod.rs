@@ -1,0 +1,6 @@
+//! Parts that a service can put into its replicated state.
+
+pub mod deduplication;
+pub(crate) mod hash;
+pub mod outbox;
+pub(crate) mod timers;
