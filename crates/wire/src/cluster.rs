@@ -31,6 +31,8 @@ pub mod backup;
 pub mod egress;
 #[doc(hidden)]
 pub mod feed;
+#[doc(hidden)]
+pub mod fingerprint;
 pub mod identity;
 pub mod ingress;
 pub mod introduction;

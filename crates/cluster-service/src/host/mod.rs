@@ -297,7 +297,7 @@ impl Host {
             return Err(format!("the service failed: {cause}"));
         }
         self.has_unfinished_snapshot = step == Step::More;
-        Ok(step)
+        pending.failure.take().map_or(Ok(step), Err)
     }
 
     /// Handles one message of the log. `position` is the log position after it. Without `handle`,

@@ -25,6 +25,22 @@ pub trait Managed {
     fn skipped(&self) -> &BTreeMap<i64, bool>;
     /// After a panic: the position to skip, if that helps.
     fn failed_at(&self) -> Option<i64>;
+    /// The format in force; 0 until the log names one.
+    fn format(&self) -> u32 {
+        0
+    }
+    /// Tells apart the services that one executable can run.
+    fn type_name(&self) -> &'static str {
+        ""
+    }
+    /// Precedes the records of the snapshot with which the cluster was shut down at `position`.
+    fn on_shutdown_snapshot(&mut self, position: i64) {
+        let _ = position;
+    }
+    /// Whether that snapshot was converted to other rules, so that its hash no longer holds.
+    fn is_converted(&self) -> bool {
+        false
+    }
 }
 
 /// The part of a panic's message that names the way past it.

@@ -188,10 +188,20 @@ pub trait ClusteredService: Send {
     /// A hash of the replicated state, which the members compare: see docs/services/state-hash.md
     /// and [`StateHasher`](crate::StateHasher). With `None`, nothing is compared.
     ///
-    /// The container calls this method after the first event in each second of the cluster's time.
-    /// Clients wait meanwhile, so a service with a large state should update a stored hash with
-    /// each change, instead of computing it here.
+    /// The container calls this method about once a second under load, after the last event of a
+    /// burst, and for each batch of events while the members run different builds. Clients wait
+    /// meanwhile, so a service with a large state should update a stored hash with each change,
+    /// instead of computing it here.
     fn state_hash(&self) -> Option<u64> {
+        None
+    }
+
+    /// Names this build of the service, for example by its commit. Members whose builds have the
+    /// same name must compute the same states: answers do not wait until they have compared them.
+    ///
+    /// With `None`, each executable is a build of its own. Give a name if the members run different
+    /// executables of the same source, such as those for two kinds of processor.
+    fn build_name(&self) -> Option<&str> {
         None
     }
 

@@ -452,7 +452,7 @@ impl Writing {
 
 impl SnapshotRecording {
     /// Called when the snapshot has failed. The caller then lets the service write the rest of its
-    /// state, and drops the output: [`snapshot_task`](crate::snapshot_task) explains why.
+    /// state, and drops the output: [`task`](crate::snapshot::task) explains why.
     ///
     /// The returned `PendingSnapshot` contains the last message that the service wrote, if there is
     /// one. The service may need this message to know where to continue. The returned

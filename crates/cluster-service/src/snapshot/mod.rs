@@ -41,6 +41,8 @@ pub struct PendingSnapshot {
     /// See [`SnapshotWriter::longest`]; `None` until the container sets it.
     longest: Option<usize>,
     sections: SectionProgress,
+    /// See [`SnapshotWriter::fail`].
+    pub(crate) failure: Option<String>,
 }
 
 /// [`SnapshotWriter::is_full`] is true if at least this many bytes wait to be sent to the archive.
@@ -57,6 +59,13 @@ impl<'a> SnapshotWriter<'a> {
     /// recorded in pieces, and is copied once more when the snapshot is loaded.
     pub fn write(&mut self, message: &[u8]) {
         self.write_parts(&[message]);
+    }
+
+    /// Makes this snapshot fail, so that it does not count and nothing is purged for it. The
+    /// service goes on, and the error log gets the first cause. Return
+    /// [`Step::Done`](crate::service::Step::Done) afterwards.
+    pub fn fail(&mut self, cause: impl Into<String>) {
+        self.pending.failure.get_or_insert_with(|| cause.into());
     }
 
     fn write_parts(&mut self, parts: &[&[u8]]) {

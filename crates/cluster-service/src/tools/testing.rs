@@ -203,11 +203,17 @@ impl<S: ClusteredService> TestCluster<S> {
     /// Lets the service write the next part of a snapshot, as a container does in one duty cycle.
     /// Use [`PendingSnapshot::drain`] to take the messages before the next call. Returns
     /// [`Step::Done`] if the service had failed before.
+    ///
+    /// # Panics
+    /// The service [makes the snapshot fail](SnapshotWriter::fail).
     pub fn snapshot_step(&mut self, pending: &mut PendingSnapshot) -> Step {
         let mut step = Step::Done;
         self.call(|service, cluster| {
             step = service.take_snapshot(cluster, &mut SnapshotWriter::new(pending));
         });
+        if let Some(cause) = pending.failure.take() {
+            panic!("the snapshot has failed: {cause}");
+        }
         step
     }
 

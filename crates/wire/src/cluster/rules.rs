@@ -5,6 +5,11 @@ use crate::message::messages;
 
 /// A report has the newest skipped positions, up to this number.
 pub const SKIPPED_MAX: usize = 100;
+/// The newest format of what members store and compute (docs/operating/upgrade.md).
+pub const FORMAT: u32 = 4;
+/// No rules have this bit. So a program without formats takes [`Signal::Format`] for a switch to
+/// rules that it lacks, and ends.
+const FORMAT_BIT: u32 = 1 << 31;
 /// The highest byte of the id of a signal, less its kind.
 const SIGNAL: u8 = 0xC8;
 
@@ -45,6 +50,8 @@ pub enum Signal {
     Switch(u32),
     /// The leader has skipped the event at this position.
     Skipped(i64),
+    /// This format is in force from here on.
+    Format(u32),
 }
 
 impl Signal {
@@ -56,6 +63,7 @@ impl Signal {
             Self::Begin(rules) => (1, rules as i64),
             Self::Switch(rules) => (2, rules as i64),
             Self::Skipped(position) => (3, position),
+            Self::Format(format) => (2, (FORMAT_BIT | format) as i64),
         };
         (SIGNAL as i64 + kind) << 56 | value
     }
@@ -65,7 +73,9 @@ impl Signal {
     pub fn of(id: i64) -> Option<Self> {
         let value = id & ((1 << 56) - 1);
         let rules = value as u32;
-        let all = [Self::Alarm, Self::Begin(rules), Self::Switch(rules), Self::Skipped(value)];
+        let format = Self::Format(rules & !FORMAT_BIT);
+        let all =
+            [Self::Alarm, Self::Begin(rules), format, Self::Switch(rules), Self::Skipped(value)];
         all.into_iter().find(|signal| signal.id() == id)
     }
 }
@@ -80,6 +90,7 @@ mod tests {
         assert_eq!(of(0xC800_0000_0000_0000), Some(Signal::Alarm));
         assert_eq!(of(0xC900_0000_0000_0001), Some(Signal::Begin(1)));
         assert_eq!(of(0xCA00_0000_0000_0002), Some(Signal::Switch(2)));
+        assert_eq!(of(0xCA00_0000_8000_0004), Some(Signal::Format(4)));
         assert_eq!(of(0xCB00_0100_0000_0000), Some(Signal::Skipped(1 << 40)));
         assert_eq!([0, 1 << 63, u64::MAX, 0xC900_0100_0000_0001].map(of), [None; 4]);
     }

@@ -1,0 +1,87 @@
+//! Entries and messages by which the log records what it has led to
+//! (docs/internals/fingerprints.md). Aeron and earlier versions of Coracle skip them.
+
+use crate::message::messages;
+
+messages! {
+    /// Messages about the state that the log has led to.
+    #[non_exhaustive]
+    pub enum FingerprintMessage: schema 111 version 17 {
+        /// An entry of the log, at which each service hashes its state.
+        Marker = 1900 {
+            /// The [format](super::rules::FORMAT) in force.
+            format: i32,
+            /// From here on, output waits for fingerprints.
+            holds: bool,
+            /// The snapshot of a shutdown follows.
+            precedes_shutdown: bool,
+        }
+        /// An entry of the log: the hash that a quorum had at the last marker.
+        Fingerprint = 1901 {
+            marker_position: i64,
+            hash: i64,
+            /// If output waits, that of this build may leave at once from here on. 0 for none.
+            build: i64,
+            service_id: i32,
+            /// The rules in force at the marker; 0 for a service on bytes.
+            rules: i32,
+        }
+        /// From a service to its consensus module, and from there to the other members.
+        StateVote = 1902 {
+            /// Where the last marker that the service has read ends; 0 before the first.
+            marker_position: i64,
+            /// The hash there; 0 if the service has none.
+            hash: i64,
+            build: i64,
+            /// Up to where its output may leave; `i64::MAX` if no output waits for fingerprints.
+            released_position: i64,
+            service_id: i32,
+            member_id: i32,
+            cluster_id: i32,
+            rules: i32,
+            /// The format in force; 0 until the log names one.
+            format: i32,
+            /// The highest format that the program reads.
+            newest_format: i32,
+            has_hash: bool,
+            is_typed: bool,
+            /// The log has had no command or timer yet.
+            is_new: bool,
+            /// No other build has answered commands that lack a fingerprint.
+            is_witness: bool,
+            /// The service has come to the state in which that other build ended on this member.
+            has_receipt: bool,
+        }
+        /// In the container's part of a snapshot.
+        SnapshotFingerprint = 1903 {
+            hash: i64,
+            /// The build that wrote the snapshot.
+            build: i64,
+            /// The build whose output may leave at once; 0 for none.
+            released_build: i64,
+            format: i32,
+            is_of_shutdown: bool,
+        }
+        /// The file that a service leaves when it ends in order: its last state.
+        Receipt = 1904 { log_position: i64, hash: i64, build: i64, checksum: i64 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::log::Log;
+    use crate::message::Message as _;
+
+    #[test]
+    fn a_fingerprint_is_skipped_by_other_readers_of_the_log_and_refused_if_truncated() {
+        let entry =
+            Fingerprint { marker_position: 96, hash: -7, build: 5, service_id: 1, rules: 2 };
+        let mut bytes = [0; 40];
+        assert_eq!(entry.encode(&mut bytes), Ok(40));
+        assert_eq!(bytes[..8], [32, 0, 0x6d, 0x07, 111, 0, 17, 0]);
+        assert_eq!(FingerprintMessage::decode(&bytes), Ok(Some(entry.into())));
+        assert_eq!(Log::decode(&bytes), Ok(None));
+        assert!(FingerprintMessage::decode(&bytes[..39]).is_err());
+    }
+}
