@@ -107,7 +107,7 @@ pub mod storage;
 mod transfer;
 
 #[doc(hidden)]
-pub use context::fingerprint::Rename;
+pub use context::digest::Rename;
 pub use context::{Counters, Halt};
 pub use election::ElectionState;
 pub use election::candidacy::Obstacle;

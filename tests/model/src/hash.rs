@@ -1,4 +1,4 @@
-//! Fingerprints of 128 bits, and renamings of cluster members. A renaming is a permutation of the
+//! Digests of 128 bits, and renamings of cluster members. A renaming is a permutation of the
 //! member ids. The search treats states that differ only by a renaming as the same state.
 
 use consensus::MemberId;

@@ -11,9 +11,9 @@
 #![forbid(unsafe_code)]
 
 mod coarse;
+mod digest_check;
 pub mod fault;
 mod fine;
-mod fingerprint_check;
 pub mod fork;
 pub mod hash;
 pub mod liveness;

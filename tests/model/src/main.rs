@@ -80,10 +80,10 @@ struct Arguments {
     /// do.
     #[arg(long)]
     lower_commits: bool,
-    /// Check that members with equal fingerprints react alike to each event. Keeps up to this many
-    /// members for each fingerprint.
+    /// Check that members with equal digests react alike to each event. Keeps up to this many
+    /// members for each digest.
     #[arg(long, alias = "twins", value_name = "COUNT", default_value_t = 0)]
-    check_fingerprints: usize,
+    check_digests: usize,
     /// Take this many random walks instead of a search.
     #[arg(long, default_value_t = 0)]
     walks: u64,
@@ -134,7 +134,7 @@ impl Arguments {
         setup.has_growth = self.growth;
         setup.corruptions = self.corruptions;
         setup.checks_term_records = !self.loose;
-        setup.kept_per_fingerprint = self.check_fingerprints;
+        setup.kept_per_digest = self.check_digests;
         setup.has_lower_commits = self.lower_commits;
         for name in &self.without {
             setup = setup
@@ -176,8 +176,8 @@ fn main() -> ExitCode {
     let mut search = Search::new(setup);
     let report = search.run(limits, clock(), |report| println!("{}", progress_line(report)));
     println!("{}", progress_line(&report));
-    if arguments.check_fingerprints > 0 {
-        println!("{} comparisons of members with equal fingerprints", search.world.comparisons());
+    if arguments.check_digests > 0 {
+        println!("{} comparisons of members with equal digests", search.world.comparisons());
     }
     let end = match &report.verdict {
         Verdict::Exhausted => "all states searched",

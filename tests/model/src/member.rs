@@ -1,4 +1,4 @@
-//! The state of a member with its fingerprints, and the invariants of the cluster.
+//! The state of a member with its digests, and the invariants of the cluster.
 //!
 //! Ids such as I-12 and S-118 are invariants of docs/internals/model-check.md. Ids such as V2 are
 //! rules of docs/internals/election.md. A coarse step combines several events, such as a whole
@@ -19,7 +19,7 @@ pub struct MemberState {
     pub node: Node,
     /// Numbers of the messages from this member that may arrive while the member is in this state.
     pub deliverable: Vec<u32>,
-    /// The fingerprint under each renaming (permutation) of the member ids. Empty in clusters of
+    /// The digest under each renaming (permutation) of the member ids. Empty in clusters of
     /// more than three members, which have too many renamings.
     pub hashes: Vec<u128>,
     /// Hash of the properties that do not depend on the ids of members. Members are sorted by their
@@ -53,8 +53,8 @@ impl MemberState {
         Self { node, deliverable, hashes, rank: rank as u64, commit_position, leads, log }
     }
 
-    /// The fingerprint of a member under a renaming (a permutation of the member ids). If
-    /// `with_fine_steps` is false, the fingerprint does not show which timeouts of a canvass have
+    /// The digest of a member under a renaming (a permutation of the member ids). If
+    /// `with_fine_steps` is false, the digest does not show which timeouts of a canvass have
     /// expired, except for the wait between forced elections (V2).
     ///
     /// Negative constants separate the parts, so that a value cannot count as part of another list.
@@ -64,10 +64,10 @@ impl MemberState {
         let new_id = |member: usize| i64::from(renaming.of(MemberId(member as i32)).0);
         hash_words(|word| {
             word(new_id(node.id));
-            node.core.fingerprint(with_fine_steps, &rename, word);
+            node.core.digest(with_fine_steps, &rename, word);
             let disk = &node.disk;
             word(disk.candidate_term);
-            // In coarse steps the core's fingerprint shows where each term begins, but not which
+            // In coarse steps the core's digest shows where each term begins, but not which
             // terms have a record. The records matter, because a term without a record takes its
             // base from the next record, and loses this base when the next record is dropped.
             node.core.terms().records().iter().for_each(|record| word(record.term.0));
@@ -89,7 +89,7 @@ impl MemberState {
             word(-9 - i64::from(node.is_alone));
             word(i64::from(disk.replacements));
             if let Some(known) = &disk.memberships {
-                known.fingerprint(&rename, word);
+                known.digest(&rename, word);
             }
             let agent = &node.agent;
             if let Some(publication) = &agent.publication {
@@ -117,7 +117,7 @@ impl MemberState {
             let mut message_hashes: Vec<u128> = agent
                 .phase_messages
                 .iter()
-                .map(|message| hash_words(|w| message.fingerprint(&rename, w)))
+                .map(|message| hash_words(|w| message.digest(&rename, w)))
                 .collect();
             message_hashes.sort_unstable();
             message_hashes.into_iter().for_each(|hash| word(hash as i64));
@@ -279,7 +279,7 @@ impl Ghost {
         }
     }
 
-    /// The fingerprint under a renaming. `with_history` adds the leaders, and the terms in which
+    /// The digest under a renaming. `with_history` adds the leaders, and the terms in which
     /// entries were committed. Coarse steps do not need them: a ballot is one step, so the terms
     /// are won in ascending order.
     #[must_use]

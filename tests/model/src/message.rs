@@ -33,17 +33,17 @@ pub enum Body {
 }
 
 impl Message {
-    /// Passes the words of this message's fingerprint to `word`. `rename` replaces the member ids,
-    /// so that states that differ only in these ids have equal fingerprints.
-    pub fn fingerprint(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
+    /// Passes the words of this message's digest to `word`. `rename` replaces the member ids,
+    /// so that states that differ only in these ids have equal digests.
+    pub fn digest(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
         word(i64::from(rename(MemberId(self.to as i32)).0));
         if let Some(introduction) = &self.introduction {
-            introduction.fingerprint(rename, word);
+            introduction.digest(rename, word);
         }
         match &self.body {
-            Body::Peer(message) => message.fingerprint(rename, word),
+            Body::Peer(message) => message.digest(rename, word),
             Body::Replay { session, from } => {
-                // Marks a replay: the fingerprints of peer messages begin with other numbers.
+                // Marks a replay: the digests of peer messages begin with other numbers.
                 word(1);
                 word(i64::from(*session));
                 word(*from);

@@ -238,7 +238,7 @@ impl<'a> Run<'a> {
     /// before the ballot.
     ///
     /// Some members wait before they become candidate, and some do not. This depends on member ids,
-    /// reports and earlier failures, and the fingerprint of a member does not contain all of these.
+    /// reports and earlier failures, and the digest of a member does not contain all of these.
     /// With the advanced clock, a candidate that has waited and one that has not behave alike.
     fn expire_candidate_timeouts(&mut self, before: ElectionState) {
         let ballot = ElectionState::CandidateBallot;

@@ -65,7 +65,7 @@ pub struct Search {
     /// For each cluster state, the index of the state from which it was first reached. 0 for the
     /// first state.
     parents: Vec<u32>,
-    /// Fingerprints of all cluster states.
+    /// Digests of all cluster states.
     hashes: HashSet128,
     /// Number of used slots of a [`State`]: one for each member, one for the history of the
     /// cluster, and one for each delayed message.
@@ -236,7 +236,7 @@ impl Search {
 
     /// Adds those of the found states that are new. Returns the first violation, if there is one.
     fn add_states(&mut self, successors: &Successors, parent: usize) -> Option<String> {
-        if let Some(text) = &self.world.fingerprint_mismatch {
+        if let Some(text) = &self.world.digest_mismatch {
             return Some(text.clone());
         }
         for next in &successors.states {

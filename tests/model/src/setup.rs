@@ -55,10 +55,10 @@ pub struct Setup {
     pub checks_term_records: bool,
     /// States that differ only in the ids of members count as one.
     pub is_symmetric: bool,
-    /// If this is not 0, the search checks that member states with equal fingerprints react alike
+    /// If this is not 0, the search checks that member states with equal digests react alike
     /// to each event. For this check it keeps up to this number of additional member states for
-    /// each fingerprint.
-    pub kept_per_fingerprint: usize,
+    /// each digest.
+    pub kept_per_digest: usize,
     /// Time passes evenly for all members, which the liveness check requires. Otherwise any timeout
     /// may expire at any time.
     pub has_even_time: bool,
@@ -94,7 +94,7 @@ impl Setup {
             has_lower_commits: false,
             checks_term_records: true,
             is_symmetric: true,
-            kept_per_fingerprint: 0,
+            kept_per_digest: 0,
             has_even_time: false,
             rules: Rules::default(),
             storage_rules: StorageRules::default(),

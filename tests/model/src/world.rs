@@ -5,7 +5,7 @@
 //! history is called the ghost, because no member knows it. A late message may still arrive after
 //! its sender has changed state.
 //!
-//! The members run the consensus core of the product. Member states with the same fingerprint share
+//! The members run the consensus core of the product. Member states with the same digest share
 //! one number, and the core handles each event only once for each number. A *renaming* gives the
 //! members other ids. Cluster states that are equal after a renaming count as one.
 //!
@@ -17,7 +17,7 @@ mod events;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::fingerprint_check::FingerprintCheck;
+use crate::digest_check::DigestCheck;
 use crate::hash::{Renaming, hash_words};
 use crate::member::{Ghost, MemberState};
 use crate::message::{Body, Message};
@@ -35,7 +35,7 @@ pub type State = [u32; SLOT_COUNT];
 /// Value of an unused slot in a cluster state.
 pub const UNUSED: u32 = u32::MAX;
 
-/// Approximate memory of a member state with its fingerprints, in bytes, as measured.
+/// Approximate memory of a member state with its digests, in bytes, as measured.
 const BYTES_PER_MEMBER_STATE: usize = 4_000;
 
 /// An event at one member, as a part of the path to a state.
@@ -67,7 +67,7 @@ struct Effect {
 pub struct Successor {
     /// The cluster state.
     pub state: State,
-    /// The fingerprint of the state. If [`Setup::is_symmetric`] is set, renaming the members does
+    /// The digest of the state. If [`Setup::is_symmetric`] is set, renaming the members does
     /// not change it.
     pub hash: u128,
     /// Identifies the event that began the step, among those that are possible in the previous
@@ -105,10 +105,10 @@ pub struct World {
     renamings: Vec<Renaming>,
     members: Vec<MemberState>,
     member_ids: FxHashMap<u128, u32>,
-    /// Each message with its fingerprints under all renamings of members.
+    /// Each message with its digests under all renamings of members.
     messages: Vec<(Message, Vec<u128>)>,
     message_ids: FxHashMap<u128, u32>,
-    /// Each history with its fingerprints under all renamings of members.
+    /// Each history with its digests under all renamings of members.
     ghosts: Vec<(Ghost, Vec<u128>)>,
     ghost_ids: FxHashMap<u128, u32>,
     /// Cached results: the range of `effects` for a member state and an event.
@@ -117,13 +117,13 @@ pub struct World {
     sent_once: Vec<u32>,
     /// Descriptions of violations, by index of the effect.
     violations: FxHashMap<u32, String>,
-    fingerprint_check: FingerprintCheck,
-    /// Describes the first two members that have the same fingerprint but react differently.
-    pub(crate) fingerprint_mismatch: Option<String>,
+    digest_check: DigestCheck,
+    /// Describes the first two members that have the same digest but react differently.
+    pub(crate) digest_mismatch: Option<String>,
     /// Messages that the members send at their first start.
     startup_messages: Vec<u32>,
-    /// Fingerprints by number of the member state and index of the renaming. Used with more than
-    /// three members: there are too many renamings to compute all fingerprints of each state.
+    /// Digests by number of the member state and index of the renaming. Used with more than
+    /// three members: there are too many renamings to compute all digests of each state.
     renamed_hashes: FxHashMap<(u32, u32), u128>,
 }
 
@@ -144,8 +144,8 @@ impl World {
             effects: Vec::new(),
             sent_once: Vec::new(),
             violations: FxHashMap::default(),
-            fingerprint_check: FingerprintCheck::default(),
-            fingerprint_mismatch: None,
+            digest_check: DigestCheck::default(),
+            digest_mismatch: None,
             startup_messages: Vec::new(),
             renamed_hashes: FxHashMap::default(),
         }
@@ -243,11 +243,11 @@ impl World {
         (self.members.len(), self.effects.len())
     }
 
-    /// Number of comparisons of members with the same fingerprint: see
-    /// [`Setup::kept_per_fingerprint`].
+    /// Number of comparisons of members with the same digest: see
+    /// [`Setup::kept_per_digest`].
     #[must_use]
     pub fn comparisons(&self) -> u64 {
-        self.fingerprint_check.comparisons
+        self.digest_check.comparisons
     }
 
     /// Approximate memory of member states and effects, in bytes.
@@ -264,18 +264,18 @@ impl World {
         &self.messages[id as usize].0
     }
 
-    /// Whether each member state is stored with its fingerprints under all renamings.
+    /// Whether each member state is stored with its digests under all renamings.
     fn keeps_all_hashes(&self) -> bool {
         self.setup.members <= 3
     }
 
     /// Returns the number of a member state, and adds the state if it is new.
     fn intern(&mut self, node: Node) -> u32 {
-        // In fine steps, the fingerprint also shows which timeouts of a canvass have expired.
+        // In fine steps, the digest also shows which timeouts of a canvass have expired.
         let with_fine_steps = !self.setup.is_coarse;
         let hash = MemberState::hash(&node, with_fine_steps, &self.renamings[0]);
         if let Some(&id) = self.member_ids.get(&hash) {
-            self.fingerprint_check.keep(self.setup.kept_per_fingerprint, id, node);
+            self.digest_check.keep(self.setup.kept_per_digest, id, node);
             return id;
         }
         let kept = if self.keeps_all_hashes() { self.renamings.as_slice() } else { &[] };
@@ -294,7 +294,7 @@ impl World {
 
     pub(crate) fn intern_message(&mut self, message: Message) -> u32 {
         let hash = |renaming: &Renaming| {
-            hash_words(|word| message.fingerprint(&|member| renaming.of(member), word))
+            hash_words(|word| message.digest(&|member| renaming.of(member), word))
         };
         let own = hash(&self.renamings[0]);
         if let Some(&id) = self.message_ids.get(&own) {
@@ -379,11 +379,11 @@ impl World {
         }
         let known = (begin, self.effects.len() as u32);
         self.cache.insert((from, key), known);
-        let mut fingerprint_check = std::mem::take(&mut self.fingerprint_check);
-        let mismatch = fingerprint_check.compare(self, from, key);
-        self.fingerprint_check = fingerprint_check;
-        if self.fingerprint_mismatch.is_none() {
-            self.fingerprint_mismatch = mismatch;
+        let mut digest_check = std::mem::take(&mut self.digest_check);
+        let mismatch = digest_check.compare(self, from, key);
+        self.digest_check = digest_check;
+        if self.digest_mismatch.is_none() {
+            self.digest_mismatch = mismatch;
         }
         known
     }

@@ -60,9 +60,9 @@ fn a_search_without_symmetry_finds_the_same_states() {
 }
 
 #[test]
-fn members_with_equal_fingerprints_react_alike() {
+fn members_with_equal_digests_react_alike() {
     for setup in [Setup::new(2, 1), Setup { is_coarse: false, ..Setup::new(1, 1) }] {
-        let (search, report) = run(Setup { kept_per_fingerprint: 3, ..setup });
+        let (search, report) = run(Setup { kept_per_digest: 3, ..setup });
         assert_eq!(report.verdict, Verdict::Exhausted);
         assert!(search.world.comparisons() > 5_000, "{}", search.world.comparisons());
     }
@@ -70,15 +70,11 @@ fn members_with_equal_fingerprints_react_alike() {
 
 /// Within these bounds, some candidates ask for votes at once, and others only after a wait. Some
 /// leaders replay their log to a follower, and others do not. Such members react differently, so
-/// the check fails if their fingerprints are equal.
+/// the check fails if their digests are equal.
 #[test]
-fn members_with_equal_fingerprints_react_alike_in_fine_steps_of_two_terms() {
-    let setup = Setup {
-        is_coarse: false,
-        has_crashes: false,
-        kept_per_fingerprint: 40,
-        ..Setup::new(2, 1)
-    };
+fn members_with_equal_digests_react_alike_in_fine_steps_of_two_terms() {
+    let setup =
+        Setup { is_coarse: false, has_crashes: false, kept_per_digest: 40, ..Setup::new(2, 1) };
     let mut search = Search::new(setup);
     let report = search.run(Limits { states: 50_000, ..LIMITS }, || Duration::ZERO, |_| {});
     assert_eq!(report.verdict, Verdict::Stopped);
@@ -160,7 +156,7 @@ fn random_walks_with_five_members_find_no_violation() {
 /// A core that has a record of term 1 keeps that term when it drops term 2. Without the record it
 /// drops both.
 #[test]
-fn cores_with_and_without_the_record_of_a_term_have_different_fingerprints() {
+fn cores_with_and_without_the_record_of_a_term_have_different_digests() {
     let setup = Setup::new(3, 0);
     let terms = |ids: &[i64]| -> Vec<TermRecord> {
         let record = |id: &i64| TermRecord { term: LeadershipTermId(*id), base: Position(0) };

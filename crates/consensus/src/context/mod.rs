@@ -1,6 +1,6 @@
 //! The state of a member that all phases of [`Election`](crate::election::Election) share.
 
-pub(crate) mod fingerprint;
+pub(crate) mod digest;
 pub(crate) mod random;
 pub(crate) mod waits;
 

@@ -5,7 +5,7 @@ use wire::time::Nanos;
 
 use super::{Election, canvass, leader};
 use crate::context::Context;
-use crate::context::fingerprint::FingerprintWriter;
+use crate::context::digest::DigestWriter;
 use crate::context::waits::Wait;
 use crate::election::leadership::Role;
 use crate::interface::id::{LeadershipTermId, MemberId};
@@ -215,7 +215,7 @@ fn announces_leader_of(input: &Input<'_>, term: LeadershipTermId) -> bool {
 }
 
 impl CandidateBallot {
-    pub(crate) fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
+    pub(crate) fn digest(&self, writer: &mut DigestWriter<'_>) {
         writer.flag(self.is_request_missed);
     }
 

@@ -9,7 +9,7 @@ use wire::time::Nanos;
 
 use super::nomination::Nominate;
 use super::{Election, ballot, follower};
-use crate::context::fingerprint::FingerprintWriter;
+use crate::context::digest::DigestWriter;
 use crate::context::waits::{Wait, is_due};
 use crate::context::{Context, Halt};
 use crate::election::leadership::{Role, VerifiedLeader};
@@ -249,14 +249,14 @@ impl Canvass {
         self.startup_deadline.max(ctx.leadership.last_update + timeout)
     }
 
-    pub(crate) fn fingerprint(&self, ctx: &Context, writer: &mut FingerprintWriter<'_>) {
+    pub(crate) fn digest(&self, ctx: &Context, writer: &mut DigestWriter<'_>) {
         let Self { startup_deadline: _, last_sent: _, comparison } = self;
         writer.word(2);
         if writer.with_fine_steps {
             writer.flag(ctx.mono() >= self.deadline(ctx));
         }
         if let Some(comparison) = comparison {
-            comparison.fingerprint(writer);
+            comparison.digest(writer);
         }
     }
 
@@ -407,9 +407,9 @@ impl TermComparison {
             && self.log_term == log_term
     }
 
-    fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
+    fn digest(&self, writer: &mut DigestWriter<'_>) {
         let Self { answer, log_term, run, probe, end_at_leader, divergence, last_sent: _ } = self;
-        PeerMessage::NewLeadershipTerm(*answer).write_fingerprint(writer);
+        PeerMessage::NewLeadershipTerm(*answer).write_digest(writer);
         writer.term(*log_term);
         let Run { low, high, base, is_first } = run;
         writer.term(*low);
@@ -573,7 +573,7 @@ impl Truncation {
         Self { position, drop_from: None }
     }
 
-    pub(crate) fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
+    pub(crate) fn digest(&self, writer: &mut DigestWriter<'_>) {
         let Self { position, drop_from } = self;
         writer.word(3);
         writer.position(*position);

@@ -26,7 +26,7 @@ use crate::progress::ProgressRule;
 use crate::state::control::ModuleState;
 
 mod adoption;
-mod fingerprint;
+mod digest;
 mod older_terms;
 mod silence;
 

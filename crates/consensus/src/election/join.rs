@@ -20,7 +20,7 @@ pub(super) enum Join {
 }
 
 impl Join {
-    /// Number of the step in a fingerprint: see [`crate::context::fingerprint`].
+    /// Number of the step in a digest: see [`crate::context::digest`].
     pub(super) fn code(self) -> i64 {
         match self {
             Self::Subscribing => 0,

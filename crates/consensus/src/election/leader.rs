@@ -16,7 +16,7 @@ use wire::time::Nanos;
 use super::replay::{Replay, ReplayProgress};
 use super::{Election, ElectionState, canvass, restart};
 use crate::context::Context;
-use crate::context::fingerprint::FingerprintWriter;
+use crate::context::digest::DigestWriter;
 use crate::context::waits::{Pace, Wait, is_due, is_heartbeat_due};
 use crate::interface::input::{ArchiveInput, Input};
 use crate::interface::message::{
@@ -119,16 +119,16 @@ impl Leader {
         }
     }
 
-    /// Adds this phase to the fingerprint of the core's state ([`crate::context::fingerprint`]):
+    /// Adds this phase to the digest of the core's state ([`crate::context::digest`]):
     /// first the number 7, which identifies the phase, then the data of the phase.
     ///
-    /// Quorum positions that have the same effect give the same fingerprint:
+    /// Quorum positions that have the same effect give the same digest:
     ///
     /// - After the election, all positions from the base to the commit position have the same
     ///   effect.
     /// - With the default rules and without the model check's option `--fine`, all positions below
     ///   the base have the same effect.
-    pub(crate) fn fingerprint(&self, ctx: &Context, writer: &mut FingerprintWriter<'_>) {
+    pub(crate) fn digest(&self, ctx: &Context, writer: &mut DigestWriter<'_>) {
         let Self {
             base,
             is_startup: _,
@@ -157,7 +157,7 @@ impl Leader {
         writer.maybe_position(is_written.then_some(floor.max(*quorum_position)));
         match step {
             Step::Replication => writer.word(0),
-            Step::Replay(replay) => replay.fingerprint(writer),
+            Step::Replay(replay) => replay.digest(writer),
             Step::Recording => writer.word(2),
             Step::Joining { is_sent } => writer.word(3 + i64::from(*is_sent)),
             Step::Ready => writer.word(5),

@@ -20,7 +20,7 @@ use alloc::collections::BTreeSet;
 use wire::position::Position;
 use wire::time::Nanos;
 
-use crate::context::fingerprint::FingerprintWriter;
+use crate::context::digest::DigestWriter;
 use crate::context::{Context, Halt};
 use crate::election::leadership::Role;
 use crate::interface::input::{ArchiveInput, Input};
@@ -118,25 +118,25 @@ impl Election {
         }
     }
 
-    /// Adds the phase to the fingerprint of the model check ([`crate::context::fingerprint`]): the
+    /// Adds the phase to the digest of the model check ([`crate::context::digest`]): the
     /// separator -5, the number of the phase, then its data.
-    pub(crate) fn fingerprint(&self, ctx: &Context, writer: &mut FingerprintWriter<'_>) {
+    pub(crate) fn digest(&self, ctx: &Context, writer: &mut DigestWriter<'_>) {
         writer.word(-5);
         match self {
             Self::Starting => writer.word(0),
             Self::Init => writer.word(1),
-            Self::Canvass(phase) => phase.fingerprint(ctx, writer),
-            Self::Truncation(phase) => phase.fingerprint(writer),
-            // For a deadline, a fingerprint stores only whether it has passed. Nominations and
+            Self::Canvass(phase) => phase.digest(ctx, writer),
+            Self::Truncation(phase) => phase.digest(writer),
+            // For a deadline, a digest stores only whether it has passed. Nominations and
             // ballots need no such flag, because these phases end when their deadlines pass.
             Self::Nominate(_) => writer.word(4),
             Self::CandidateBallot(phase) => {
                 writer.word(5);
-                phase.fingerprint(writer);
+                phase.digest(writer);
             }
             Self::FollowerBallot(_) => writer.word(6),
-            Self::Leader(phase) => phase.fingerprint(ctx, writer),
-            Self::Follower(phase) => phase.fingerprint(writer),
+            Self::Leader(phase) => phase.digest(ctx, writer),
+            Self::Follower(phase) => phase.digest(writer),
             Self::Halted => writer.word(9),
         }
     }

@@ -3,7 +3,7 @@
 use wire::position::Position;
 
 use crate::context::Context;
-use crate::context::fingerprint::FingerprintWriter;
+use crate::context::digest::DigestWriter;
 use crate::interface::action::{ArchiveAction, ServiceAction};
 use crate::interface::input::{ArchiveInput, Input};
 use crate::state::control::ModuleState;
@@ -41,10 +41,10 @@ impl Replay {
         Self { to, step: Step::Waiting }
     }
 
-    /// Adds the replay to the fingerprint by which the model check recognises equivalent states:
-    /// see `fingerprint.rs`. The first word is always 1, which distinguishes a replay from the
+    /// Adds the replay to the digest by which the model check recognises equivalent states:
+    /// see `digest.rs`. The first word is always 1, which distinguishes a replay from the
     /// other steps of a leader or follower.
-    pub(crate) fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
+    pub(crate) fn digest(&self, writer: &mut DigestWriter<'_>) {
         let Self { to, step } = self;
         writer.word(1);
         writer.position(*to);

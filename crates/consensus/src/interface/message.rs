@@ -9,7 +9,7 @@ use alloc::string::String;
 
 use wire::position::Position;
 
-use crate::context::fingerprint::FingerprintWriter;
+use crate::context::digest::DigestWriter;
 use crate::interface::id::{LeadershipTermId, MemberId, RecordingId};
 use crate::snapshot::report::SnapshotPosition;
 
@@ -200,10 +200,10 @@ impl PeerMessage {
         )
     }
 
-    /// Adds the message to a fingerprint of the model check: its template id, then the fields.
+    /// Adds the message to a digest of the model check: its template id, then the fields.
     /// Timestamps, recording ids, `is_startup` and the catch-up endpoint are left out, because no
     /// decision in the model depends on them.
-    pub(crate) fn write_fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
+    pub(crate) fn write_digest(&self, writer: &mut DigestWriter<'_>) {
         match self {
             Self::CanvassPosition(m) => {
                 writer.word(50);
@@ -228,7 +228,7 @@ impl PeerMessage {
                 writer.member(m.follower_member_id);
                 writer.flag(m.vote);
             }
-            Self::NewLeadershipTerm(m) => m.write_fingerprint(writer),
+            Self::NewLeadershipTerm(m) => m.write_digest(writer),
             Self::AppendPosition(m) => {
                 writer.word(54);
                 writer.term(m.leadership_term_id);
@@ -277,7 +277,7 @@ impl PeerMessage {
 }
 
 impl NewLeadershipTerm {
-    fn write_fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
+    fn write_digest(&self, writer: &mut DigestWriter<'_>) {
         writer.word(53);
         writer.term(self.log_leadership_term_id);
         writer.maybe_term(self.next_leadership_term_id);

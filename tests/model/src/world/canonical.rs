@@ -1,5 +1,5 @@
-//! Fingerprints of cluster states. States that differ only in the ids of the members have the same
-//! fingerprint. A *renaming* is a permutation of the member ids. The *ghost* is the history of the
+//! Digests of cluster states. States that differ only in the ids of the members have the same
+//! digest. A *renaming* is a permutation of the member ids. The *ghost* is the history of the
 //! cluster. A *late* message may arrive after its sender has changed state.
 
 use super::{MEMBERS_MAX, SLOT_COUNT, State, UNUSED, World};
@@ -7,7 +7,7 @@ use crate::hash::{Renaming, mix};
 use crate::member::MemberState;
 
 impl World {
-    /// The fingerprint of a state: the lowest under all renamings of its members. With more than
+    /// The digest of a state: the lowest under all renamings of its members. With more than
     /// three members, only renamings that sort them by rank are tried. The rank of a member is a
     /// hash of its properties that do not depend on member ids.
     pub fn canonical(&mut self, state: &State) -> u128 {
@@ -55,10 +55,10 @@ impl World {
         lowest
     }
 
-    /// The fingerprint of a state under the renaming with this index.
+    /// The digest of a state under the renaming with this index.
     pub(super) fn renamed_hash(&mut self, state: &State, renaming: usize) -> u128 {
         let members = self.setup.members;
-        // The fingerprint of each slot of the state, after the renaming.
+        // The digest of each slot of the state, after the renaming.
         let mut hashes = [0u128; SLOT_COUNT];
         for (member, &state_id) in state.iter().enumerate().take(members) {
             let hash = match self.members[state_id as usize].hashes.get(renaming) {
@@ -80,10 +80,10 @@ impl World {
         hashes[..late.end].iter().fold(7, |hash, &slot| mix(hash, slot))
     }
 
-    /// The fingerprint of a member state under a renaming, computed when it is first needed.
+    /// The digest of a member state under a renaming, computed when it is first needed.
     fn renamed_state_hash(&mut self, state_id: u32, renaming: usize) -> u128 {
         let (members, renamings) = (&self.members, &self.renamings);
-        // With coarse steps, the fingerprint ignores which timeouts of a member have expired.
+        // With coarse steps, the digest ignores which timeouts of a member have expired.
         let with_fine_steps = !self.setup.is_coarse;
         *self.renamed_hashes.entry((state_id, renaming as u32)).or_insert_with(|| {
             MemberState::hash(

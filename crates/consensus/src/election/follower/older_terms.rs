@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use wire::position::Position;
 
-use crate::context::fingerprint::FingerprintWriter;
+use crate::context::digest::DigestWriter;
 use crate::interface::id::{LeadershipTermId, RecordingId};
 use crate::interface::message::NewLeadershipTerm;
 use crate::log::term::TermRecord;
@@ -83,7 +83,7 @@ impl OlderTerms {
         true
     }
 
-    pub(super) fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
+    pub(super) fn digest(&self, writer: &mut DigestWriter<'_>) {
         let Self { records, end, leader_recording_id: _, is_complete, requested_until } = self;
         for record in records {
             writer.term(record.term);

@@ -1,6 +1,6 @@
-//! Checks the fingerprints of members. A fingerprint is a hash by which the search recognises a
-//! state that it has seen before. So two members with the same fingerprint must react alike to each
-//! event. If they do not, the fingerprint leaves out something that matters.
+//! Checks the digests of members. A digest is a hash by which the search recognises a
+//! state that it has seen before. So two members with the same digest must react alike to each
+//! event. If they do not, the digest leaves out something that matters.
 
 use consensus::{ElectionState, PeerMessage};
 use rustc_hash::FxHashMap;
@@ -12,10 +12,10 @@ use crate::node::{Event, Node, Step, Steps};
 use crate::setup::Setup;
 use crate::world::{EventKey, World};
 
-/// Members that have the same fingerprint as a known member state, but are not necessarily equal to
+/// Members that have the same digest as a known member state, but are not necessarily equal to
 /// it. The keys of the maps are the ids of member states in [`World`].
 #[derive(Default)]
-pub(crate) struct FingerprintCheck {
+pub(crate) struct DigestCheck {
     /// Number of members that were kept for each state.
     counts: FxHashMap<u32, usize>,
     /// Members that were kept but not compared yet.
@@ -29,9 +29,9 @@ pub(crate) struct FingerprintCheck {
     pub(crate) comparisons: u64,
 }
 
-impl FingerprintCheck {
+impl DigestCheck {
     /// Keeps a member for comparisons, unless `kept_max` members were already kept for this state.
-    /// `state` is the id of the known state with the same fingerprint.
+    /// `state` is the id of the known state with the same digest.
     pub(crate) fn keep(&mut self, kept_max: usize, state: u32, node: Node) {
         if kept_max > 0 {
             let count = self.counts.entry(state).or_default();
@@ -46,7 +46,7 @@ impl FingerprintCheck {
     /// handled in this state for the first time. Also compares how members that were kept since the
     /// last call react to earlier events. Returns a description of the first difference.
     pub(crate) fn compare(&mut self, world: &World, state: u32, key: EventKey) -> Option<String> {
-        if world.setup.kept_per_fingerprint == 0 {
+        if world.setup.kept_per_digest == 0 {
             return None;
         }
         self.keys.entry(state).or_default().push(key);
@@ -65,7 +65,7 @@ impl FingerprintCheck {
     }
 }
 
-/// Compares how two members with the same fingerprint react to an event. If they end in different
+/// Compares how two members with the same digest react to an event. If they end in different
 /// states or send different messages, returns a text that shows the event and both states. The text
 /// does not show the messages.
 fn find_difference(world: &World, state: u32, node: &Node, key: EventKey) -> Option<String> {
@@ -73,14 +73,14 @@ fn find_difference(world: &World, state: u32, node: &Node, key: EventKey) -> Opt
     let expected = with_expired_canvass(&world.setup, &world.member_state(state).node)
         .handle(&world.setup, &event);
     let actual = with_expired_canvass(&world.setup, node).handle(&world.setup, &event);
-    let fingerprints = |steps: &Steps| {
-        steps.iter().map(|step| step_fingerprint(&world.setup, step)).collect::<Vec<u128>>()
+    let digests = |steps: &Steps| {
+        steps.iter().map(|step| step_digest(&world.setup, step)).collect::<Vec<u128>>()
     };
-    let is_same = fingerprints(&expected) == fingerprints(&actual);
+    let is_same = digests(&expected) == digests(&actual);
     let node_after = |steps: &Steps| steps.first().map(|step| step.node.clone());
     (!is_same).then(|| {
         format!(
-            "members with equal fingerprints react differently to {event:?}: {:?} and {:?}",
+            "members with equal digests react differently to {event:?}: {:?} and {:?}",
             node_after(&expected),
             node_after(&actual)
         )
@@ -90,13 +90,13 @@ fn find_difference(world: &World, state: u32, node: &Node, key: EventKey) -> Opt
 /// Returns the member after all timeouts of its canvass have expired. Returns it unchanged if the
 /// search uses fine steps, or if the member is not in a canvass.
 ///
-/// With coarse steps ([`Setup::is_coarse`]), a fingerprint leaves out the timeouts that decide when
-/// the member becomes a candidate. Two members with the same fingerprint may differ in them, so
+/// With coarse steps ([`Setup::is_coarse`]), a digest leaves out the timeouts that decide when
+/// the member becomes a candidate. Two members with the same digest may differ in them, so
 /// they are compared after these timeouts have expired on both.
 ///
-/// The member also stays unchanged if the expiry would change its fingerprint: it would then be in
+/// The member also stays unchanged if the expiry would change its digest: it would then be in
 /// another state than the one to check. For example, the expiry also ends the wait between forced
-/// elections (rule V2 in docs/internals/election.md), and the fingerprint shows whether this wait
+/// elections (rule V2 in docs/internals/election.md), and the digest shows whether this wait
 /// is over.
 fn with_expired_canvass(setup: &Setup, node: &Node) -> Node {
     if setup.is_coarse && node.core.election_state() == ElectionState::Canvass {
@@ -110,8 +110,8 @@ fn with_expired_canvass(setup: &Setup, node: &Node) -> Node {
     node.clone()
 }
 
-/// Fingerprint of a result: the member afterwards, and the set of messages that it sent.
-fn step_fingerprint(setup: &Setup, step: &Step) -> u128 {
+/// Digest of a result: the member afterwards, and the set of messages that it sent.
+fn step_digest(setup: &Setup, step: &Step) -> u128 {
     let keep_id = |member| member;
     let same_ids = Renaming((0..setup.members).collect());
     // A `StopCatchup` counts only if it can arrive late: see [`Setup::has_late_stop_catchup`].
@@ -119,7 +119,7 @@ fn step_fingerprint(setup: &Setup, step: &Step) -> u128 {
         setup.has_late_stop_catchup()
             || !matches!(&message.body, Body::Peer(PeerMessage::StopCatchup(_)))
     };
-    let hash = |message: &Message| hash_words(|word| message.fingerprint(&keep_id, word));
+    let hash = |message: &Message| hash_words(|word| message.digest(&keep_id, word));
     let mut message_hashes: Vec<u128> = step.sends.iter().filter(is_relevant).map(hash).collect();
     message_hashes.sort_unstable();
     message_hashes.dedup();

@@ -1,16 +1,16 @@
 //! The part of a follower's state that the model check compares.
 
 use super::{Follower, Step};
-use crate::context::fingerprint::FingerprintWriter;
+use crate::context::digest::DigestWriter;
 
 impl Follower {
-    /// Adds the phase to the fingerprint by which the model check recognises equivalent states.
+    /// Adds the phase to the digest by which the model check recognises equivalent states.
     /// Writes the phase's number, 8, and then its data.
     ///
     /// A follower's times and timeouts are left out. In the model check all timeouts of a member
     /// expire together, and their expiry ends this phase. `is_settled` is left out too: it follows
-    /// from the commit position, which is in the fingerprint.
-    pub(crate) fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
+    /// from the commit position, which is in the digest.
+    pub(crate) fn digest(&self, writer: &mut DigestWriter<'_>) {
         let Self {
             leader,
             term,
@@ -41,8 +41,8 @@ impl Follower {
                 writer.maybe_position(record_after.map(|(_, base)| base));
             }
             Step::Replay(None) => writer.word(2),
-            // `Replay::fingerprint` writes the number of this step, 1.
-            Step::Replay(Some(replay)) => replay.fingerprint(writer),
+            // `Replay::digest` writes the number of this step, 1.
+            Step::Replay(Some(replay)) => replay.digest(writer),
             Step::Catchup { join, requested_at: _, is_live, is_stopped } => {
                 writer.word(3);
                 writer.word(join.code());
@@ -56,7 +56,7 @@ impl Follower {
             Step::Following => writer.word(5),
             Step::Listing(terms) => {
                 writer.word(6);
-                terms.fingerprint(writer);
+                terms.digest(writer);
             }
         }
     }

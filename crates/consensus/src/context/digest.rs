@@ -1,7 +1,7 @@
-//! A fingerprint of the consensus core's state, by which the model check recognises equivalent
+//! A digest of the consensus core's state, by which the model check recognises equivalent
 //! states: see docs/internals/model-check.md, "States that count as one".
 //!
-//! A fingerprint is a sequence of words. It does not contain times, only whether timeouts have
+//! A digest is a sequence of words. It does not contain times, only whether timeouts have
 //! expired. It also leaves out data that no later step uses, such as the reports of other members
 //! in some phases. Sessions, timers and messages of services are left out too, because the model
 //! has none. Constants such as -9 separate parts whose length varies.
@@ -30,18 +30,18 @@ use crate::membership::{Introduction, KnownMemberships, Membership, Seat};
 /// Gives every member a new id.
 pub type Rename<'a> = &'a dyn Fn(MemberId) -> MemberId;
 
-/// Receives the words of a fingerprint.
-pub(crate) struct FingerprintWriter<'a> {
+/// Receives the words of a digest.
+pub(crate) struct DigestWriter<'a> {
     pub(crate) rename: Rename<'a>,
     pub(crate) word: &'a mut dyn FnMut(i64),
     /// Set for the fine steps of the model check (`--fine`), each of which is a single event. The
-    /// fingerprint then also shows positions below the base of the leader's term, the exact records
-    /// of the term table, and which waits are over. The fingerprints of messages and memberships do
+    /// digest then also shows positions below the base of the leader's term, the exact records
+    /// of the term table, and which waits are over. The digests of messages and memberships do
     /// not depend on this field.
     pub(crate) with_fine_steps: bool,
 }
 
-impl FingerprintWriter<'_> {
+impl DigestWriter<'_> {
     pub(crate) fn word(&mut self, word: i64) {
         (self.word)(word);
     }
@@ -112,28 +112,23 @@ impl FingerprintWriter<'_> {
 }
 
 impl Consensus {
-    /// Passes the words of this core's fingerprint to `word`.
+    /// Passes the words of this core's digest to `word`.
     ///
     /// Without `with_fine_steps`, all waits of a canvass count as over, except the one between
     /// forced elections (rule V2 in docs/internals/election.md). Configure timeouts of at least 10
-    /// s: shorter ones grow with each failed election, and the fingerprint does not contain their
+    /// s: shorter ones grow with each failed election, and the digest does not contain their
     /// growth.
     ///
     /// Call this only for a core that has no sessions, services, timers or operator requests. Its
     /// queues must be drained, its wall clock must stand still, and no two inputs may have the same
     /// time.
     #[doc(hidden)]
-    pub fn fingerprint(
-        &self,
-        with_fine_steps: bool,
-        rename: Rename<'_>,
-        word: &mut dyn FnMut(i64),
-    ) {
+    pub fn digest(&self, with_fine_steps: bool, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
         let Self { ctx, election, is_log_back_pressured: _, transfers: _, reads: _, reply: _ } =
             self;
-        let mut writer = FingerprintWriter { rename, word, with_fine_steps };
-        ctx.fingerprint(election, &mut writer);
-        election.fingerprint(ctx, &mut writer);
+        let mut writer = DigestWriter { rename, word, with_fine_steps };
+        ctx.digest(election, &mut writer);
+        election.digest(ctx, &mut writer);
     }
 
     /// The highest term in which this member voted, was candidate or followed a leader. This term
@@ -165,16 +160,16 @@ impl Consensus {
 }
 
 impl PeerMessage {
-    /// Passes the words of this message's fingerprint to `word`. Leaves out the fields on which no
+    /// Passes the words of this message's digest to `word`. Leaves out the fields on which no
     /// decision in the model depends, such as timestamps.
     #[doc(hidden)]
-    pub fn fingerprint(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
-        self.write_fingerprint(&mut FingerprintWriter { rename, word, with_fine_steps: true });
+    pub fn digest(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
+        self.write_digest(&mut DigestWriter { rename, word, with_fine_steps: true });
     }
 }
 
 impl Context {
-    fn fingerprint(&self, election: &Election, writer: &mut FingerprintWriter<'_>) {
+    fn digest(&self, election: &Election, writer: &mut DigestWriter<'_>) {
         let Self {
             config,
             now,
@@ -223,8 +218,8 @@ impl Context {
         let with_all_positions = writer.with_fine_steps || config.rules != Rules::default();
         let leads = matches!(election, Election::Leader(_));
         let follows = matches!(election, Election::Follower(_));
-        log.terms.fingerprint(writer);
-        members.fingerprint(self, election, writer);
+        log.terms.digest(writer);
+        members.digest(self, election, writer);
         writer.log(log, leads);
         writer.word(control.state as i64);
         // Without a leader, the last term that this member followed or led has no effect: the
@@ -233,7 +228,7 @@ impl Context {
         writer.term(votes.candidate());
         writer.term(votes.promised());
         writer.loss(*loss);
-        electorate.known.constraints().for_each(|known| known.write_fingerprint(writer));
+        electorate.known.constraints().for_each(|known| known.write_digest(writer));
         self.write_memberships(leads || follows, writer);
         writer.maybe_member(*leader);
         writer.word(*role as i64);
@@ -256,35 +251,31 @@ impl Context {
 }
 
 impl KnownMemberships {
-    /// Passes the words of these memberships' fingerprint to `word`.
+    /// Passes the words of these memberships' digest to `word`.
     #[doc(hidden)]
-    pub fn fingerprint(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
-        let mut writer = FingerprintWriter { rename, word, with_fine_steps: true };
+    pub fn digest(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
+        let mut writer = DigestWriter { rename, word, with_fine_steps: true };
         writer.flag(self.settled.is_some());
-        self.constraints().for_each(|known| known.write_fingerprint(&mut writer));
+        self.constraints().for_each(|known| known.write_digest(&mut writer));
     }
 }
 
 impl Introduction {
-    /// Passes the words of this introduction's fingerprint to `word`.
+    /// Passes the words of this introduction's digest to `word`.
     #[doc(hidden)]
-    pub fn fingerprint(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
+    pub fn digest(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
         word(self.incarnation.0);
         word(self.candidate.0);
-        self.known.fingerprint(rename, word);
+        self.known.digest(rename, word);
         word(-12);
         if let Some(membership) = &self.membership {
-            membership.write_fingerprint(&mut FingerprintWriter {
-                rename,
-                word,
-                with_fine_steps: true,
-            });
+            membership.write_digest(&mut DigestWriter { rename, word, with_fine_steps: true });
         }
     }
 }
 
 impl Membership {
-    fn write_fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
+    fn write_digest(&self, writer: &mut DigestWriter<'_>) {
         let renamed = |seat: &Seat| ((writer.rename)(seat.member).0, seat.incarnation.0);
         let mut seats: Vec<_> = self.seats.iter().map(renamed).collect();
         seats.sort_unstable();
@@ -303,25 +294,25 @@ impl Context {
     /// They are left out while this member follows or leads.
     ///
     /// If this member is a candidate or the leader, also adds the membership that it has proposed.
-    fn write_memberships(&self, has_leader: bool, writer: &mut FingerprintWriter<'_>) {
+    fn write_memberships(&self, has_leader: bool, writer: &mut DigestWriter<'_>) {
         if !has_leader {
-            self.membership_in(LeadershipTermId::NONE).write_fingerprint(writer);
+            self.membership_in(LeadershipTermId::NONE).write_digest(writer);
             let mut constraints: Vec<_> = self.constraints();
             constraints.sort_unstable_by_key(|known| {
                 (known.since, known.by.map(|by| (writer.rename)(by)))
             });
             constraints.dedup();
-            constraints.into_iter().for_each(|known| known.write_fingerprint(writer));
+            constraints.into_iter().for_each(|known| known.write_digest(writer));
         }
         if let Some(membership) = &self.electorate.membership {
             writer.word(-11);
-            membership.write_fingerprint(writer);
+            membership.write_digest(writer);
         }
     }
 }
 
 impl TermTable {
-    fn fingerprint(&self, writer: &mut FingerprintWriter<'_>) {
+    fn digest(&self, writer: &mut DigestWriter<'_>) {
         if writer.with_fine_steps {
             for record in self.records() {
                 writer.term(record.term);
@@ -347,7 +338,7 @@ impl Members {
     /// Without a leader, a member only checks whether a reported log is newer than its own. So only
     /// the result of this check is added. The result stays the same until the member forgets the
     /// reports.
-    fn fingerprint(&self, ctx: &Context, election: &Election, writer: &mut FingerprintWriter<'_>) {
+    fn digest(&self, ctx: &Context, election: &Election, writer: &mut DigestWriter<'_>) {
         let timeout = ctx.wait(Wait::Heartbeat);
         let with_all_positions = writer.with_fine_steps || ctx.config.rules != Rules::default();
         let mut members: [Option<&Member>; 16] = [None; 16];
