@@ -119,6 +119,17 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The members of cluster {{ $labels.cluster_id }} have different states"
+      - alert: CoracleAnswersWait
+        expr: coracle_member_fingerprint_wait > 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The answers of cluster {{ $labels.cluster_id }} wait for a fingerprint"
+      - alert: CoracleBuildsDiffer
+        expr: coracle_member_output_held > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The members of cluster {{ $labels.cluster_id }} run different builds"
       - alert: CoracleSessionLimit
         expr: increase(coracle_member_sessions_over_limit_total[5m]) > 0
         labels: {severity: warning}

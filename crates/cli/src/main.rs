@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
+use coracle::cluster::fingerprints::Request;
 use coracle::consensus::Toggle;
 
 /// Messaging, archive and clusters, compatible with Aeron.
@@ -65,6 +66,10 @@ enum Command {
     Shutdown(control::Arguments),
     /// Ask the leader to end the cluster without a snapshot, on its host or with --key-file.
     Abort(control::Arguments),
+    /// After an upgrade of Coracle, put its newest format in force. There is no way back.
+    Activate(control::Arguments),
+    /// Let a new build go on after a crash, although it cannot check the last answers of the old.
+    Confirm(control::Arguments),
     /// Ask the leader to hand over to a follower, without losing a message.
     TransferLeadership(control::cluster_commands::transfer::Arguments),
     /// Recover a cluster from one member's log after a majority of members was lost for good.
@@ -128,6 +133,8 @@ fn main() -> ExitCode {
         Command::Keys(arguments) => control::keys::run(&arguments),
         Command::Rules(arguments) => control::rules::run(&arguments),
         Command::Skip(arguments) => control::skip::run(&arguments),
+        Command::Activate(arguments) => control::activate::run(&arguments, Request::Activate),
+        Command::Confirm(arguments) => control::activate::run(&arguments, Request::Confirm),
         Command::TransferLeadership(arguments) => {
             terminal::output::Report::print(false, |report| {
                 control::cluster_commands::transfer::run(&arguments, report)

@@ -13,6 +13,8 @@
 
 mod container;
 mod feed;
+#[doc(hidden)]
+pub mod fingerprints;
 mod host;
 mod interface;
 pub mod snapshot;

@@ -84,6 +84,10 @@
 //! call [`Consensus::drain_transfer_messages`] and [`Consensus::drain_transfer_notices`].
 //! [`Consensus::take_transfer_result`] has the result.
 //!
+//! **Fingerprints**: pass in the votes of this member's services and of other members as
+//! [`Extension::StateVote`], and call `Consensus::drain_fingerprints` after [`Consensus::drain_log`].
+//! An agent that passes in no votes need not call it.
+//!
 //! **Reads**: call [`Consensus::admit_query`] for each query, pass in [`Extension::Read`], and call
 //! [`Consensus::drain_read_messages`] while [`Status::has_reads`]. A service may answer once it has
 //! reached [`Status::read_position`].
@@ -95,6 +99,8 @@ extern crate alloc;
 
 mod context;
 mod election;
+#[doc(hidden)]
+pub mod fingerprints;
 mod interface;
 mod log;
 mod membership;
@@ -483,6 +489,7 @@ impl Consensus {
         if self.is_log_back_pressured
             || is_control_pending
             || self.transfers.blocks_ingress()
+            || ctx.holds_ingress_for_marker()
             || ctx.control.state != ModuleState::Active
         {
             return Admit::Wait;

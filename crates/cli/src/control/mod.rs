@@ -1,5 +1,6 @@
 //! `coracle snapshot`, `suspend`, `resume`, `shutdown`, `abort`: requests to the leader.
 
+pub(crate) mod activate;
 pub(crate) mod cluster_commands;
 mod ending;
 pub(crate) mod keys;

@@ -124,7 +124,7 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
     let status = member.status(now);
     match (status.consensus(), DriverDirectory::open(&member.aeron_directory)) {
         (Some(consensus), _) => {
-            text += &counters(consensus);
+            text += &(counters(consensus) + &format(consensus));
             text.extend(consensus.join.as_ref().map(snapshot_join::describe));
             text += &(leadership(consensus) + &health(&status) + &encryption(&status));
         }
@@ -156,6 +156,18 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
         text += &errors(member)?;
     }
     Ok(text)
+}
+
+fn format(consensus: &ConsensusStatus) -> String {
+    let Some(format) = consensus.format else { return String::new() };
+    let remark = if format < coracle::wire::cluster::rules::FORMAT.into() {
+        ": releases are not checked against the past until `coracle activate`"
+    } else if consensus.holds_output {
+        ", and answers wait for fingerprints: the members run different builds"
+    } else {
+        ""
+    };
+    format!("format     {format}{remark}\n")
 }
 
 fn encryption(status: &Status) -> String {

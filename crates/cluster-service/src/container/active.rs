@@ -363,6 +363,7 @@ impl Active {
             self.log = LogState::Reading(reader);
             return Ok(Work::NONE.due(now.mono + CHANNEL_WAIT_MAX));
         }
+        cycle.host.sessions.send_released();
         let limit = Position(self.commit.get() + self.beyond_commit);
         let progress = reader.poll(limit, cycle.host, cycle.link, cycle.handle)?;
         if progress.is_snapshot_due && !reader.join.is_standby {
@@ -405,6 +406,14 @@ impl Active {
         now: Now,
     ) -> Result<(), String> {
         let event = cycle.host.event;
+        if !cycle.host.gate.allows_snapshot() {
+            cycle.pending_errors.push(format!(
+                "snapshot at {} failed: the services of no quorum have confirmed this state in \
+                 time (docs/services/state-hash.md)",
+                event.position.0
+            ));
+            return cycle.link.acknowledge(event.position, event.time, -1);
+        }
         // A snapshot is skipped if an earlier container crashed or failed while the service wrote
         // it: another attempt would probably end in the same way. A new container reads the log
         // from the last complete snapshot, so it may reach several such snapshots again. The mark
@@ -469,6 +478,11 @@ fn do_background_work(cycle: &mut CycleContext<'_>, now: Now) -> Result<Work, St
 fn on_joined(join: &LogToJoin, cycle: &mut CycleContext<'_>) -> Result<(), String> {
     cycle.host.event.member_id = join.member_id;
     cycle.mark.set_member_id(join.member_id);
+    cycle.host.gate.set_standby(join.is_standby);
+    cycle.host.follow_gate();
+    cycle.host.has_joined_live |= join.max_position == Position(i64::MAX);
+    // A new leader decides by this vote what its first marker says.
+    cycle.host.report_vote();
     cycle.link.acknowledge(join.position, cycle.host.event.time, ACCEPTS_SNAPSHOT_COMMANDS)?;
     if join.role == Role::Leader {
         cycle.host.connect_clients(join.is_startup, cycle.handle);

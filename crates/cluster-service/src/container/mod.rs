@@ -26,6 +26,7 @@ pub(crate) mod service_client;
 use client::{Client, Connecting, Handle, Pending, Publication, Subscription};
 use runtime::duty_cycle::{FullPassTimer, StallTracker};
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
+use wire::cluster::fingerprint::Receipt;
 use wire::position::{Position, StreamId};
 
 use crate::container::active::{Active, CycleContext, StopReason};
@@ -38,6 +39,8 @@ use crate::container::event_log::{Activity, ServiceEvents};
 use crate::container::link::ModuleLink;
 use crate::container::mark::{MarkFileError, ServiceMark};
 use crate::container::service_client::ServiceClient;
+use crate::fingerprints::Gate;
+use crate::fingerprints::receipt::{self, Receipts};
 use crate::host::Host;
 use crate::managed::read_skips;
 use crate::service::ClusteredService;
@@ -75,6 +78,8 @@ pub struct Container {
     phase: Phase,
     /// Errors that are not in the error log yet.
     pending_errors: Vec<String>,
+    /// The receipt that this build had left, and has removed for the time that it runs.
+    earlier_receipt: Option<Receipt>,
 }
 
 enum Phase {
@@ -176,11 +181,24 @@ impl Container {
             client
         };
         let events = ServiceEvents::new(ports.event_log(), config.service_id);
-        let host = Host::new(service, &config);
+        let mut host = Host::new(service, &config);
+        let earlier_receipt = host
+            .open_gate(&*ports.files, &config)
+            .map_err(|source| MarkFileError::Io { path: receipt::path(&config), source })?;
         let phase = Phase::Connecting(Box::new(Client::connect(aeron.clone(), ports, now)));
-        let (client, pending_errors) = (ServiceClient::default(), Vec::new());
-        let ports = ports.clone();
-        Ok(Self { config, aeron, ports, name, mark, events, host, client, phase, pending_errors })
+        Ok(Self {
+            config,
+            aeron,
+            ports: ports.clone(),
+            name,
+            mark,
+            events,
+            host,
+            client: ServiceClient::default(),
+            phase,
+            pending_errors: Vec::new(),
+            earlier_receipt,
+        })
     }
 
     /// The container's client of the driver, for the thread that steps it during a slow callback of
@@ -228,7 +246,10 @@ impl Container {
     fn restart(&mut self, service: Box<dyn ClusteredService>, now: Now) -> Work {
         self.mark.end_snapshot();
         self.terminate_service(now);
-        self.host = Host::new(service, &self.config);
+        let earlier = std::mem::replace(&mut self.host, Host::new(service, &self.config));
+        (self.host.gate, self.host.receipts) =
+            (Gate::new(earlier.gate.build(), None), earlier.receipts);
+        self.earlier_receipt = None;
         self.client.reset();
         let connecting = Client::connect(self.aeron.clone(), &self.ports, now);
         self.phase = Phase::Connecting(Box::new(connecting));
@@ -240,6 +261,22 @@ impl Container {
         self.host.on_terminate();
         if let Some(cause) = self.host.take_failure() {
             self.mark.record_error(now, &format!("service: {cause}"));
+        }
+    }
+
+    /// Lets a later build prove that it comes to the state from which this one has answered.
+    fn leave_receipt(&mut self, has_failed: bool, now: Now) {
+        let earlier = self.earlier_receipt.filter(|_| !self.host.has_joined_live);
+        let Some(newest) = self.host.receipt.filter(|_| !has_failed).or(earlier) else { return };
+        let both = [Some(newest), self.earlier_receipt].into_iter().flatten();
+        let receipt = both.max_by_key(|it| it.log_position).unwrap_or(newest);
+        let (files, directory) = (&*self.ports.files, &self.config.directory);
+        let result = Receipts::open(files, &self.config, true)
+            .and_then(|it| it.map_or(Ok(()), |it| it.write_final(receipt)))
+            .and_then(|()| files.sync_directory(directory));
+        if let Err(error) = result {
+            let path = receipt::path(&self.config);
+            self.mark.record_error(now, &format!("{}: {error}", path.display()));
         }
     }
 
@@ -460,6 +497,7 @@ impl Container {
         if let Some(cause) = self.host.take_failure() {
             return self.fail_start(format!("service did not start: {cause}"), running, now);
         }
+        self.host.report_vote();
         let (event, mut active) = (self.host.event, Box::new(Active::new(commit, &self.ports)));
         active.skip_earlier_commands(&mut running.link)?;
         running.link.acknowledge(event.position, event.time, handle.client_id().0)?;
@@ -522,14 +560,16 @@ impl Agent for Container {
     }
 
     fn on_close(&mut self, now: Now) {
+        let has_failed = matches!(&self.phase, Phase::Running(running)
+            if matches!(running.stage, Stage::Ending { halt: Halt::Failed(_), .. }));
         match &mut self.phase {
             Phase::Preparing(preparing) => preparing.client.close(),
-            Phase::Running(running) => {
+            Phase::Running(_) => {
                 // If the container has failed during a snapshot, the snapshot may be the cause. For
                 // example, a long call of `take_snapshot` can make the container's client time out.
                 // So the snapshot's position stays in the mark file, and the next container skips
                 // this snapshot.
-                if !matches!(&running.stage, Stage::Ending { halt: Halt::Failed(_), .. }) {
+                if !has_failed {
                     self.mark.end_snapshot();
                 }
                 self.terminate_service(now);
@@ -537,6 +577,7 @@ impl Agent for Container {
             }
             Phase::Connecting(_) | Phase::Ended => {}
         }
+        self.leave_receipt(has_failed, now);
         self.mark.terminate();
     }
 }

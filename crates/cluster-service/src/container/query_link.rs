@@ -4,6 +4,8 @@
 //! Until then the query stays unread in its stream. So the stream serves as the queue, and its flow
 //! control limits how many queries wait.
 
+use std::collections::VecDeque;
+
 use client::{
     Action, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
 };
@@ -30,6 +32,9 @@ const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Maximum length in bytes of the reason for a refusal; the rest is cut off.
 const REASON_LENGTH_MAX: usize = 1_024;
 
+/// While this many bytes of answers wait for a fingerprint, no further query is read.
+const HELD_BYTES_MAX: usize = 16 << 20;
+
 /// An answer to a query may be as long as one to a numbered message, which has these headers.
 const ANSWER_HEADER_LENGTH: usize = SESSION_HEADER_LENGTH + MARKED_HEADER_LENGTH;
 
@@ -45,6 +50,10 @@ pub(crate) struct QueryLink {
     answer: Vec<u8>,
     /// An encoded answer that is not sent yet; otherwise empty.
     unsent: Vec<u8>,
+    /// Encoded answers that wait for a fingerprint, each with the last event that it has seen. Under
+    /// load the state is never confirmed at the moment of a query, so the query itself cannot wait.
+    held: VecDeque<(Position, Vec<u8>)>,
+    held_bytes: usize,
 }
 
 enum Stream<T> {
@@ -80,6 +89,8 @@ impl QueryLink {
             assembler: FragmentAssembler::new(),
             answer: Vec::new(),
             unsent: Vec::new(),
+            held: VecDeque::new(),
+            held_bytes: 0,
         }
     }
 
@@ -131,9 +142,17 @@ impl QueryLink {
             return Work::NONE;
         };
         let (assembler, answer, unsent) = (&mut self.assembler, &mut self.answer, &mut self.unsent);
-        if !flush(answers, unsent) || host.has_failed() {
+        let (held, held_bytes) = (&mut self.held, &mut self.held_bytes);
+        while flush(answers, unsent)
+            && held.front().is_some_and(|it| host.gate.releases(it.0))
+            && let Some((_, released)) = held.pop_front()
+        {
+            (*held_bytes, *unsent) = (*held_bytes - released.len(), released);
+        }
+        if !unsent.is_empty() || host.has_failed() {
             return Work::NONE;
         }
+        let last_event = host.gate.last_event();
         let length_max = answers.message_length_max() - ANSWER_HEADER_LENGTH;
         Work::done(queries.controlled_poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment_controlled(fragment, |message| {
@@ -141,7 +160,8 @@ impl QueryLink {
                     errors.push("invalid query from the consensus module".to_string());
                     return Action::Continue;
                 };
-                if request.read_position > executed_position.0 || !unsent.is_empty() {
+                let has_room = unsent.is_empty() && *held_bytes < HELD_BYTES_MAX;
+                if request.read_position > executed_position.0 || !has_room {
                     return Action::Abort;
                 }
                 let ServiceQuery { session_id, query_id, .. } = request;
@@ -152,6 +172,10 @@ impl QueryLink {
                 let (log_position, payload) = (host.event.position.0, &answer[..]);
                 let message = ServiceAnswer { session_id, query_id, log_position, status, payload };
                 encode_into(&message, unsent);
+                if !host.gate.releases(last_event) {
+                    *held_bytes += unsent.len();
+                    held.push_back((last_event, std::mem::take(unsent)));
+                }
                 if flush(answers, unsent) { Action::Continue } else { Action::Break }
             })
         }))

@@ -194,7 +194,10 @@ mod tests {
         let read =
             read_chunk(&*file, (Span::of(&chunk), PIECE_LENGTH_MIN), || pauses += 1).unwrap();
         assert_eq!((pauses, &read.bytes), (6, &chunk.bytes));
-        assert!((0..=10).all(|after| read.page(after, 1) == chunk.page(after, 1)));
+        assert!(
+            (0..=10)
+                .all(|after| read.page((after, i64::MAX), 1) == chunk.page((after, i64::MAX), 1))
+        );
     }
 
     #[test]

@@ -56,7 +56,7 @@ impl Feed {
 
     #[inline]
     pub(crate) fn is_full(&self, tail: &Tail) -> bool {
-        let count = |store: &Store| store.unwritten.len() + tail.sealed.len();
+        let count = |store: &Store| store.unwritten.len() + tail.released_chunk_count();
         self.store.as_deref().is_some_and(|it| count(it) * tail.chunk_length >= UNWRITTEN_BYTES_MAX)
     }
 
@@ -90,8 +90,9 @@ impl Feed {
                 cycle.host.failure.clone_from(&store.failure);
                 work = Work::done(1);
             } else if store.is_listed {
-                work = work.and(Work::done(tail.sealed.len()));
-                tail.sealed.drain(..).for_each(|chunk| store.add(chunk));
+                let count = tail.released_chunk_count();
+                work = work.and(Work::done(count));
+                tail.sealed.drain(..count).for_each(|chunk| store.add(chunk));
             }
         }
         if now.mono >= self.next_review
@@ -105,7 +106,7 @@ impl Feed {
     }
 
     fn review(&mut self, CycleContext { config, host, .. }: &mut CycleContext<'_>, now: Nanos) {
-        let (base, newest) = (host.tail.open.before, host.tail.newest());
+        let (base, newest) = (host.tail.current().before, host.tail.newest());
         let (mut before, mut bytes, mut gaps) = (base, 0, 0);
         if let Some(store) = self.store.as_mut().filter(|it| it.is_listed) {
             store.needs_review = false;

@@ -71,7 +71,7 @@ impl Reads {
         (bytes_per_second, now): (i64, Nanos),
         send: &mut dyn FnMut(&ServiceAnswer<'_>) -> bool,
     ) -> Work {
-        let (newest, count, mut sent) = (tail.newest(), self.waiting.len(), 0);
+        let (newest, count, mut sent) = (tail.newest_released(), self.waiting.len(), 0);
         let Some(first) = self.waiting.front() else { return Work::NONE };
         let due = self.next_round.max((self.idle_at == Some(newest)).then_some(first.deadline));
         if let Some(due) = due.filter(|due| now < *due) {
@@ -116,13 +116,19 @@ impl Reads {
 
 fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, store: Option<&'a mut Store>) -> Lookup<'a> {
     let FeedRead { start, number, checksum, offset, .. } = waiting.read;
+    let (mut chunk, newest) = (tail.current(), tail.newest_released());
     let mut after = match start {
-        Start::Newest => return Lookup::Page(PageStatus::Events, tail.open.last, &[]),
+        Start::Newest => {
+            return Lookup::Page(PageStatus::Events, chunk.page((newest, newest), 0).0, &[]);
+        }
         Start::Oldest => 0,
         Start::File => number.max(1) - 1,
         _ => number.max(0),
     };
-    let mut chunk = &tail.open;
+    // Another member may have released more.
+    if newest < after && newest < tail.newest() {
+        return Lookup::Lacking;
+    }
     if after < chunk.before.number {
         let Some(store) = store.filter(|it| it.is_listed) else { return Lookup::Loading };
         // A file that is ahead of the replay may be of a history that was lost.
@@ -156,7 +162,7 @@ fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, store: Option<&'a mut Store>) 
             None => Lookup::Page(PageStatus::Missing, chunk.before, &[]),
         };
     }
-    let (mark, bytes) = chunk.page(after.min(tail.newest()), PAGE_LENGTH);
+    let (mark, bytes) = chunk.page((after, newest), PAGE_LENGTH);
     let differs = match mark.number == after {
         true => start == Start::Place && mark.checksum != checksum,
         false => waiting.is_current,

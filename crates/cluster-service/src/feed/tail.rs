@@ -38,13 +38,17 @@ impl Chunk {
         self.start(self.ends.len()) == self.bytes.len()
     }
 
-    /// The end of event `after`, and the events that fit into `length` from there, at least one.
-    pub(super) fn page(&self, after: i64, length: usize) -> (Mark, &[u8]) {
-        let index = usize::try_from(after - self.before.number).unwrap_or(0).min(self.ends.len());
+    /// The end of event `after`, and the events up to `last` that fit into `length` from there, at
+    /// least one.
+    pub(super) fn page(&self, (after, last): (i64, i64), length: usize) -> (Mark, &[u8]) {
+        let index_of = |number: i64| {
+            usize::try_from(number - self.before.number).unwrap_or(0).min(self.ends.len())
+        };
+        let index = index_of(after.min(last));
         let stored = |index| Mark::stored(after, &self.bytes[self.start(index)..]);
         let start = self.start(index);
         let count = self.ends.partition_point(|end| *end <= start + length).max(index + 1);
-        let events = &self.bytes[start..self.start(count.min(self.ends.len()))];
+        let events = &self.bytes[start..self.start(count.min(index_of(last)))];
         (index.checked_sub(1).and_then(stored).unwrap_or(self.before), events)
     }
 
@@ -64,11 +68,14 @@ pub(crate) struct Tail {
     /// Complete chunks, until the store takes them.
     pub(crate) sealed: VecDeque<Chunk>,
     pub(crate) chunk_length: usize,
+    /// Events after this number wait for a fingerprint. They are neither served nor stored.
+    pub(crate) released: i64,
 }
 
 impl Default for Tail {
     fn default() -> Self {
-        Self { open: Chunk::default(), sealed: VecDeque::new(), chunk_length: 1 << 20 }
+        let (open, sealed) = Default::default();
+        Self { open, sealed, chunk_length: 1 << 20, released: i64::MAX }
     }
 }
 
@@ -87,6 +94,21 @@ impl Tail {
     #[inline]
     pub(crate) const fn newest(&self) -> i64 {
         self.open.last.number
+    }
+
+    /// The newest event that consumers may see.
+    pub(super) fn newest_released(&self) -> i64 {
+        self.newest().min(self.released)
+    }
+
+    /// How many of the complete chunks the store may take.
+    pub(super) fn released_chunk_count(&self) -> usize {
+        self.sealed.partition_point(|it| it.last.number <= self.released)
+    }
+
+    /// The chunk after those.
+    pub(super) fn current(&self) -> &Chunk {
+        self.sealed.get(self.released_chunk_count()).unwrap_or(&self.open)
     }
 
     pub(crate) fn events(&self) -> impl Iterator<Item = &[u8]> {
@@ -125,10 +147,19 @@ mod tests {
     }
 
     #[test]
+    fn events_that_are_not_released_are_in_no_page_and_no_file() {
+        let mut tail = Tail { chunk_length: 40, released: 3, ..Tail::default() };
+        (0..7).for_each(|_| tail.push(0, b"four"));
+        assert_eq!((tail.released_chunk_count(), tail.current().before.number), (1, 2));
+        let pages = [2, 3, 6].map(|after| tail.current().page((after, tail.newest_released()), 99));
+        assert_eq!(pages.map(|it| (it.0.number, it.1.len())), [(2, 20), (3, 0), (3, 0)]);
+    }
+
+    #[test]
     fn a_page_has_whole_events_and_at_least_one() {
         let mut tail = Tail::default();
         (0..5).for_each(|_| tail.push(0, b"four"));
-        let pages = [(0, 1), (1, 59), (3, 99), (5, 99)].map(|it| tail.open.page(it.0, it.1));
+        let pages = [(0, 1), (1, 59), (3, 99), (5, 99)].map(|it| tail.open.page((it.0, 5), it.1));
         assert_eq!(pages.map(|it| (it.0.number, it.1.len())), [(0, 20), (1, 40), (3, 40), (5, 0)]);
     }
 }

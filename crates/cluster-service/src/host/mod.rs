@@ -4,6 +4,8 @@
 //! `log_reader` reads the log and passes the events to the host. The host uses the driver only to
 //! open the channels to clients.
 
+mod held;
+mod past;
 pub(crate) mod session;
 
 use std::any::Any;
@@ -14,12 +16,12 @@ use std::path::PathBuf;
 use client::Handle;
 use runtime::{Now, Work};
 use wire::bytes::SemanticVersion;
+use wire::cluster::fingerprint::{Receipt, SnapshotFingerprint};
 use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::log::{
     ClusterAction, ClusterActionRequest, Log, NewLeadershipTermEvent, SessionOpenEvent,
 };
 use wire::cluster::rules::Signal;
-use wire::cluster::state_hash::StateHash;
 use wire::cluster::{Role, TimeUnit};
 use wire::numbered::batch::Batch;
 use wire::position::{Position, SessionId};
@@ -27,6 +29,8 @@ use wire::position::{Position, SessionId};
 use crate::cluster::{Cluster, Event, Gauges};
 use crate::container::config::Config;
 use crate::feed::tail::Tail;
+use crate::fingerprints::receipt::Receipts;
+use crate::fingerprints::{Gate, State};
 use crate::host::session::{Session, Sessions};
 use crate::interface::query::{Query, QueryError};
 use crate::managed::{self, Managed};
@@ -71,6 +75,22 @@ pub(crate) struct Host {
     /// Buffer for one message of a batch; `None` if the service does not accept batches.
     batched_message: Option<Vec<u8>>,
     directory: PathBuf,
+    pub(crate) gate: Gate,
+    /// [`Gate::needs_attention`], stored because each message asks for it.
+    needs_attention: bool,
+    pub(crate) has_snapshot: bool,
+    /// What the snapshot says about the state in it.
+    loaded: Option<SnapshotFingerprint>,
+    /// The state at the last marker.
+    marked: State,
+    /// Before that, an earlier process may have answered more than this one has executed.
+    pub(crate) has_joined_live: bool,
+    pub(crate) receipts: Option<Receipts>,
+    /// Whether each command leaves a receipt; whether it does that or may reach one.
+    writes_receipts: bool,
+    has_receipts_work: bool,
+    /// Set when the service is informed of its end.
+    pub(crate) receipt: Option<Receipt>,
 }
 
 impl Host {
@@ -101,6 +121,16 @@ impl Host {
             app_version: SemanticVersion(config.app_version),
             next_hash_time: i64::MIN,
             directory: config.directory.clone(),
+            gate: Gate::default(),
+            needs_attention: false,
+            has_snapshot: false,
+            loaded: None,
+            marked: State::default(),
+            has_joined_live: false,
+            receipts: None,
+            writes_receipts: false,
+            has_receipts_work: false,
+            receipt: None,
         }
     }
 
@@ -197,6 +227,7 @@ impl Host {
     pub(crate) fn on_start(&mut self) {
         self.call_without_requests("on_start", |service, cluster| service.on_start(cluster));
         self.is_running = true;
+        self.check_start();
         if runtime::point::is_bug_injected("feed-duplicate") {
             let last = self.tail.events().last().map(<[u8]>::to_vec);
             last.into_iter().for_each(|event| self.tail.push(self.event.millis(), &event));
@@ -220,6 +251,7 @@ impl Host {
         if !std::mem::take(&mut self.is_running) {
             return;
         }
+        self.receipt = self.final_receipt();
         self.call_without_requests("on_terminate", |service, cluster| {
             service.on_terminate(cluster)
         });
@@ -304,9 +336,9 @@ impl Host {
     /// no channels to clients are opened.
     ///
     /// # Errors
-    /// An event is invalid or contradicts earlier ones, or the log is of another major version of
-    /// the application. The container must not continue, because the service's state would differ
-    /// from that of other members.
+    /// An event is invalid or contradicts earlier ones, the log is of another major version of the
+    /// application, or it has recorded another state. The container must not continue, because the
+    /// service's state would differ from that of other members.
     #[inline(always)]
     pub(crate) fn on_log(
         &mut self,
@@ -315,6 +347,10 @@ impl Host {
         handle: Option<&Handle>,
     ) -> Result<EventOutcome, String> {
         if let Some((header, payload)) = SessionMessageHeader::split(message) {
+            if self.needs_attention {
+                self.before_event(false);
+            }
+            self.gate.on_command(position);
             self.event.position = position;
             self.on_session_message(&header, payload);
             if self.event.time >= self.next_hash_time {
@@ -329,18 +365,15 @@ impl Host {
         Ok(outcome)
     }
 
-    /// If the service provides a hash of its state, queues that hash for the consensus module.
+    /// Queues the reports that are due once a second. Once the log has markers, the state is hashed
+    /// only at these.
     #[cold]
     fn report_state_hash(&mut self) {
-        let Event { time, time_unit, position, member_id, service_id, .. } = self.event;
-        self.next_hash_time = next_hash_time(time, time_unit);
-        let mut hash = None;
-        self.call("state_hash", |service, _| hash = service.state_hash());
-        let Some(hash) = hash.map(u64::cast_signed) else { return };
-        // Members that have emitted other events differ too.
-        let (log_position, hash) = (position.0, hash ^ i64::from(self.tail.open.last.checksum));
-        let message = StateHash { log_position, hash, service_id, member_id, cluster_id: -1 };
-        self.requests.report_state_hash(&message);
+        self.next_hash_time = next_hash_time(self.event.time, self.event.time_unit);
+        if !self.gate.is_active() {
+            let state = self.state();
+            self.report_hash(state);
+        }
         self.report_rules();
     }
 
@@ -357,7 +390,21 @@ impl Host {
         let decoded =
             Log::decode(message).map_err(|error| format!("invalid log message: {error}"))?;
         self.event.position = position;
-        let Some(event) = decoded else { return Ok(EventOutcome::Continue) };
+        let Some(event) = decoded else {
+            return self.on_own_entry(message).map(|()| EventOutcome::Continue);
+        };
+        if self.needs_attention {
+            self.before_event(matches!(event, Log::NewLeadershipTermEvent(_)));
+        }
+        match event {
+            Log::SessionMessageHeader(_) | Log::TimerEvent(_) => self.gate.on_command(position),
+            Log::SessionOpenEvent(_) | Log::SessionCloseEvent(_) => {
+                self.gate.on_session_event(position);
+            }
+            Log::NewLeadershipTermEvent(_) => self.gate.on_new_term(position),
+            Log::ClusterActionRequest(_) | Log::MembershipChangeEvent(_) => {}
+        }
+        self.needs_attention = self.gate.needs_attention();
         match event {
             Log::SessionMessageHeader(header) => {
                 self.on_session_message(&header, SessionMessageHeader::payload(message));
@@ -368,6 +415,7 @@ impl Host {
                 self.call(format_args!("on_timer (timer {})", timer.0), |service, cluster| {
                     service.on_timer(cluster, timer)
                 });
+                self.after_command(position);
                 if Signal::of(timer.0).is_some_and(|signal| signal != Signal::Alarm) {
                     self.report_rules();
                 }
@@ -434,6 +482,9 @@ impl Host {
                 session.map_or_else(|| "a service".into(), |id| format!("session {}", id.0));
             let method = format!("on_session_message ({} bytes from {sender})", payload.len());
             self.on_panic(&method, &*panic);
+        }
+        if self.has_receipts_work {
+            self.after_command(self.event.position);
         }
     }
 

@@ -6,6 +6,7 @@ use runtime::Nanos;
 use wire::cluster::ingress::{SESSION_HEADER_LENGTH, SessionMessageHeader};
 use wire::position::StreamId;
 
+use super::held::Held;
 use crate::cluster::{Egress, SendError};
 use crate::interface::message_claim::MessageClaim;
 use crate::service::ClusterSessionId;
@@ -35,6 +36,7 @@ pub(crate) struct Sessions {
     is_waiting: bool,
     /// Whether a publication may be pending. While this is false, `poll` skips its search.
     has_pending: bool,
+    pub(crate) held: Held,
 }
 
 /// A session as the log or a snapshot describes it, and the publication to its client.
@@ -137,6 +139,57 @@ impl Sessions {
     pub(crate) fn disconnect_all(&mut self) {
         self.sessions.iter_mut().for_each(|session| session.publication = PublicationState::None);
         self.is_waiting = false;
+        self.held.clear();
+    }
+
+    /// Sends the messages that have waited for a fingerprint, and may leave now.
+    #[inline]
+    pub(crate) fn send_released(&mut self) {
+        if self.held.releasable() == 0 {
+            return;
+        }
+        let Self { ids, sessions, held, .. } = self;
+        held.send_released(|(id, message)| {
+            match ids.binary_search(id).map(|at| &sessions[at].publication) {
+                Ok(PublicationState::Open(publication)) => {
+                    offer(publication, message, &[]) != Err(OfferError::BackPressured)
+                }
+                _ => true,
+            }
+        });
+    }
+
+    /// A claim among the messages that wait, with the errors of one in the client's stream.
+    /// `longest` gives the limit of that stream.
+    #[cold]
+    fn claim_held(
+        &mut self,
+        session: ClusterSessionId,
+        length: usize,
+        longest: fn(&Publication) -> usize,
+    ) -> Result<MessageClaim<'_>, SendError> {
+        let Some((publication, header)) = self.publication_and_header(session)? else {
+            return Ok(MessageClaim::unsent(length));
+        };
+        let longest = longest(publication).saturating_sub(SESSION_HEADER_LENGTH);
+        if length > longest {
+            return Err(SendError::TooLong { length, longest });
+        }
+        let messages = self.held.reserve(header.len() + length).ok_or(SendError::BackPressured)?;
+        Ok(MessageClaim::in_list_after(messages, session, &header, length))
+    }
+
+    #[cold]
+    fn send_held(&mut self, session: ClusterSessionId, parts: &[&[u8]]) -> Result<(), SendError> {
+        let length = parts.iter().map(|part| part.len()).sum();
+        let mut claim = self.claim_held(session, length, Publication::message_length_max)?;
+        let mut offset = 0;
+        for part in parts {
+            claim.write(offset, part);
+            offset += part.len();
+        }
+        claim.commit();
+        Ok(())
     }
 
     /// Whether the container has to wait before it reads the next event, because the driver is
@@ -173,6 +226,8 @@ impl Sessions {
     pub(crate) fn poll(&mut self, handle: &Handle, now: Nanos) -> (usize, Option<String>) {
         let (mut done, mut refused) = (0, None);
         self.is_waiting = false;
+        self.send_released();
+        self.held.expire(now);
         if !std::mem::take(&mut self.has_pending) {
             return (done, refused);
         }
@@ -209,6 +264,9 @@ impl Sessions {
 
 impl Egress for Sessions {
     fn send(&mut self, session: ClusterSessionId, parts: &[&[u8]]) -> Result<(), SendError> {
+        if self.held.takes() {
+            return self.send_held(session, parts);
+        }
         let Some((publication, header)) = self.publication_and_header(session)? else {
             return Ok(());
         };
@@ -227,6 +285,9 @@ impl Egress for Sessions {
         session: ClusterSessionId,
         length: usize,
     ) -> Result<MessageClaim<'_>, SendError> {
+        if self.held.takes() {
+            return self.claim_held(session, length, Publication::payload_length_max);
+        }
         let Some((publication, header)) = self.publication_and_header(session)? else {
             return Ok(MessageClaim::unsent(length));
         };

@@ -29,6 +29,11 @@ pub trait Managed {
     fn format(&self) -> u32 {
         0
     }
+    /// A hash of all answers so far, and of the parts of the state whose hash is kept up to date.
+    /// It is asked for after each command.
+    fn running_hash(&self) -> Option<u64> {
+        None
+    }
     /// Tells apart the services that one executable can run.
     fn type_name(&self) -> &'static str {
         ""

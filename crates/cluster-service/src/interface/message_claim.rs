@@ -19,7 +19,7 @@ pub struct MessageClaim<'a> {
 enum Target<'a> {
     /// The client's stream. The space begins with the session header.
     Stream(Claim<'a>),
-    /// A list of messages, for tests of services.
+    /// A list of messages: those that wait for a fingerprint, or those of a test.
     List {
         messages: &'a mut Vec<(ClusterSessionId, Vec<u8>)>,
         session: ClusterSessionId,
@@ -37,7 +37,18 @@ impl<'a> MessageClaim<'a> {
         session: ClusterSessionId,
         length: usize,
     ) -> Self {
-        let message = vec![0; length];
+        Self::in_list_after(messages, session, &[], length)
+    }
+
+    /// The same for a message that begins with `header`.
+    pub(crate) fn in_list_after(
+        messages: &'a mut Vec<(ClusterSessionId, Vec<u8>)>,
+        session: ClusterSessionId,
+        header: &[u8],
+        length: usize,
+    ) -> Self {
+        let mut message = vec![0; header.len() + length];
+        message[..header.len()].copy_from_slice(header);
         Self { length, target: Target::List { messages, session, message } }
     }
 
@@ -74,7 +85,8 @@ impl<'a> MessageClaim<'a> {
         match &mut self.target {
             Target::Stream(claim) => claim.write(SESSION_HEADER_LENGTH + offset, bytes),
             Target::List { message, .. } => {
-                message[offset..offset + bytes.len()].copy_from_slice(bytes);
+                let start = message.len() - length + offset;
+                message[start..start + bytes.len()].copy_from_slice(bytes);
             }
             Target::Nothing => {}
         }

@@ -1,8 +1,9 @@
 //! Writes and reads the container's own part of a snapshot: a begin marker, the open sessions, the
-//! newest events of the feed and an end marker. The service's part follows the end marker.
+//! newest events of the feed, the confirmed hash and an end marker. The service's part follows.
 
 use wire::cluster::TimeUnit;
 use wire::cluster::feed::FeedTail;
+use wire::cluster::fingerprint::SnapshotFingerprint;
 use wire::cluster::snapshot::{
     ClientSession, SNAPSHOT_TYPE_SERVICE, SnapshotMark, SnapshotMarker, SnapshotRecord,
 };
@@ -38,6 +39,7 @@ pub(crate) fn write(host: &Host, pending: &mut PendingSnapshot) {
         );
     }
     host.tail.records().for_each(|record| write_message(&mut writer, &record));
+    host.gate.record().iter().for_each(|record| write_message(&mut writer, record));
     write_message(&mut writer, &marker(SnapshotMark::End));
 }
 
@@ -107,6 +109,9 @@ pub(crate) fn read(
         }
         (LoadProgress::Sessions, None) => {
             FeedTail::decode(message).into_iter().for_each(|record| host.tail.restore(record));
+            if let Ok(record) = SnapshotFingerprint::decode(message) {
+                host.on_snapshot_fingerprint(record)?;
+            }
             Ok(progress)
         }
         (LoadProgress::Start, _) => Err("the begin marker is missing".to_string()),
@@ -126,6 +131,7 @@ fn on_begin_marker(host: &mut Host, marker: &SnapshotMarker) -> Result<(), Strin
         ));
     }
     host.check_version(marker.app_version)?;
+    host.has_snapshot = true;
     let (expected, snapshot_position) = (host.event.position.0, marker.log_position);
     // After `seed-recording-log-from-snapshot` of Aeron's ClusterTool, the log begins again at
     // position 0, and the snapshot still names its position in the old log.

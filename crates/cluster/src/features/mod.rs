@@ -8,6 +8,8 @@ pub mod backup_server;
 pub(crate) mod corruption;
 mod diagnosis;
 pub mod disk_space;
+#[doc(hidden)]
+pub mod fingerprints;
 pub mod identity;
 mod interface;
 pub(crate) mod operators;
@@ -50,6 +52,7 @@ features! { |member, start|
     snapshot_check: snapshot_check::SnapshotValidation => default();
     transfer: transfer::Transfer => new(member, start.now);
     state_hash: state_hash::StateHashes => default();
+    fingerprints: fingerprints::Fingerprints => default();
     rules: rules::Rules => default();
     replacement: replacement::ReplacementExchange => from(start.replacements);
     snapshot_join: snapshot_join::Join => new(member, start.ports, start.join, &start.archive);

@@ -4,6 +4,7 @@
 use client::{ExclusivePublication, OfferError};
 use consensus::{LogAction, Outcome, SessionHeader};
 use wire::bytes::{EncodeError, SemanticVersion};
+use wire::cluster::fingerprint::FingerprintMessage;
 use wire::cluster::ingress::{SESSION_HEADER_LENGTH, SessionMessageHeader, payload_length_max};
 use wire::cluster::log::{
     ClusterAction, ClusterActionRequest, Log, NewLeadershipTermEvent, SessionCloseEvent,
@@ -72,6 +73,16 @@ impl LogPublisher {
         let before = self.publication.position();
         let payload = encode(action, before, &mut self.buffer)?;
         outcome(self.publication.offer_vectored(&[&self.buffer, payload]))
+    }
+
+    /// Appends a marker or a fingerprint. Fails like [`Self::append`].
+    pub(crate) fn append_own(
+        &mut self,
+        entry: &FingerprintMessage,
+    ) -> Result<Outcome, AppendError> {
+        self.buffer.resize(entry.encoded_length(), 0);
+        entry.encode(&mut self.buffer)?;
+        outcome(self.publication.offer(&self.buffer))
     }
 
     /// Appends a client's message with the header that the core returned for it.

@@ -1,5 +1,6 @@
 //! Bugs that simulation tests inject into the core: see [`runtime::point::is_bug_injected`].
 
+use consensus::fingerprints::FingerprintRule;
 use consensus::storage::{StorageRule, StorageRules};
 use consensus::{Consensus, ProgressRule};
 
@@ -24,6 +25,11 @@ const STORAGE_BUGS: [(&str, StorageRule); 4] = [
     ("purges-beyond-own-snapshot", StorageRule::PurgeWithinOwnSnapshot),
 ];
 
+const FINGERPRINT_BUGS: [(&str, FingerprintRule); 2] = [
+    ("fingerprint-of-leader", FingerprintRule::Quorum),
+    ("tail-unwitnessed", FingerprintRule::Witness),
+];
+
 /// All rules, unless a simulation test has injected a bug.
 pub(crate) fn storage_rules() -> StorageRules {
     let bug = STORAGE_BUGS.into_iter().find(|(name, _)| runtime::point::is_bug_injected(name));
@@ -35,6 +41,11 @@ pub(crate) fn apply(core: &mut Consensus) {
     for (name, rule) in BUGS {
         if runtime::point::is_bug_injected(name) {
             core.switch_off(rule);
+        }
+    }
+    for (name, rule) in FINGERPRINT_BUGS {
+        if runtime::point::is_bug_injected(name) {
+            core.switch_off_for_fingerprints(rule);
         }
     }
 }

@@ -12,6 +12,7 @@ use consensus::{Consensus, Outcome, ServiceAction, ServiceId, ServiceInput};
 use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError};
 use wire::cluster::feed::FeedSources;
+use wire::cluster::fingerprint::StateVote;
 use wire::cluster::retention::SnapshotCommand;
 use wire::cluster::rules::RulesReport;
 use wire::cluster::state_hash::StateHash;
@@ -122,6 +123,8 @@ pub struct Services {
     queries: Vec<MembersQuery>,
     /// The hashes that [`Services::receive`] has read, and the caller has not taken yet.
     state_hashes: VecDeque<StateHash>,
+    /// The newest vote of each service, until the caller takes it.
+    pub(crate) votes: Vec<StateVote>,
     /// The last report of a typed service.
     rules: Option<Vec<u8>>,
     /// Whether a container has asked from where to copy events.
@@ -140,6 +143,7 @@ impl Services {
             next_watch: Nanos(0),
             queries: Vec::new(),
             state_hashes: VecDeque::new(),
+            votes: Vec::new(),
             rules: None,
             wants_feed_sources: false,
             buffer: Vec::new(),
@@ -174,7 +178,13 @@ impl Services {
                     Ok(None) if FeedSources::decode(message.payload()).is_ok() => {
                         self.wants_feed_sources = true;
                     }
-                    Ok(None) => state_hashes.extend(StateHash::decode(message.payload())),
+                    Ok(None) => match StateVote::decode(message.payload()) {
+                        Ok(vote) => {
+                            self.votes.retain(|it| it.service_id != vote.service_id);
+                            self.votes.push(vote);
+                        }
+                        Err(_) => state_hashes.extend(StateHash::decode(message.payload())),
+                    },
                     Err(error) => on_error(error.into()),
                 }
                 Action::Continue

@@ -188,6 +188,8 @@ impl Context {
             loss,
             state,
             control,
+            // They have a model check of their own.
+            fingerprints: _,
             out: _,
             counters: _,
             halt,

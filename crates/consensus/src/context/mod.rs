@@ -13,6 +13,7 @@ use crate::context::waits::{FailedCopies, Wait, Waits};
 use crate::election::candidacy::Electorate;
 use crate::election::leadership::Leadership;
 use crate::election::votes::Votes;
+use crate::fingerprints::Recorder;
 use crate::interface::action::{ActionQueues, ArchiveAction, Persist, ServiceAction};
 use crate::interface::config::Config;
 use crate::interface::id::{LeadershipTermId, MemberId};
@@ -147,6 +148,7 @@ pub(crate) struct Context {
     pub(crate) loss: Option<Loss>,
     pub(crate) state: ReplicatedState,
     pub(crate) control: Control,
+    pub(crate) fingerprints: Recorder,
     pub(crate) out: ActionQueues,
     pub(crate) counters: Counters,
     pub(crate) halt: Option<Halt>,
@@ -190,6 +192,11 @@ impl Context {
             loss: recovery.loss,
             state: ReplicatedState::new(&config),
             control: Control::new(),
+            fingerprints: Recorder::new(
+                config.member_id,
+                config.members.len(),
+                config.service_count,
+            ),
             out: ActionQueues::default(),
             counters: Counters {
                 // If `cut` is `None`, an earlier run has already counted the loss and truncated the

@@ -3,6 +3,7 @@
 
 use alloc::string::String;
 
+use wire::cluster::fingerprint::StateVote;
 use wire::cluster::progress::ProgressReport;
 use wire::cluster::query::MemberRead;
 use wire::cluster::transfer::{MemberTransfer, TransferAck};
@@ -66,6 +67,10 @@ pub enum Extension<'a> {
     Read(MemberRead),
     /// No query waits for a read position any more.
     QueriesEnded,
+    /// What a service of this member or of another one says about its state.
+    StateVote(StateVote),
+    /// An operator accepts the state of a quorum in which no build can vouch for the last answers.
+    WitnessWaived,
 }
 
 impl Consensus {
@@ -101,6 +106,12 @@ impl Consensus {
             Extension::Progress(report) => self.on_progress_report(&report, now),
             Extension::Read(message) => self.on_read_message(&message, now.mono),
             Extension::QueriesEnded => self.reads.cancel_tickets(),
+            Extension::StateVote(vote) => {
+                if self.ctx.members.contains(MemberId(vote.member_id)) {
+                    self.ctx.fingerprints.on_vote(vote, now.mono);
+                }
+            }
+            Extension::WitnessWaived => self.ctx.fingerprints.waive_witness(),
         }
     }
 }

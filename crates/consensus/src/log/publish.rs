@@ -62,8 +62,9 @@ fn drain_counted(
         append_term(leader, ctx, perform)?;
         *count += 1;
         leader.complete(ctx);
+        ctx.fingerprints.begin_term(ctx.now.mono);
     }
-    if !leader.is_election_complete() {
+    if !leader.is_election_complete() || ctx.awaits_fingerprint() {
         return Ok(());
     }
     if let Some(request) = ctx.control.request {

@@ -28,6 +28,7 @@ use crate::Consensus;
 use crate::Status;
 use crate::context::Context;
 use crate::election::{self, Election, ElectionState};
+use crate::fingerprints::Intent;
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::state::control::ModuleState;
 use clients::Clients;
@@ -179,6 +180,7 @@ impl Transfers {
         ctx.log.committed() >= end
             && self.applied_position(ctx) >= end
             && has_log(successor)
+            && ctx.fingerprints.allows(Intent::HandOver, end, ctx.mono())
             && (waited >= OTHER_FOLLOWERS_TIMEOUT || !ctx.members.others().any(is_awaited))
     }
 

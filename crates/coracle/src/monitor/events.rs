@@ -121,6 +121,7 @@ struct MemberHistory {
     /// How many clients over the session limit were reported, and the time of the last report.
     reported_over_limit: Option<(i64, i64)>,
     stalls: StallReporter,
+    format: maintenance::FormatReporter,
     /// Since when a snapshot is counted, but not in the recording log.
     unrecorded_since_ms: Option<i64>,
 }
@@ -153,6 +154,7 @@ impl EventDetector {
             let history = self.member.get_or_insert_default();
             // A stall comes before the election that it causes.
             history.stalls.on_status(status, &mut changes);
+            history.format.on_status(current, status.time_ms, &mut changes);
             history.advance(current, status.time_ms, &mut changes);
         }
         changes

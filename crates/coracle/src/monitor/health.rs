@@ -3,6 +3,7 @@
 //! events, metrics and the status page only show this result. docs/operating/monitoring.md has the
 //! rules.
 
+use cluster::fingerprints::Wait;
 use consensus::ModuleState;
 use runtime::Nanos;
 use wire::cluster::progress::StallCause;
@@ -211,6 +212,10 @@ fn summarize(
     if is_in_state(consensus, ModuleState::Suspended) {
         return no_answers("the cluster is suspended");
     }
+    match Wait::from_code(consensus.fingerprint_wait) {
+        Wait::None | Wait::Unconfirmed => {}
+        wait => return no_answers(&wait.to_string()),
+    }
     let count = |conditions: &[Condition]| {
         progress.members.iter().filter(|peer| conditions.contains(&peer.condition)).count()
     };
@@ -244,7 +249,8 @@ fn why_not_in_service(consensus: &ConsensusStatus) -> Option<String> {
         Phase::InService
             if is_in_state(ModuleState::Active) || is_in_state(ModuleState::Snapshot) =>
         {
-            return None;
+            let wait = Wait::from_code(consensus.fingerprint_wait);
+            return (wait != Wait::None).then(|| wait.to_string());
         }
         Phase::InService if is_in_state(ModuleState::Suspended) => "the cluster is suspended",
         Phase::InService => "the member is shutting down",

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cluster::counters::{Gauge, RECOVERY_TYPE, SESSION_TYPE};
 use cluster::retention::counters::SnapshotCounter;
-use cluster::{statistics, transfer};
+use cluster::{fingerprints, statistics, transfer};
 use consensus::ElectionState;
 use memory::counters::CounterRecord;
 use runtime::Now;
@@ -161,6 +161,9 @@ impl<'a> MemberCounters<'a> {
             follower_snapshot_count: count(SnapshotCounter::TakenAlone.type_id()),
             copied_snapshot_count: count(SnapshotCounter::Copied.type_id()),
             transfer_count: count(transfer::COUNT_TYPE),
+            format: self.value_of_type(fingerprints::FORMAT.type_id),
+            holds_output: count(fingerprints::HOLDS.type_id) > 0,
+            fingerprint_wait: count(fingerprints::WAIT.type_id),
             join: self.join(),
             error_count: value(Gauge::Errors),
             services: self.services(commit_position),

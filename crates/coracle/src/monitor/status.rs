@@ -249,6 +249,15 @@ pub struct ConsensusStatus {
     /// How often this member has transferred its leadership to another one.
     #[serde(default)]
     pub transfer_count: i64,
+    /// The format in force; `None` unless a service of this version has a state hash.
+    #[serde(default)]
+    pub format: Option<i64>,
+    /// Whether answers wait for fingerprints, as they do while the members run different builds.
+    #[serde(default)]
+    pub holds_output: bool,
+    /// The value of the metric `member_fingerprint_wait`: 0 unless they wait for long.
+    #[serde(default)]
+    pub fingerprint_wait: i64,
     /// The last attempt to join the cluster from another member's snapshot; `None` if there was no
     /// attempt since the member started.
     pub join: Option<Join>,

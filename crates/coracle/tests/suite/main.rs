@@ -6,6 +6,7 @@ mod connection;
 mod hung_service;
 mod node;
 mod queries;
+mod releases;
 mod service_endings;
 mod state_hash;
 mod transport;

@@ -1,4 +1,4 @@
-//! Three real nodes compare the state hashes of their two services.
+//! Three real nodes compare the state hashes of their two services, in a log without fingerprints.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -40,8 +40,9 @@ impl ClusteredService for Counter {
         Step::Done
     }
 
+    /// Without a hash at its start, a new cluster does not activate the newest format.
     fn state_hash(&self) -> Option<u64> {
-        Some(self.0)
+        (self.0 > 0).then_some(self.0)
     }
 }
 

@@ -49,7 +49,7 @@ messages! {
             is_new: bool,
             /// No other build has answered commands that lack a fingerprint.
             is_witness: bool,
-            /// The service has come to the state in which that other build ended on this member.
+            /// The service has come to the state in which that other build stopped on this member.
             has_receipt: bool,
         }
         /// In the container's part of a snapshot.
@@ -62,9 +62,25 @@ messages! {
             format: i32,
             is_of_shutdown: bool,
         }
-        /// The file that a service leaves when it ends in order: its last state.
-        Receipt = 1904 { log_position: i64, hash: i64, build: i64, checksum: i64 }
     }
+}
+
+/// Length of the file `receipt-N.dat`. It begins with three receipts.
+pub const RECEIPT_FILE_LENGTH: usize = 4096;
+/// Position, hash, build and a checksum, each as an i64.
+pub const RECEIPT_LENGTH: usize = 32;
+
+/// Says that a build has answered nothing beyond a position on one member, and from which state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    /// Of the last event that the build has executed.
+    pub log_position: i64,
+    /// The hash after that event.
+    pub hash: i64,
+    /// The build.
+    pub build: i64,
+    /// Whether the hash is the running one of a typed service, and not the whole state hash.
+    pub is_running: bool,
 }
 
 #[cfg(test)]

@@ -5,9 +5,10 @@ use runtime::Now;
 use wire::cluster::operator::{Command, Outcome};
 use wire::position::Position;
 
+use crate::features::fingerprints::{Refusal, Request};
 use crate::features::retention::counters::{FOLLOWER_RESULT, FOLLOWER_TOGGLE, TOGGLE_REQUESTED};
 use crate::features::rules::SwitchError;
-use crate::features::{Member, rules, transfer};
+use crate::features::{Member, fingerprints, rules, transfer};
 
 pub(super) type Answer = (Outcome, String);
 
@@ -25,6 +26,18 @@ fn answer(outcome: Outcome, text: &str) -> Answer {
 
 fn rules_overview(Member { counters, .. }: &Member) -> Answer {
     (Outcome::Done, rules::overview(counters.get(rules::RULES), counters.values(rules::NEWEST)))
+}
+
+fn begin_fingerprint_request(member: &mut Member, command: Command) -> Result<(), Answer> {
+    let control = member.counters.values(fingerprints::CONTROL).next();
+    match (control, Request::of_command_code(command.code())) {
+        (Some((_, ..=0)), Some(request)) => {
+            member.counters.set(fingerprints::CONTROL, request as i64);
+            Ok(())
+        }
+        (None, _) => Err((Outcome::Refused, Refusal::NoStateHash.to_string())),
+        _ => Err(answer(Outcome::Refused, "another request is under way")),
+    }
 }
 
 impl Execution {
@@ -73,6 +86,9 @@ impl Execution {
             Command::Rules => {
                 member.counters.set(rules::CONTROL, argument.into());
                 return Ok(this);
+            }
+            _ if Request::of_command_code(command.code()).is_some() => {
+                return begin_fingerprint_request(member, command).map(|()| this);
             }
             Command::Resume if is_suspended => Control::Resume,
             Command::Resume => return refuse("the cluster is not suspended"),
@@ -133,6 +149,12 @@ impl Execution {
                 Ok(()) => Some(rules_overview(member)),
                 Err(error) => failed(&error.to_string()),
             },
+            _ if Request::of_command_code(self.command.code()).is_some() => {
+                match Refusal::result_of(member.counters.get(fingerprints::CONTROL))? {
+                    Ok(()) => done(&Request::of_command_code(self.command.code())?.result()),
+                    Err(error) => failed(&error.to_string()),
+                }
+            }
             Command::Shutdown | Command::Abort
                 if status.module_state() == ModuleState::Terminating =>
             {

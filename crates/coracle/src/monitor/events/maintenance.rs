@@ -1,13 +1,15 @@
 //! Finds the cluster events that exist in Coracle but not in Aeron: purges, snapshots taken by a
-//! single follower, transfers of leadership, and joins from a snapshot.
+//! single follower, transfers of leadership, formats, and joins from a snapshot.
 
+use wire::cluster::rules::FORMAT;
 use wire::cluster::snapshot_join::JoinPhase;
 
 use super::{Change, Level};
-use crate::monitor::status::{ConsensusStatus, Join};
+use crate::monitor::status::{ConsensusStatus, Join, Phase};
 
 /// Interval in milliseconds between progress reports while a member copies a snapshot.
 const PROGRESS_INTERVAL_MS: i64 = 5_000;
+const FORMAT_DELAY_MS: i64 = 10_000;
 
 /// Compares two statuses of the same run of a member.
 pub(super) fn find_changes(
@@ -42,6 +44,34 @@ pub(super) fn find_changes(
             previous.leadership_term_id
         );
         changes.push((Level::Info, "LEADERSHIP_TRANSFERRED", text));
+    }
+}
+
+/// Reports the format once it has lasted: a new cluster has the earlier one for a moment, and so has
+/// a member that replays its log.
+#[derive(Default)]
+pub(super) struct FormatReporter {
+    /// The format of a member in service, and since when.
+    seen: Option<(i64, i64)>,
+    /// The newest format is the usual one, so it is reported only after an earlier one.
+    has_reported_earlier: bool,
+}
+
+impl FormatReporter {
+    pub(super) fn on_status(&mut self, now: &ConsensusStatus, ms: i64, changes: &mut Vec<Change>) {
+        let Some(format) = now.format.filter(|_| now.phase == Phase::InService) else { return };
+        let seen = self.seen.filter(|it| it.0 == format).unwrap_or((format, ms));
+        let is_earlier = format < FORMAT.into();
+        self.seen = Some(seen);
+        if is_earlier == self.has_reported_earlier || is_earlier && ms - seen.1 < FORMAT_DELAY_MS {
+            return;
+        }
+        self.has_reported_earlier = is_earlier;
+        let (level, remedy) = match is_earlier {
+            true => (Level::Warning, ": releases are not checked until `coracle activate`"),
+            false => (Level::Info, ""),
+        };
+        changes.push((level, "FORMAT", format!("format {format} is in force{remedy}")));
     }
 }
 

@@ -1,0 +1,148 @@
+//! [`Held`]: the messages to clients that wait for a fingerprint.
+
+use runtime::Nanos;
+
+use crate::service::ClusterSessionId;
+
+/// With this many bytes waiting, a further message counts as back pressured.
+const BYTES_MAX: usize = 64 << 20;
+/// For how long a released message waits for a client that reads too slowly.
+const PATIENCE: Nanos = Nanos::from_secs(1);
+
+/// A message, with its header.
+pub(super) type Message = (ClusterSessionId, Vec<u8>);
+
+/// Messages in the order in which the service has sent them. They are copied and allocated, but only
+/// while the members run different builds.
+#[derive(Default)]
+pub(crate) struct Held {
+    messages: Vec<Message>,
+    bytes: usize,
+    /// Whether the state has events that are not confirmed.
+    is_holding: bool,
+    /// How many messages precede the last marker, and how many may leave.
+    marked: usize,
+    released: usize,
+    /// Since when released messages have been waiting for their clients.
+    blocked_since: Option<Nanos>,
+}
+
+impl Held {
+    /// Whether a message has to wait here: for a fingerprint, or behind earlier ones.
+    #[inline]
+    pub(super) const fn takes(&self) -> bool {
+        self.is_holding || !self.messages.is_empty()
+    }
+
+    /// The list to which a message of this length is to be added; `None` if there is no room.
+    pub(super) fn reserve(&mut self, length: usize) -> Option<&mut Vec<Message>> {
+        let has_room = self.bytes + length <= BYTES_MAX;
+        self.bytes += if has_room { length } else { 0 };
+        has_room.then_some(&mut self.messages)
+    }
+
+    /// What is sent from now on waits.
+    pub(crate) fn hold(&mut self) {
+        self.released = self.releasable();
+        self.is_holding = true;
+    }
+
+    pub(crate) const fn on_marker(&mut self) {
+        self.marked = self.messages.len();
+    }
+
+    pub(crate) fn release_marked(&mut self) {
+        self.released = self.released.max(self.marked);
+    }
+
+    /// Also what is sent from now on.
+    pub(crate) const fn release_all(&mut self) {
+        self.is_holding = false;
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self { is_holding: self.is_holding, ..Self::default() };
+    }
+
+    #[inline]
+    pub(super) const fn releasable(&self) -> usize {
+        if self.is_holding { self.released } else { self.messages.len() }
+    }
+
+    /// Passes the released messages to `send`, which returns false if the client has no room. Its
+    /// messages then stay in their order, and delay no other client.
+    pub(super) fn send_released(&mut self, mut send: impl FnMut(&Message) -> bool) {
+        let (count, marked) = (self.releasable(), self.marked);
+        let (mut index, mut blocked) = (0, Vec::new());
+        self.released = count;
+        self.messages.retain(|message| {
+            index += 1;
+            if index > count || blocked.contains(&message.0) {
+                return true;
+            } else if !send(message) {
+                blocked.push(message.0);
+                return true;
+            }
+            self.released -= 1;
+            self.marked -= usize::from(index <= marked);
+            false
+        });
+        // Also forgets the room of claims that the service has not committed.
+        self.bytes = self.messages.iter().map(|it| it.1.len()).sum();
+        self.blocked_since = self.blocked_since.filter(|_| !blocked.is_empty());
+    }
+
+    /// Drops what clients have not taken in time, as it would be dropped without a wait.
+    pub(super) fn expire(&mut self, now: Nanos) {
+        if self.releasable() > 0 && now - *self.blocked_since.get_or_insert(now) >= PATIENCE {
+            self.send_released(|_| true);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn add(held: &mut Held, session: i64, byte: u8) {
+        held.reserve(1).unwrap().push((ClusterSessionId(session), vec![byte]));
+    }
+
+    fn sent(held: &mut Held, slow_session: i64) -> Vec<u8> {
+        let mut sent = Vec::new();
+        held.send_released(|(session, bytes)| {
+            sent.extend(bytes.iter().filter(|_| session.0 != slow_session));
+            session.0 != slow_session
+        });
+        sent
+    }
+
+    #[test]
+    fn a_fingerprint_releases_only_what_precedes_its_marker() {
+        let mut held = Held::default();
+        held.hold();
+        add(&mut held, 1, 1);
+        held.on_marker();
+        add(&mut held, 1, 2);
+        assert_eq!(sent(&mut held, 0), []);
+        held.release_marked();
+        assert_eq!(sent(&mut held, 0), [1]);
+        held.release_marked();
+        assert_eq!(sent(&mut held, 0), []);
+        held.release_all();
+        assert_eq!((sent(&mut held, 0), held.takes()), (vec![2], false));
+    }
+
+    #[test]
+    fn a_slow_client_keeps_its_order_for_a_second_and_delays_no_other() {
+        let mut held = Held::default();
+        [(1, 1), (2, 2), (1, 3)].into_iter().for_each(|(session, it)| add(&mut held, session, it));
+        assert_eq!(sent(&mut held, 1), [2]);
+        assert_eq!(sent(&mut held, 0), [1, 3]);
+        add(&mut held, 1, 4);
+        [0, 999].into_iter().for_each(|millis| held.expire(Nanos::from_millis(millis)));
+        assert!(held.takes());
+        held.expire(PATIENCE);
+        assert!(!held.takes() && held.reserve(BYTES_MAX + 1).is_none());
+    }
+}

@@ -1,0 +1,198 @@
+//! Passes the votes of services to the core and to the other members, and appends the core's markers
+//! and fingerprints (docs/internals/fingerprints.md).
+
+mod request;
+
+use consensus::fingerprints::{Append, Doubt};
+use consensus::{ElectionState, Extension, Outcome, PeerMessage};
+use runtime::{Halt, Nanos, Now, Work};
+use wire::cluster::fingerprint::StateVote;
+use wire::cluster::rules::FORMAT as NEWEST_FORMAT;
+use wire::message::Message as _;
+use wire::position::Position;
+
+pub use request::{Refusal, Request, Wait};
+
+use crate::features::{Feature, Member, Route, Rows};
+
+wire::counters! {
+    pub const COUNTERS;
+    /// The format in force: 3 until `coracle activate`. Exists if a service has a state hash.
+    FORMAT = 953, "Cluster format" => "member_format";
+    /// Why output waits for long: 1 the state of this member is not confirmed yet; on the leader
+    /// also 2 too few services vote, 3 they disagree, 4 none is a witness. Otherwise 0.
+    WAIT = 954, "Cluster fingerprint wait" => "member_fingerprint_wait";
+    /// 1 while the output of this member waits for fingerprints, as it does while builds differ.
+    HOLDS = 955, "Cluster output held" => "member_output_held";
+    /// An operator's request: 1 to activate, 2 to confirm. Then 0, or negative after a refusal.
+    CONTROL = 956, "Cluster fingerprint control";
+}
+
+/// The format of a log that names none.
+const FORMAT_BEFORE_ACTIVATION: i32 = 3;
+const SEND_INTERVAL: Nanos = Nanos::from_millis(200);
+/// A fingerprint takes milliseconds. After this time, the leader says why it has none.
+const DOUBT_DELAY: Nanos = Nanos::from_secs(3);
+
+#[derive(Default)]
+pub(crate) struct Fingerprints {
+    /// Whether a service of this member has a state hash.
+    is_used: bool,
+    next_send: Nanos,
+    /// The commit position when this member first was in service. It is ready once its services may
+    /// show their state there.
+    first_commit: Option<Position>,
+    is_confirmed: bool,
+    /// The lasting doubt that is in the error log.
+    reported: Option<Doubt>,
+    is_confirming: bool,
+}
+
+impl Feature for Fingerprints {
+    const MESSAGES: &[Route] = &[Route::of::<StateVote>("member_id")];
+    const COUNTERS: Rows = COUNTERS;
+
+    /// The next leader needs the votes for its first marker.
+    fn on_core_message(&mut self, message: &PeerMessage, now: Now) {
+        if matches!(message, PeerMessage::RequestVote(_)) {
+            self.next_send = now.mono;
+        }
+    }
+
+    fn on_message(&mut self, member: &mut Member, bytes: &[u8], now: Now) {
+        if let Ok(vote) = StateVote::decode(bytes) {
+            member.core.handle_extension(now, Extension::StateVote(vote));
+        }
+    }
+
+    fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
+        if self.is_used {
+            self.show(member, now);
+            self.execute_request(member, now);
+        }
+        Ok(Work::NONE)
+    }
+
+    #[inline]
+    fn before_tick(&mut self, member: &mut Member, _: bool, now: Now) -> Work {
+        while let Some(vote) = member.services.votes.pop() {
+            self.on_own_vote(member, vote, now);
+        }
+        Work::NONE
+    }
+
+    #[inline]
+    fn after_actions(&mut self, member: &mut Member, now: Now) -> Work {
+        if self.is_used { self.send(member, now).and(append(member, now)) } else { Work::NONE }
+    }
+}
+
+impl Fingerprints {
+    fn on_own_vote(&mut self, member: &mut Member, vote: StateVote, now: Now) {
+        let (cluster_id, member_id) = (member.settings.cluster_id, member.settings.own.id.0);
+        let status = member.core.status();
+        let subject = |it: &StateVote| (it.service_id, it.marker_position);
+        let is_known = status.fingerprints().own_votes().any(|it| subject(it) == subject(&vote));
+        // The many votes of a replay must not displace the messages of an election.
+        if !is_known && status.election_state() == ElectionState::Closed {
+            self.next_send = now.mono;
+        }
+        // A service that has lost its hash in a release must not stop the markers.
+        self.is_used |= vote.has_hash || vote.format > 0;
+        let vote = StateVote { member_id, cluster_id, ..vote };
+        member.core.handle_extension(now, Extension::StateVote(vote));
+    }
+
+    fn send(&mut self, Member { core, peers, .. }: &mut Member, now: Now) -> Work {
+        if now.mono >= self.next_send {
+            self.next_send = now.mono + SEND_INTERVAL;
+            for vote in core.status().fingerprints().own_votes() {
+                peers.send_to_all(|buffer| vote.encode(buffer));
+            }
+        }
+        Work::NONE.due(self.next_send)
+    }
+
+    fn show(&mut self, Member { core, counters, errors, .. }: &mut Member, now: Now) {
+        let (status, recorder) = (core.status(), core.status().fingerprints());
+        let released = recorder.own_votes().map(|it| it.released_position).min().unwrap_or(0);
+        if status.election_state() == ElectionState::Closed {
+            let first_commit = self.first_commit.get_or_insert_with(|| status.commit_position());
+            self.is_confirmed |= released >= first_commit.0;
+        }
+        let doubt = (status.is_leading() && recorder.is_holding())
+            .then(|| recorder.doubt(now.mono))
+            .flatten()
+            .filter(|(.., since)| now.mono - *since >= DOUBT_DELAY);
+        let wait = match doubt {
+            Some((Doubt::NoWitness, ..)) => Wait::NoWitness,
+            Some((Doubt::Disagreement, ..)) => Wait::Disagreement,
+            Some(_) => Wait::TooFewVotes,
+            None if self.is_confirmed => Wait::None,
+            None => Wait::Unconfirmed,
+        };
+        let doubt = doubt.map(|it| it.0);
+        if std::mem::replace(&mut self.reported, doubt) != doubt && doubt.is_some() {
+            errors.report(wait);
+        }
+        counters.set(FORMAT, format_of(recorder.own_votes()).into());
+        counters.set(WAIT, wait as i64);
+        counters.set(HOLDS, (released < i64::MAX).into());
+        if counters.values(CONTROL).next().is_none() {
+            counters.set(CONTROL, 0);
+        }
+    }
+
+    fn execute_request(&mut self, member: &mut Member, now: Now) {
+        let result = match member.counters.get(CONTROL) {
+            code if code == Request::Activate as i64 => activate(member, now),
+            code if code == Request::Confirm as i64 => self.confirm(member, now),
+            _ => return,
+        };
+        if result != Ok(false) {
+            self.is_confirming = false;
+            member.counters.set(CONTROL, result.map_or_else(Refusal::code, |_| 0));
+        }
+    }
+
+    /// Returns whether it is done.
+    fn confirm(&mut self, Member { core, .. }: &mut Member, now: Now) -> Result<bool, Refusal> {
+        let (status, recorder) = (core.status(), core.status().fingerprints());
+        if !status.is_leading() {
+            return Err(Refusal::NotLeader);
+        } else if matches!(recorder.doubt(now.mono), Some((Doubt::NoWitness, ..))) {
+            self.is_confirming = true;
+            core.handle_extension(now, Extension::WitnessWaived);
+            return Ok(false);
+        } else if !self.is_confirming {
+            return Err(Refusal::NothingToConfirm);
+        }
+        Ok(recorder.own_votes().all(|it| it.is_witness))
+    }
+}
+
+/// Returns whether the services have executed the entry.
+fn activate(Member { core, .. }: &mut Member, now: Now) -> Result<bool, Refusal> {
+    core.activate(now)?;
+    Ok(format_of(core.status().fingerprints().own_votes()) >= NEWEST_FORMAT.cast_signed())
+}
+
+fn format_of<'a>(votes: impl Iterator<Item = &'a StateVote>) -> i32 {
+    votes.map(|it| it.format).min().unwrap_or(0).max(FORMAT_BEFORE_ACTIVATION)
+}
+
+fn append(Member { core, log, errors, .. }: &mut Member, now: Now) -> Work {
+    let Some(publisher) = log.publisher() else { return Work::NONE };
+    let (count, due) = core.drain_fingerprints(now, |entry| {
+        let outcome = match entry {
+            Append::Event(event) => publisher.append(event),
+            Append::Message(message) => publisher.append_own(&message),
+        };
+        // The publication is unusable then, so the next event ends the member.
+        outcome.unwrap_or_else(|error| {
+            errors.report(error);
+            Outcome::BackPressured
+        })
+    });
+    Work::done(count).due(due)
+}

@@ -1,0 +1,297 @@
+//! [`Recorder`]: decides when a leader appends markers and fingerprints, and what they say.
+
+use wire::cluster::fingerprint::{Fingerprint, Marker, StateVote};
+use wire::cluster::rules::FORMAT;
+use wire::position::Position;
+use wire::time::Nanos;
+
+use super::FingerprintRule;
+use super::votes::{Doubt, Votes};
+use crate::interface::id::MemberId;
+
+/// The time between markers under load, while no output waits for them.
+const INTERVAL: Nanos = Nanos::from_secs(1);
+/// A burst of events has ended after this time without another.
+const QUIET: Nanos = Nanos::from_millis(20);
+/// Markers after bursts are at least this far apart, and [`SPACING_FACTOR`] times as far as the
+/// last fingerprint took. So a service whose hash is slow spends little of its time on it.
+const SPACING_MIN: Nanos = Nanos::from_millis(50);
+const SPACING_FACTOR: i64 = 20;
+/// For how long a snapshot waits for a fingerprint, and a marker without one holds up the next.
+const PATIENCE: Nanos = Nanos::from_secs(5);
+
+/// An entry that is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entry {
+    /// The timer event that activates the newest format for a typed service.
+    Format,
+    /// Lets the services hash their states.
+    Marker(Marker),
+    /// Records the hash of one service.
+    Fingerprint(Fingerprint),
+}
+
+/// What the leader is about to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Intent {
+    /// Append events.
+    Serve,
+    /// Hand over. No output may be left waiting.
+    HandOver,
+    /// Request a snapshot, which services take only of a confirmed state.
+    Snapshot,
+    /// The same, and then end the cluster.
+    Shutdown,
+}
+
+/// The last marker of this term.
+#[derive(Clone, Copy, Debug)]
+struct Round {
+    position: Position,
+    began: Nanos,
+    precedes_shutdown: bool,
+    /// The services below this id have their fingerprints.
+    next_service_id: i32,
+    /// Whether each of those has ended the waiting of output.
+    has_released: bool,
+    /// While the log ends here, no event has followed the marker.
+    quiet_end: Position,
+}
+
+/// What a member knows only for the term that it leads.
+#[derive(Clone, Copy, Debug, Default)]
+struct Term {
+    is_active: bool,
+    /// Whether the log had no command when the term began.
+    is_new: bool,
+    is_format_due: bool,
+    /// Whether output waits for fingerprints.
+    is_holding: bool,
+    round: Option<Round>,
+    spacing: Nanos,
+    /// The end of the log, and since when it has been there.
+    end: (Position, Nanos),
+    /// Since when a snapshot has been waiting.
+    waits_since: Option<Nanos>,
+}
+
+/// The part of a member that turns votes into entries of the log.
+#[derive(Clone, Debug)]
+pub struct Recorder {
+    votes: Votes,
+    term: Term,
+}
+
+impl Recorder {
+    /// For a member that has no votes yet.
+    #[must_use]
+    pub fn new(own_id: MemberId, member_count: usize, service_count: usize) -> Self {
+        Self { votes: Votes::new(own_id, member_count, service_count), term: Term::default() }
+    }
+
+    /// Switches a rule off, for tests.
+    pub const fn switch_off(&mut self, rule: FingerprintRule) {
+        self.votes.switched_off = Some(rule);
+    }
+
+    /// The caller has checked that the vote is of a member.
+    pub fn on_vote(&mut self, vote: StateVote, now: Nanos) {
+        self.votes.add(vote, now);
+    }
+
+    /// The last votes of this member's services.
+    pub fn own_votes(&self) -> impl Iterator<Item = &StateVote> + Clone {
+        self.votes.all_own()
+    }
+
+    /// This member has begun a term. Its services have voted after the last entry before it.
+    pub fn begin_term(&mut self, now: Nanos) {
+        let own = || self.votes.all_own();
+        self.term = Term {
+            is_active: own().any(|it| it.format > 0),
+            is_new: own().all(|it| it.is_new) && own().any(|it| it.has_hash),
+            is_holding: own().any(|it| it.released_position < i64::MAX),
+            ..Term::default()
+        };
+        self.votes.is_witness_waived = false;
+        // Only Coracle runs typed services, so the other members need not be heard first.
+        let is_typed = self.own_votes().any(|it| it.is_typed);
+        let own_id = self.own_votes().next().map(|it| MemberId(it.member_id));
+        if self.term.is_new && is_typed && own_id.is_some_and(|it| self.knows_format(it, now)) {
+            self.activate();
+        }
+    }
+
+    /// Whether all services of a member are heard, and know the newest format.
+    #[must_use]
+    pub fn knows_format(&self, member: MemberId, now: Nanos) -> bool {
+        self.votes.knows_format(member, now)
+    }
+
+    /// Whether this is a new cluster that waits to hear all its members before it activates.
+    pub(crate) const fn awaits_members(&self) -> bool {
+        self.term.is_new && !self.term.is_active
+    }
+
+    /// Puts the newest format in force, with the next entries.
+    pub fn activate(&mut self) {
+        if !self.term.is_active {
+            let is_format_due = self.own_votes().any(|it| it.is_typed);
+            self.term = Term { is_active: true, is_holding: true, is_format_due, ..self.term };
+        }
+    }
+
+    /// Lets a quorum confirm the last marker, although no witness is among it.
+    pub const fn waive_witness(&mut self) {
+        self.votes.is_witness_waived = true;
+    }
+
+    /// Whether the log has markers.
+    #[must_use]
+    pub const fn is_active(&self) -> bool {
+        self.term.is_active
+    }
+
+    /// Whether output waits for fingerprints.
+    #[must_use]
+    pub const fn is_holding(&self) -> bool {
+        self.term.is_active && self.term.is_holding
+    }
+
+    /// Whether the first marker of the term is missing. No command may precede it, because it says
+    /// whether the answers of this leader's build wait.
+    #[inline]
+    #[must_use]
+    pub const fn lacks_first_marker(&self) -> bool {
+        self.term.is_active && self.term.round.is_none()
+    }
+
+    /// Whether the leader may do what it intends, with a log that ends at `end`.
+    #[must_use]
+    pub fn allows(&self, intent: Intent, end: Position, now: Nanos) -> bool {
+        let Some(round) = self.term.round else { return !self.term.is_active };
+        let is_confirmed = round.quiet_end == end && self.is_complete(&round);
+        let is_hopeless = || {
+            self.term.waits_since.is_some_and(|since| now - since >= PATIENCE)
+                || self.doubt(now).is_some() && self.votes.have_all_voted(round.position, now)
+        };
+        match intent {
+            Intent::Serve => true,
+            Intent::HandOver => is_confirmed || !self.term.is_holding,
+            Intent::Snapshot => is_confirmed || is_hopeless(),
+            Intent::Shutdown => is_confirmed && round.precedes_shutdown || is_hopeless(),
+        }
+    }
+
+    /// Why the last marker has no fingerprint, and since when; `None` if it has one or can get it.
+    #[must_use]
+    pub fn doubt(&self, now: Nanos) -> Option<(Doubt, Position, Nanos)> {
+        let round = self.term.round.filter(|it| !self.is_complete(it))?;
+        let doubt = self.votes.decide(round.next_service_id, round.position, now).err()?;
+        Some((doubt, round.position, round.began))
+    }
+
+    /// The entry to append now. Report it with [`Self::on_appended`] once it is in the log.
+    pub fn next_entry(&mut self, intent: Intent, end: Position, now: Nanos) -> Option<Entry> {
+        let term = &mut self.term;
+        if !term.is_active {
+            return None;
+        } else if term.is_format_due {
+            return Some(Entry::Format);
+        }
+        if term.end.0 != end {
+            term.end = (end, now);
+        }
+        let is_waiting = matches!(intent, Intent::Snapshot | Intent::Shutdown);
+        term.waits_since = is_waiting.then(|| term.waits_since.unwrap_or(now));
+        let do_builds_differ = self.votes.do_builds_differ(now);
+        if let Some(fingerprint) = self.fingerprint(do_builds_differ, now) {
+            return Some(Entry::Fingerprint(fingerprint));
+        }
+        (self.marker_due(intent, do_builds_differ) <= now).then_some(Entry::Marker(Marker {
+            format: FORMAT.cast_signed(),
+            holds: self.term.is_holding || do_builds_differ,
+            precedes_shutdown: intent == Intent::Shutdown,
+        }))
+    }
+
+    /// When [`Self::next_entry`] has an entry, unless an event or a vote comes first.
+    #[must_use]
+    pub fn due(&self, intent: Intent, now: Nanos) -> Nanos {
+        match self.term.is_active {
+            true => self.marker_due(intent, self.votes.do_builds_differ(now)).max(now),
+            false => Nanos::MAX,
+        }
+    }
+
+    /// The entry of [`Self::next_entry`] is in the log, and ends at `position`.
+    pub fn on_appended(&mut self, entry: &Entry, position: Position, now: Nanos) {
+        let term = &mut self.term;
+        match (entry, &mut term.round) {
+            (Entry::Format, _) => term.is_format_due = false,
+            (Entry::Marker(marker), round) => {
+                term.is_holding = marker.holds;
+                *round = Some(Round {
+                    position,
+                    began: now,
+                    precedes_shutdown: marker.precedes_shutdown,
+                    next_service_id: 0,
+                    has_released: true,
+                    quiet_end: position,
+                });
+            }
+            (Entry::Fingerprint(fingerprint), Some(round)) => {
+                if round.quiet_end == term.end.0 {
+                    round.quiet_end = position;
+                }
+                round.next_service_id += 1;
+                round.has_released &= fingerprint.build != 0;
+                if round.next_service_id == self.votes.service_count {
+                    term.is_holding &= !round.has_released;
+                    let took = (now - round.began).0.saturating_mul(SPACING_FACTOR);
+                    term.spacing = Nanos(took).clamp(SPACING_MIN, INTERVAL);
+                    self.votes.is_witness_waived = false;
+                }
+            }
+            (Entry::Fingerprint(_), None) => {}
+        }
+        term.end.0 = position;
+    }
+
+    const fn is_complete(&self, round: &Round) -> bool {
+        round.next_service_id == self.votes.service_count
+    }
+
+    fn fingerprint(&self, do_builds_differ: bool, now: Nanos) -> Option<Fingerprint> {
+        let round = self.term.round.filter(|it| !self.is_complete(it))?;
+        let service_id = round.next_service_id;
+        let StateVote { hash, rules, .. } =
+            self.votes.decide(service_id, round.position, now).ok()?;
+        let build = if do_builds_differ { 0 } else { self.votes.own(service_id)?.build };
+        Some(Fingerprint { marker_position: round.position.0, hash, build, service_id, rules })
+    }
+
+    fn marker_due(&self, intent: Intent, do_builds_differ: bool) -> Nanos {
+        const AT_ONCE: Nanos = Nanos(i64::MIN);
+        let Term { is_holding, spacing, end: (end, quiet_since), .. } = self.term;
+        let Some(round) = self.term.round else { return AT_ONCE };
+        let has_events = round.quiet_end != end;
+        match intent {
+            _ if do_builds_differ && !is_holding => AT_ONCE,
+            Intent::Shutdown if !round.precedes_shutdown => AT_ONCE,
+            // A newer marker would only make services that lag miss this one too.
+            _ if !self.is_complete(&round) && has_events => round.began + PATIENCE,
+            _ if !self.is_complete(&round) => Nanos::MAX,
+            _ if is_holding && (has_events || !do_builds_differ) => AT_ONCE,
+            _ if !has_events => Nanos::MAX,
+            Intent::Snapshot | Intent::Shutdown => AT_ONCE,
+            Intent::HandOver => Nanos::MAX,
+            Intent::Serve => {
+                (round.began + INTERVAL).min((quiet_since + QUIET).max(round.began + spacing))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,139 @@
+//! [`Votes`]: what the services of all members have last reported, and what follows from it.
+
+use alloc::collections::BTreeMap;
+
+use wire::cluster::fingerprint::StateVote;
+use wire::cluster::rules::FORMAT;
+use wire::position::Position;
+use wire::time::Nanos;
+
+use super::FingerprintRule;
+use crate::interface::id::MemberId;
+
+/// After this time without a report, a member may be down or have another program.
+const LIFETIME: Nanos = Nanos::from_secs(1);
+
+/// Why a marker has no fingerprint yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Doubt {
+    /// The services of fewer members than a quorum have reached the marker.
+    TooFewVotes,
+    /// A quorum has reached it, but with different states.
+    Disagreement,
+    /// A quorum agrees, but cannot know what another build has answered before the marker.
+    NoWitness,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Heard {
+    vote: StateVote,
+    at: Nanos,
+    /// Whether this build has once caught up. Until then it could only delay fingerprints.
+    has_caught_up: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Votes {
+    own_id: MemberId,
+    member_count: usize,
+    pub(super) service_count: i32,
+    /// By member id and service id.
+    heard: BTreeMap<(i32, i32), Heard>,
+    /// An operator has taken the place of a witness.
+    pub(super) is_witness_waived: bool,
+    pub(super) switched_off: Option<FingerprintRule>,
+}
+
+impl Votes {
+    pub(super) fn new(own_id: MemberId, member_count: usize, service_count: usize) -> Self {
+        Self {
+            own_id,
+            member_count,
+            service_count: i32::try_from(service_count).unwrap_or(0),
+            heard: BTreeMap::new(),
+            is_witness_waived: false,
+            switched_off: None,
+        }
+    }
+
+    pub(super) fn add(&mut self, vote: StateVote, now: Nanos) {
+        if !(0..self.service_count).contains(&vote.service_id) {
+            return;
+        }
+        let key = (vote.member_id, vote.service_id);
+        let continues = |it: &Heard| it.vote.build == vote.build && now - it.at < LIFETIME;
+        let has_caught_up =
+            self.heard.get(&key).is_some_and(|it| it.has_caught_up && continues(it))
+                || self
+                    .own(vote.service_id)
+                    .is_some_and(|it| vote.marker_position >= it.marker_position);
+        self.heard.insert(key, Heard { vote, at: now, has_caught_up });
+    }
+
+    pub(super) fn own(&self, service_id: i32) -> Option<&StateVote> {
+        self.heard.get(&(self.own_id.0, service_id)).map(|it| &it.vote)
+    }
+
+    pub(super) fn all_own(&self) -> impl Iterator<Item = &StateVote> + Clone {
+        let own = (self.own_id.0, 0)..=(self.own_id.0, i32::MAX);
+        self.heard.range(own).map(|(_, it)| &it.vote)
+    }
+
+    fn fresh(&self, now: Nanos) -> impl Iterator<Item = &Heard> + Clone {
+        let is_fresh =
+            move |it: &&Heard| it.vote.member_id == self.own_id.0 || now - it.at < LIFETIME;
+        self.heard.values().filter(is_fresh)
+    }
+
+    /// Whether all services of this member are heard, and know the newest format.
+    pub(super) fn knows_format(&self, member: MemberId, now: Nanos) -> bool {
+        let knows = |it: &&Heard| {
+            it.vote.member_id == member.0 && it.vote.newest_format >= FORMAT.cast_signed()
+        };
+        self.fresh(now).filter(knows).count() == self.service_count as usize
+    }
+
+    pub(super) fn do_builds_differ(&self, now: Nanos) -> bool {
+        self.fresh(now).filter(|it| it.has_caught_up).any(|Heard { vote, .. }| {
+            self.own(vote.service_id).is_some_and(|own| own.has_hash && own.build != vote.build)
+        })
+    }
+
+    /// Whether waiting cannot bring further votes for this marker.
+    pub(super) fn have_all_voted(&self, marker: Position, now: Nanos) -> bool {
+        self.fresh(now).all(|it| it.vote.marker_position == marker.0)
+    }
+
+    /// A vote with the state that the log may record for a service at a marker.
+    pub(super) fn decide(
+        &self,
+        service_id: i32,
+        marker: Position,
+        now: Nanos,
+    ) -> Result<StateVote, Doubt> {
+        let is_cast =
+            move |it: &&StateVote| (it.service_id, it.marker_position) == (service_id, marker.0);
+        let cast = self.fresh(now).map(|it| &it.vote).filter(is_cast);
+        if self.lacks(FingerprintRule::Quorum) {
+            return self.own(service_id).filter(is_cast).copied().ok_or(Doubt::TooFewVotes);
+        }
+        let quorum = self.member_count / 2 + 1;
+        if cast.clone().count() < quorum {
+            return Err(Doubt::TooFewVotes);
+        }
+        let agreeing = |with: StateVote| cast.clone().filter(move |it| it.hash == with.hash);
+        let winner = cast.clone().find(|it| agreeing(**it).count() >= quorum);
+        let winner = *winner.ok_or(Doubt::Disagreement)?;
+        // Any member may have given the last answer, so receipts prove something only together.
+        let is_witnessed = agreeing(winner).any(|it| it.is_witness)
+            || agreeing(winner).filter(|it| it.has_receipt).count() == self.member_count
+            || self.is_witness_waived
+            || self.lacks(FingerprintRule::Witness);
+        if is_witnessed { Ok(winner) } else { Err(Doubt::NoWitness) }
+    }
+
+    fn lacks(&self, rule: FingerprintRule) -> bool {
+        crate::Rules::ARE_SWITCHABLE && self.switched_off == Some(rule)
+    }
+}
