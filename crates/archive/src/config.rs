@@ -8,8 +8,8 @@ use archive_client::secret::{Access, Secret};
 use runtime::config::{OptionRow, Setting, SettingError};
 use wire::time::Nanos;
 
-use crate::authentication::{AllowAll, Authenticator, SharedSecret};
-use crate::checksum::Checksum;
+use crate::control::authentication::{AllowAll, Authenticator, SharedSecret};
+use crate::frames::checksum::Checksum;
 
 /// How durable a write is before it is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

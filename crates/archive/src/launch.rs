@@ -14,12 +14,12 @@ use wire::counters::table::archive as rows;
 use wire::position::StreamId;
 use wire::time::Now;
 
-use crate::authentication::Authenticator;
+use crate::conductor::events::EventsStream;
 use crate::conductor::{Conductor, RequestSource, Setup};
 use crate::config::{Config, ConfigError};
+use crate::control::authentication::Authenticator;
 use crate::counters::PendingCounters;
-use crate::directory::{Directory, DirectoryError};
-use crate::events::EventsStream;
+use crate::files::directory::{Directory, DirectoryError};
 
 /// Why an archive cannot be launched.
 #[derive(Debug, thiserror::Error)]

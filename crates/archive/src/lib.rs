@@ -10,39 +10,23 @@
 
 #![forbid(unsafe_code)]
 
-pub mod authentication;
-pub mod catalog;
-mod catalog_sync;
-mod channel;
-pub mod checksum;
 mod conductor;
 pub mod config;
 mod control;
 mod counters;
-pub mod directory;
-mod events;
-mod frame;
-mod header_checksums;
-mod history;
-mod inventory;
+mod files;
+mod frames;
 mod launch;
-mod listing;
-pub mod mark_file;
-mod pace;
-mod page_cache;
-mod payload;
 mod recorder;
-pub mod recovery;
 mod replayer;
-pub mod segment;
 #[cfg(test)]
 mod testing;
 pub mod tools;
-mod unwritten;
-pub mod writer;
-mod zeros_ahead;
 
-pub use authentication::{AllowAll, Authenticator, SharedSecret, Verdict};
 pub use config::Config;
+pub use control::authentication::{self, AllowAll, Authenticator, SharedSecret, Verdict};
+pub use files::{catalog, directory, mark_file, recovery, segment};
+pub use frames::checksum;
 pub use launch::{Archive, LaunchError, launch};
+pub use recorder::writer;
 pub use replayer::reader::read_all;

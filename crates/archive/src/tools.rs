@@ -13,14 +13,14 @@ use std::sync::Arc;
 use runtime::files::{Files, SyncKind, write_all_at};
 use runtime::wal::WalFile;
 
-use crate::catalog::{Catalog, CatalogError, FILE_NAME, Recording};
-use crate::checksum::Checksum;
-use crate::frame::{HEADER_LENGTH, Header, SESSION_ID_OFFSET, is_intact};
-use crate::header_checksums::{self, ChecksumReader, ChecksumWriter};
-use crate::recovery::{self, End, Recovered, RecoveryError};
+use crate::files::catalog::{Catalog, CatalogError, FILE_NAME, Recording};
+use crate::files::recovery::{self, End, Recovered, RecoveryError};
+use crate::files::segment::{self, Segment};
+use crate::frames::checksum::Checksum;
+use crate::frames::frame::{HEADER_LENGTH, Header, SESSION_ID_OFFSET, is_intact};
+use crate::frames::header_checksums::{self, ChecksumReader, ChecksumWriter};
+use crate::recorder::writer::Store;
 use crate::replayer::reader::{Part, Reader};
-use crate::segment::{self, Segment};
-use crate::writer::Store;
 
 /// Number of bytes to read at once. For a recording with a larger MTU, one MTU is read at once.
 const READ_LENGTH: i64 = 1 << 20;
@@ -365,9 +365,9 @@ pub fn delete_segments(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::test_frame;
+    use crate::frames::frame::test_frame;
+    use crate::recorder::writer::Writer;
     use crate::testing::{DIRECTORY, Disk};
-    use crate::writer::Writer;
 
     /// Length of each frame: 32 bytes of header and 992 of payload. 64 frames fill a segment.
     const FRAME_LENGTH: i64 = 1024;

@@ -17,7 +17,7 @@ use wire::time::{Nanos, Now};
 use super::Conductor;
 use super::requests::{Answer, Requester};
 use crate::control::refusal::Refusal;
-use crate::recovery::Corruption;
+use crate::files::recovery::Corruption;
 use crate::replayer::reader::{Part, Reader};
 
 /// Interval between two reads of the scrub.

@@ -13,13 +13,13 @@ use client::{Counter, CounterReader, Image, Pending, Subscription};
 use wire::time::Now;
 
 use super::Conductor;
-use crate::pace::RateLimiter;
+use crate::recorder::pace::RateLimiter;
 pub(crate) use images::HistorySync;
 
 /// A subscription whose images are recorded.
 pub(super) struct RecordingSubscription {
     pub(super) id: i64,
-    /// See [`subscription_key`](crate::channel::subscription_key). `None` once a client has stopped
+    /// See [`subscription_key`](super::channel::subscription_key). `None` once a client has stopped
     /// one of this subscription's recordings by its recording id. The subscription then lasts only
     /// until its other recordings end.
     pub(super) key: Option<String>,

@@ -12,9 +12,9 @@ use wire::uri::key;
 
 use super::Conductor;
 use super::requests::{Answer, Requester};
-use crate::catalog::Recording;
-use crate::channel;
+use crate::conductor::channel;
 use crate::control::refusal::Refusal;
+use crate::files::catalog::Recording;
 use crate::replayer::{Bound, RecordedEnd, ReplayRequest};
 
 /// This `length` in a request replays up to the end of the recording, including data that is

@@ -38,7 +38,7 @@ use wire::uri::{ChannelUri, key};
 
 use super::requests::{Answer, Requester};
 use super::{Conductor, event_log};
-use crate::channel;
+use crate::conductor::channel;
 use crate::control::outbox::Signal;
 use crate::control::refusal::Refusal;
 

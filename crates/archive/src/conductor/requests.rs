@@ -15,15 +15,15 @@ use wire::uri::key;
 use super::replays::token_of;
 use super::source::RawRequest;
 use super::{Conductor, event_log};
-use crate::authentication::role_permits;
-use crate::catalog::Recording;
-use crate::channel;
+use crate::conductor::channel;
+use crate::control::authentication::role_permits;
+use crate::control::listing::{
+    Listing, ListingKind, RecordingFilter, contains, recording_descriptor, subscription_descriptor,
+};
 use crate::control::outbox::response;
 use crate::control::refusal::Refusal;
 use crate::control::session::{ConnectRequest, Session};
-use crate::listing::{
-    Listing, ListingKind, RecordingFilter, contains, recording_descriptor, subscription_descriptor,
-};
+use crate::files::catalog::Recording;
 
 /// The field `relevant_id` of the response; `None` if the response is sent later, or if the request
 /// gets no response. For the meaning of the id, see

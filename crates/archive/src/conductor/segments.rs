@@ -18,14 +18,14 @@ use wire::time::Now;
 
 use super::Conductor;
 use super::requests::{Answer, Requester};
-use crate::catalog::Recording;
 use crate::control::outbox::Signal;
 use crate::control::refusal::Refusal;
-use crate::frame::{HEADER_LENGTH, Header};
-use crate::header_checksums;
-use crate::payload::FileWindow;
-use crate::recovery::create_empty;
-use crate::segment::{self, Segment};
+use crate::files::catalog::Recording;
+use crate::files::recovery::create_empty;
+use crate::files::segment::{self, Segment};
+use crate::frames::frame::{HEADER_LENGTH, Header};
+use crate::frames::header_checksums;
+use crate::frames::payload::FileWindow;
 
 /// Number of bytes to read at once when searching for a frame.
 const READ_LENGTH: usize = 1 << 20;

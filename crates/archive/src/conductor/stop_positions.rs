@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use wire::time::{Nanos, Now};
 
 use super::Conductor;
-use crate::catalog::CatalogError;
+use crate::files::catalog::CatalogError;
 
 /// Interval between attempts to write.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(100);

@@ -29,10 +29,10 @@ use wire::control::CorrelationId;
 use wire::position::StreamId;
 use wire::time::{Nanos, Now};
 
-use crate::authentication::{Authenticator, Verdict};
+use crate::control::authentication::{Authenticator, Verdict};
+use crate::control::listing::Listing;
 use crate::control::outbox::{Outbox, encode, response};
 use crate::control::refusal::Refusal;
-use crate::listing::Listing;
 
 /// Interval at which the response to a connect request is repeated, because the client may miss
 /// one.

@@ -10,16 +10,16 @@ use std::sync::Arc;
 use memory::aligned::AlignedBytes;
 use runtime::files::{File, read_exact_at};
 
-use crate::catalog::Recording;
-use crate::checksum::Checksum;
 use crate::control::refusal::Refusal;
 use crate::counters::IoTotals;
-use crate::frame::{HEADER_LENGTH, Header};
-use crate::header_checksums::ChecksumReader;
-use crate::history;
-use crate::payload::{FileWindow, PayloadCheck, PayloadStatus, probably_has_no_checksum};
-use crate::segment;
-use crate::writer::Store;
+use crate::files::catalog::Recording;
+use crate::files::history;
+use crate::files::segment;
+use crate::frames::checksum::Checksum;
+use crate::frames::frame::{HEADER_LENGTH, Header};
+use crate::frames::header_checksums::ChecksumReader;
+use crate::frames::payload::{FileWindow, PayloadCheck, PayloadStatus, probably_has_no_checksum};
+use crate::recorder::writer::Store;
 
 /// The next part of a recording.
 pub(crate) enum Part {

@@ -11,12 +11,12 @@ use wire::time::{Nanos, Now};
 use super::ReplayEvent;
 use super::reader::{Part, Reader};
 use super::stalls::Obstacle;
-use crate::catalog::Recording;
-use crate::checksum::Checksum;
 use crate::control::refusal::Refusal;
 use crate::counters::IoTotals;
-use crate::frame::{HEADER_LENGTH, Header};
-use crate::writer::Store;
+use crate::files::catalog::Recording;
+use crate::frames::checksum::Checksum;
+use crate::frames::frame::{HEADER_LENGTH, Header};
+use crate::recorder::writer::Store;
 
 /// If the driver has no space for the publication's log buffer, the replay requests the publication
 /// again after this time. The driver logs an error for each attempt.

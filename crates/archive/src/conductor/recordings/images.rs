@@ -8,10 +8,10 @@ use wire::counters::table::archive as rows;
 use wire::time::Now;
 
 use super::{ActiveRecording, RecordingState, RecordingSubscription};
-use crate::catalog::{CatalogError, NULL_VALUE, Recording};
 use crate::conductor::Conductor;
 use crate::control::outbox::Signal;
 use crate::control::refusal::Refusal;
+use crate::files::catalog::{CatalogError, NULL_VALUE, Recording};
 use crate::recorder::RecorderEvent;
 
 /// Maximum number of bytes of the source identity in the key of a position counter. With the other

@@ -8,11 +8,11 @@ use wire::position::StreamId;
 use wire::time::Now;
 
 use super::{RecordingSubscription, SubscriptionState};
-use crate::channel;
 use crate::conductor::Conductor;
+use crate::conductor::channel;
 use crate::conductor::requests::{Answer, Requester};
 use crate::control::refusal::Refusal;
-use crate::pace::RateLimiter;
+use crate::recorder::pace::RateLimiter;
 
 impl Conductor {
     /// Subscribes to a stream, to record each of its images. The response is sent once the driver

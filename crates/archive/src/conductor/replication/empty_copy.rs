@@ -2,8 +2,8 @@
 
 use archive_client::Recording as SourceRecording;
 
-use crate::catalog::Recording;
 use crate::control::refusal::Refusal;
+use crate::files::catalog::Recording;
 
 /// An empty recording with the properties of the source recording. They come from the network, and
 /// a catalog with invalid ones would keep the archive from starting again.

@@ -12,8 +12,8 @@ use wire::uri::{ChannelUri, key};
 
 use super::empty_copy::empty_copy_of;
 use super::{Join, NONE, Phase, PublishState, Publishing, Replication, ReplicationEnd, SourceStop};
-use crate::channel;
 use crate::conductor::Conductor;
+use crate::conductor::channel;
 use crate::conductor::requests::Requester;
 use crate::control::refusal::Refusal;
 

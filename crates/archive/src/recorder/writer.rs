@@ -5,7 +5,7 @@
 //!
 //! The next segment is prepared in advance under a temporary name, and gets its final name when the
 //! current segment is full. The list below names the states that a kill or a power cut can leave.
-//! [`recovery`](crate::recovery) describes what the next start does.
+//! [`recovery`](crate::files::recovery) describes what the next start does.
 //!
 //! 1. The first segment is created, but does not have its full length: it is read as empty.
 //! 2. The prepared segment is incomplete: the next start removes it.
@@ -25,15 +25,15 @@ use memory::aligned::AlignedBytes;
 use runtime::background::{Background, Job, Ticket};
 use runtime::files::{File, Files, read_exact_at, write_all_at};
 
-use crate::catalog::Recording;
-use crate::checksum::Checksum;
-use crate::frame::{HEADER_LENGTH, Header, store_checksums};
-use crate::header_checksums::{self, ChecksumWriter};
-use crate::page_cache::{PageAdvice, PageCacheTracker};
-use crate::payload::{PAGE, has_zero_unit};
-use crate::recovery::zero_tail;
-use crate::segment::{self, Layout};
-use crate::zeros_ahead::ZerosAhead;
+use crate::files::catalog::Recording;
+use crate::files::recovery::zero_tail;
+use crate::files::segment::{self, Layout};
+use crate::frames::checksum::Checksum;
+use crate::frames::frame::{HEADER_LENGTH, Header, store_checksums};
+use crate::frames::header_checksums::{self, ChecksumWriter};
+use crate::frames::payload::{PAGE, has_zero_unit};
+use crate::recorder::page_cache::{PageAdvice, PageCacheTracker};
+use crate::recorder::zeros_ahead::ZerosAhead;
 
 pub(crate) use spares::KeptSegments;
 use spares::{NextSegment, PreparedSegment};

@@ -9,7 +9,7 @@ use wire::archive::STORAGE_VERSION;
 use wire::archive::catalog::{CatalogHeader, Frame, HEADER_LENGTH, LENGTH_OFFSET, RecordingState};
 
 use super::{CatalogError, FILE_NAME, Recording};
-use crate::checksum::Checksum;
+use crate::frames::checksum::Checksum;
 
 /// An entry of the catalog file, in any state.
 #[derive(Clone, Debug)]
@@ -134,7 +134,7 @@ impl Iterator for CatalogReader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::Catalog;
+    use crate::files::catalog::Catalog;
     use crate::testing::{DIRECTORY, Disk};
 
     #[test]

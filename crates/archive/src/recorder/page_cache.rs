@@ -18,7 +18,7 @@ use std::path::Path;
 use runtime::background::PathRange;
 use wire::time::Nanos;
 
-use crate::segment::{self, Layout};
+use crate::files::segment::{self, Layout};
 
 /// Minimum number of bytes to write to the disk at a time, so that requests are rare.
 const WRITE_BACK_LENGTH_MIN: i64 = 4 << 20;

@@ -6,8 +6,8 @@ use wire::archive::response::{
 };
 use wire::message::{Message, MessageHeader};
 
-use crate::catalog::{Catalog, Recording};
 use crate::control::outbox::{encode, response};
+use crate::files::catalog::{Catalog, Recording};
 
 /// Maximum number of catalog entries to check in one cycle, so that a long catalog does not delay
 /// recordings.

@@ -82,7 +82,7 @@ mod tests {
     use wire::archive::catalog::RecordingState;
 
     use super::*;
-    use crate::catalog::Recording;
+    use crate::files::catalog::Recording;
     use crate::testing::{DIRECTORY, Disk};
 
     #[test]

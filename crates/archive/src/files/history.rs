@@ -32,8 +32,8 @@ use std::sync::Arc;
 use runtime::files::{File, Files, SyncKind, read_exact_at, write_all_at};
 use wire::time::Now;
 
-use crate::checksum::Checksum;
 use crate::config::{StorageConfig, SyncLevel};
+use crate::frames::checksum::Checksum;
 
 /// Name of the file in the archive's directory.
 pub(crate) const FILE_NAME: &str = "archive.history";

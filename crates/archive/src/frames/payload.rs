@@ -14,9 +14,9 @@ use std::ops::Range;
 
 use runtime::files::{File, read_exact_at};
 
-use crate::catalog::Recording;
-use crate::checksum::Checksum;
-use crate::frame::{HEADER_LENGTH, Header, is_intact};
+use crate::files::catalog::Recording;
+use crate::frames::checksum::Checksum;
+use crate::frames::frame::{HEADER_LENGTH, Header, is_intact};
 
 /// Size in bytes of the unit in which a disk writes.
 pub(crate) const SECTOR: u64 = 512;
@@ -202,7 +202,7 @@ pub(crate) fn probably_has_no_checksum(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::{store_checksums, test_frame};
+    use crate::frames::frame::{store_checksums, test_frame};
     use crate::testing::{DIRECTORY, Disk};
     use std::path::Path;
 

@@ -1,6 +1,6 @@
 use super::*;
-use crate::frame::{test_frame, test_padding};
-use crate::recovery::recover;
+use crate::files::recovery::recover;
+use crate::frames::frame::{test_frame, test_padding};
 use crate::testing::{DIRECTORY, Disk};
 use runtime::background::Outcome;
 use sim::journal::{Event, FileId};

@@ -8,7 +8,7 @@ use wire::frame::{
 };
 use wire::position::FRAME_ALIGNMENT;
 
-use crate::checksum::Checksum;
+use crate::frames::checksum::Checksum;
 
 pub(crate) use wire::frame::SESSION_ID_OFFSET;
 

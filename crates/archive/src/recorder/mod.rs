@@ -17,6 +17,11 @@
 //! Input: [`Recorder::start`] and [`Recorder::abort`], called by the conductor. Output: position
 //! counters, and [`RecorderEvent`]s.
 
+pub(crate) mod pace;
+mod page_cache;
+pub mod writer;
+mod zeros_ahead;
+
 use std::io;
 use std::sync::Arc;
 
@@ -29,14 +34,14 @@ use runtime::ports::Ports;
 use wire::archive::response::ArchiveErrorCode;
 use wire::time::Nanos;
 
-use crate::catalog::Recording;
 use crate::config::StorageConfig;
 use crate::control::refusal::Refusal;
 use crate::counters::IoTotals;
-use crate::pace::RateLimiter;
-use crate::page_cache::{CacheLimit, PageAdvice};
-use crate::writer::{KeptSegments, Store, Writer};
-use crate::zeros_ahead::ZerosAhead;
+use crate::files::catalog::Recording;
+use crate::recorder::pace::RateLimiter;
+use crate::recorder::page_cache::{CacheLimit, PageAdvice};
+use crate::recorder::writer::{KeptSegments, Store, Writer};
+use crate::recorder::zeros_ahead::ZerosAhead;
 
 /// Events for the conductor.
 pub(crate) enum RecorderEvent {

@@ -9,8 +9,11 @@
 //! The conductor owns the catalog and all control sessions. Only the recorder writes frames, and
 //! only the replayer publishes them.
 
+mod catalog_sync;
+mod channel;
 mod corruption;
 mod event_log;
+pub(crate) mod events;
 mod recordings;
 mod replays;
 mod replication;
@@ -32,23 +35,23 @@ use runtime::random::Rng;
 use wire::counters::Label;
 use wire::time::Now;
 
-use crate::authentication::Authenticator;
-use crate::catalog::Catalog;
-use crate::catalog_sync::CatalogSync;
+use crate::conductor::catalog_sync::CatalogSync;
+use crate::conductor::events::EventsStream;
 use crate::config::Config;
+use crate::control::authentication::Authenticator;
+use crate::control::listing::{Listing, Step};
 use crate::control::outbox::Signal;
 use crate::control::refusal::Refusal;
 use crate::control::session::{Session, SessionContext};
 use crate::counters::{ArchiveCounters, CounterValues};
-use crate::directory::Directory;
-use crate::events::EventsStream;
-use crate::history::History;
-use crate::listing::{Listing, Step};
-use crate::mark_file::MarkFile;
+use crate::files::catalog::Catalog;
+use crate::files::directory::Directory;
+use crate::files::history::History;
+use crate::files::mark_file::MarkFile;
+use crate::files::unwritten::UnwrittenRecordings;
+use crate::recorder::writer::Store;
 use crate::recorder::{Recorder, RecorderEvent};
 use crate::replayer::{ReplayEvent, Replayer};
-use crate::unwritten::UnwrittenRecordings;
-use crate::writer::Store;
 
 use corruption::CorruptionTracker;
 use recordings::{ActiveRecording, RecordingSubscription};

@@ -46,12 +46,12 @@ use runtime::files::{
     File, Files, SyncKind, read_exact_at, sync_and_drop_cache, sync_or_write_again,
 };
 
-use crate::catalog::Recording;
-use crate::checksum::Checksum;
-use crate::header_checksums::{self, ChecksumReader};
-use crate::history;
-use crate::payload::{FileWindow, PayloadCheck};
-use crate::segment::{self, Segment};
+use crate::files::catalog::Recording;
+use crate::files::history;
+use crate::files::segment::{self, Segment};
+use crate::frames::checksum::Checksum;
+use crate::frames::header_checksums::{self, ChecksumReader};
+use crate::frames::payload::{FileWindow, PayloadCheck};
 use scan::{Scan, Scanner};
 
 /// Number of bytes of full segments that are checked for holes if no `.rec.sum` file shows what was

@@ -7,9 +7,9 @@ use client::{AddError, ExclusivePublication, Handle, Pending};
 use wire::archive::event::{RecordingProgress, RecordingStarted, RecordingStopped};
 use wire::position::StreamId;
 
-use crate::catalog::Recording;
 use crate::config::EventsConfig;
 use crate::control::outbox::encode;
+use crate::files::catalog::Recording;
 
 /// Maximum number of attempts to publish the start or stop of a recording.
 const ATTEMPTS_MAX: usize = 3;

@@ -3,8 +3,8 @@
 use wire::archive::response::RecordingDescriptor;
 
 use super::NULL_VALUE;
-use crate::frame::FrameLocation;
-use crate::segment::Layout;
+use crate::files::segment::Layout;
+use crate::frames::frame::FrameLocation;
 
 /// The description of a recording in the catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

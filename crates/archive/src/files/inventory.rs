@@ -17,10 +17,10 @@ use std::path::Path;
 
 use runtime::files::{Files, read_exact_at};
 
-use crate::catalog::{Catalog, CatalogError, Recording};
-use crate::frame::{HEADER_LENGTH, Header};
-use crate::recovery::create_empty;
-use crate::segment::{self, Name};
+use crate::files::catalog::{Catalog, CatalogError, Recording};
+use crate::files::recovery::create_empty;
+use crate::files::segment::{self, Name};
+use crate::frames::frame::{HEADER_LENGTH, Header};
 
 /// The length of each segment, by recording id and base position.
 type Segments = BTreeMap<i64, BTreeMap<i64, u64>>;
@@ -207,7 +207,7 @@ impl Inventory<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::test_frame;
+    use crate::frames::frame::test_frame;
     use crate::testing::{DIRECTORY, Disk};
 
     const SEGMENT: i64 = 65_536;

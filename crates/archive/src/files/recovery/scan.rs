@@ -4,11 +4,13 @@
 use std::io;
 
 use super::{End, EndedBy};
-use crate::catalog::Recording;
-use crate::frame::{HEADER_LENGTH, Header};
-use crate::header_checksums::ChecksumReader;
-use crate::payload::{FileWindow, PAGE, PayloadCheck, PayloadStatus, SECTOR, has_zero_unit};
-use crate::segment::Segment;
+use crate::files::catalog::Recording;
+use crate::files::segment::Segment;
+use crate::frames::frame::{HEADER_LENGTH, Header};
+use crate::frames::header_checksums::ChecksumReader;
+use crate::frames::payload::{
+    FileWindow, PAGE, PayloadCheck, PayloadStatus, SECTOR, has_zero_unit,
+};
 
 pub(super) struct Scanner<'a> {
     recording: &'a Recording,

@@ -18,7 +18,7 @@ use std::ops::Range;
 
 use runtime::files::{File, write_all_at};
 
-use crate::payload::PAGE;
+use crate::frames::payload::PAGE;
 
 /// Length of a unit in bytes. Each segment consists of whole units.
 const UNIT: u64 = 64 << 10;

@@ -36,8 +36,8 @@ use std::sync::Arc;
 
 use runtime::files::{File, Files, SyncKind, read_exact_at, write_all_at};
 
-use crate::frame::{HEADER_LENGTH, Header};
-use crate::segment;
+use crate::files::segment;
+use crate::frames::frame::{HEADER_LENGTH, Header};
 
 /// Offset of the first header checksum in the file.
 const CHECKSUMS_OFFSET: u64 = 16;
@@ -302,12 +302,12 @@ pub(crate) fn remove_orphans(files: &dyn Files, directory: &Path) -> io::Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::Recording;
-    use crate::checksum::Checksum;
-    use crate::frame::test_frame;
-    use crate::recovery::{RecoveryError, recover};
+    use crate::files::catalog::Recording;
+    use crate::files::recovery::{RecoveryError, recover};
+    use crate::frames::checksum::Checksum;
+    use crate::frames::frame::test_frame;
+    use crate::recorder::writer::{Store, Writer};
     use crate::testing::{DIRECTORY, Disk};
-    use crate::writer::{Store, Writer};
     use runtime::background::Background;
 
     fn recording(id: i64) -> Recording {

@@ -40,7 +40,7 @@ use wire::archive::catalog::{
 };
 use wire::bytes::SemanticVersion;
 
-use crate::checksum::Checksum;
+use crate::frames::checksum::Checksum;
 
 mod compact;
 mod reader;

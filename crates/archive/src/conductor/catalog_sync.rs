@@ -9,7 +9,7 @@ use runtime::background::{Background, Job, Outcome, Ticket};
 use runtime::files::SyncKind;
 use runtime::wal::PendingSync;
 
-use crate::catalog::Catalog;
+use crate::files::catalog::Catalog;
 
 /// The steps of one numbered sync. Without a write-ahead log there is only `SyncingCatalog`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +114,7 @@ impl CatalogSync {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::Recording;
+    use crate::files::catalog::Recording;
     use crate::testing::{DIRECTORY, Disk};
     use std::path::Path;
 

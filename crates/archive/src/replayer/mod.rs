@@ -15,7 +15,7 @@ use wire::time::{Nanos, Now};
 
 use crate::control::refusal::Refusal;
 use crate::counters::IoTotals;
-use crate::writer::Store;
+use crate::recorder::writer::Store;
 
 pub(crate) use session::{Bound, RecordedEnd, Replay, ReplayRequest};
 use stalls::Stalls;

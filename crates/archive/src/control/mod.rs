@@ -3,6 +3,8 @@
 //! `session` contains the state of one client's connection, `outbox` the queue of messages to this
 //! client, and `refusal` the reason for an error response.
 
+pub mod authentication;
+pub(crate) mod listing;
 pub(crate) mod outbox;
 pub(crate) mod refusal;
 pub(crate) mod session;

@@ -16,19 +16,19 @@ use wire::archive::catalog::RecordingState;
 use wire::archive::mark::{LINK_FILE_NAME, MARK_FILE_NAME};
 use wire::time::{EpochNanos, Nanos, Now};
 
-use crate::catalog::{Catalog, CatalogError, FILE_NAME, Recording};
 use crate::config::{Config, StorageConfig};
-use crate::header_checksums;
-use crate::history::{self, History, HistoryRecords, RunInfo};
-use crate::inventory;
-use crate::mark_file::{self, MarkFile, MarkFileError};
-use crate::recovery::{
+use crate::files::catalog::{Catalog, CatalogError, FILE_NAME, Recording};
+use crate::files::history::{self, History, HistoryRecords, RunInfo};
+use crate::files::inventory;
+use crate::files::mark_file::{self, MarkFile, MarkFileError};
+use crate::files::recovery::{
     Corruption, End, EndedBy, Recovered, RecoveryError, drop_cache, make_durable, recover_after,
     remove_spares,
 };
-use crate::segment::{self, Segment};
-use crate::unwritten::UnwrittenRecordings;
-use crate::writer::Store;
+use crate::files::segment::{self, Segment};
+use crate::files::unwritten::UnwrittenRecordings;
+use crate::frames::header_checksums;
+use crate::recorder::writer::Store;
 
 /// The process that holds the lock of this file owns the directory.
 pub const LOCK_FILE_NAME: &str = "coracle.lock";
@@ -415,9 +415,9 @@ fn delete_recordings(files: &dyn Files, directory: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::NULL_VALUE;
     use crate::config::SyncLevel;
-    use crate::frame::test_frame;
+    use crate::files::catalog::NULL_VALUE;
+    use crate::frames::frame::test_frame;
     use crate::testing::{DIRECTORY, Disk};
     use runtime::files::SyncKind;
     use std::cell::Cell;

@@ -2,7 +2,7 @@
 //! explains the terms "spare" and "hole".
 
 use super::*;
-use crate::frame::{store_checksums, test_frame, test_padding};
+use crate::frames::frame::{store_checksums, test_frame, test_padding};
 use crate::testing::{DIRECTORY, Disk};
 
 const TERM: i32 = 65_536;
