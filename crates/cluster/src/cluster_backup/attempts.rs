@@ -3,8 +3,7 @@
 use consensus::{LeadershipTermId, MemberId};
 use runtime::Nanos;
 
-use super::BackupError;
-use super::plan::Source;
+use crate::snapshots::remote::{BackupError, Source};
 
 /// Pause after the first of several errors. Each further error doubles it.
 const FIRST_PAUSE: Nanos = Nanos::from_millis(50);

@@ -6,12 +6,10 @@ use client::Handle;
 use runtime::Now;
 use wire::position::Position;
 
+use super::Config;
 use super::log_copy::{CopiedLog, LogCopy};
-use super::plan::Source;
-use super::snapshots::SnapshotCopies;
-use super::source_archive::SourceArchive;
 use super::source_end::SourceEnd;
-use super::{BackupError, Config};
+use crate::snapshots::remote::{BackupError, SnapshotCopies, Source, SourceArchive};
 
 pub(super) struct SourceConnection {
     /// The consensus endpoint at which the source has replied.

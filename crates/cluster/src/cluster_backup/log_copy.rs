@@ -13,12 +13,12 @@ use runtime::{Nanos, Now};
 use wire::position::{Position, SessionId, StreamId};
 use wire::uri::key;
 
-use super::plan::Source;
+use super::Config;
 use super::term_scan::{FirstEntry, TermScan};
-use super::{BackupError, Config};
 use crate::log::archive::LogFault;
 use crate::log::archive::environment::POLL_INTERVAL;
 use crate::log::archive::recording::{PendingRecording, RecordedPosition, StartedRecording};
+use crate::snapshots::remote::{BackupError, Source};
 
 /// Maximum number of copies of the log that are listed.
 const COPIES_MAX: usize = 256;

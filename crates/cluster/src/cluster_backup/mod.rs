@@ -22,36 +22,30 @@ mod gauges;
 mod log_copy;
 mod member_list;
 mod ownership;
-pub(crate) mod plan;
+mod plan;
 mod pruning;
-pub(crate) mod query;
 mod recording_log_sync;
 mod round;
 mod running;
 mod search;
 mod service_feed;
-pub(crate) mod snapshots;
-pub(crate) mod source_archive;
 mod source_end;
 mod term_scan;
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use archive_client::{ArchiveClient, ArchiveError, NoCredentials, RequestError};
-use client::{AddError, Client, FragmentAssembler, OfferError, Pending, Subscription};
-use consensus::RecordingId;
+use archive_client::{ArchiveClient, NoCredentials};
+use client::{Client, FragmentAssembler, Pending, Subscription};
 use runtime::event_log::EventLog;
 use runtime::files::Files;
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
-use wire::bytes::{DecodeError, EncodeError};
 use wire::position::StreamId;
 use wire::uri::{ChannelUri, UriError, key};
 
-use crate::features::identity::{CopyIdentity, SourceRefusal};
 use crate::features::queries::standby::{Admission, StandbyQueries};
+use crate::files::identity::CopyIdentity;
 use crate::files::recording_log::{RecordingLog, RecordingLogError};
-use crate::log::archive::LogFault;
 use crate::log::archive::environment::{Cleanup, POLL_INTERVAL};
 use crate::transport::authentication::Authenticator;
 use crate::transport::room::Room;
@@ -60,7 +54,6 @@ use member_list::MemberList;
 pub(crate) use member_list::remove_member_list;
 pub use member_list::{MEMBERS_FILE_NAME, STOP_FILE_NAME, read_members};
 use ownership::Ownership;
-use plan::SourceError;
 use recording_log_sync::RecordingLogSync;
 use running::{Phase, Running, SingleCopy};
 use service_feed::{FeedOptions, ServiceFeed};
@@ -200,59 +193,6 @@ pub enum LaunchError {
         /// The cause.
         source: io::Error,
     },
-}
-
-/// Why a copy was given up.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum BackupError {
-    #[error("no member that replies is the leader")]
-    NoLeader,
-    #[error("no reply from the member at {0}")]
-    NoReply(String),
-    #[error("the member at {endpoint} refused the query: {detail}")]
-    Refused { endpoint: String, detail: String },
-    #[error(transparent)]
-    Source(#[from] SourceError),
-    #[error(transparent)]
-    Identity(#[from] SourceRefusal),
-    #[error("invalid channel: {0}")]
-    Channel(#[from] UriError),
-    #[error("invalid reply of a member: {0}")]
-    Undecodable(#[from] DecodeError),
-    #[error("the query cannot be encoded: {0}")]
-    Encode(#[from] EncodeError),
-    #[error("cannot send to a member: {0}")]
-    Offer(#[from] OfferError),
-    #[error("cannot add a stream: {0}")]
-    Driver(#[from] AddError),
-    #[error("cannot connect to the archive of a member: {0}")]
-    Connect(#[from] archive_client::ConnectError),
-    #[error("archive of a member: {0}")]
-    Disconnected(#[from] archive_client::Disconnected),
-    #[error("archive: {0}")]
-    Request(#[from] RequestError),
-    #[error("archive: {0}")]
-    Archive(#[from] ArchiveError),
-    #[error(transparent)]
-    Log(#[from] LogFault),
-    #[error(
-        "member {member} has deleted its log before {start}, and the copy ends at {end}: asking \
-         the other members. If none has that part, a standby and a backup with --keep-snapshots \
-         begin again at a snapshot, and other backups need an empty directory"
-    )]
-    Purged { member: i32, start: i64, end: i64 },
-    #[error("the member has deleted the log after its snapshot at {0}: asking for a newer one")]
-    SnapshotOutdated(i64),
-    #[error("the member has ended the replay of its log")]
-    LogEnded,
-    #[error("the copy of the log makes no progress")]
-    Stalled,
-    #[error("recording {} of a snapshot was not copied completely", .0.0)]
-    IncompleteSnapshot(RecordingId),
-    /// A change of `recording.log` failed, and may or may not be in the file. Later changes could
-    /// contradict the file, so the backup ends instead of trying again.
-    #[error("recording.log: {0}")]
-    RecordingLog(#[from] io::Error),
 }
 
 /// A backup: an agent with its own client of the driver.

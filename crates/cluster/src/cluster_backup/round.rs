@@ -6,15 +6,14 @@ use runtime::{Nanos, Now};
 use wire::counters::table::backup as rows;
 use wire::position::{Position, StreamId};
 
-use super::BackupError;
 use super::gauges::State;
 use super::log_copy::CopiedLog;
 use super::plan::new_terms;
 use super::pruning::{self, Scope};
 use super::running::{Phase, Running};
 use super::service_feed::ServiceFeed;
-use super::snapshots::SnapshotCopies;
 use super::term_scan::TermScan;
+use crate::snapshots::remote::{BackupError, SnapshotCopies};
 
 /// How often the leadership terms in an incomplete copy of the log are written to recording.log.
 /// The cluster may be lost before the copy is complete. A member that then starts from the copy

@@ -25,23 +25,21 @@ use super::gauges::State;
 use super::log_copy::{CopiedLog, KnownTerms, LogCopy};
 use super::member_list::MemberList;
 use super::ownership::Ownership;
-use super::plan::Source;
 use super::pruning::Pruning;
 use super::recording_log_sync::RecordingLogSync;
 use super::round::{Completion, Progress};
 use super::search::{Search, SearchContext};
 use super::service_feed::ServiceFeed;
-use super::snapshots::SnapshotCopies;
-use super::source_archive::SourceArchive;
 use super::source_end::SourceEnd;
 use super::term_scan::TermScan;
-use super::{BackupError, Config, MEMBERS_FILE_NAME, Report};
-use crate::features::identity::{self, CopyIdentity};
+use super::{Config, MEMBERS_FILE_NAME, Report};
 use crate::features::queries::standby::StandbyQueries;
+use crate::files::identity::{self, CopyIdentity};
 use crate::files::recording_log::RecordingLog;
 use crate::log::archive::environment::{Cleanup, POLL_INTERVAL};
 use crate::member::Errors;
 use crate::member::counter_set::CounterSet;
+use crate::snapshots::remote::{BackupError, SnapshotCopies, Source, SourceArchive};
 
 /// How often the backup checks whether another process has asked it to end.
 const STOP_CHECK_INTERVAL: Nanos = Nanos::from_millis(250);

@@ -6,11 +6,11 @@
 
 use client::{FragmentAssembler, Handle, Subscription};
 use runtime::{Nanos, Now};
+use wire::position::StreamId;
 
+use super::Config;
 use super::attempts::Attempts;
-use super::plan::Source;
-use super::query::Query;
-use super::{BackupError, Config};
+use crate::snapshots::remote::{BackupError, Query, Source};
 
 /// How often the queries are repeated.
 const REPEAT_INTERVAL: Nanos = Nanos::from_millis(250);
@@ -157,7 +157,7 @@ impl Search {
         self.unasked.retain(|it| *it != endpoint);
         if !self.has_asked(&endpoint) {
             let SearchContext { config, credentials, handle, .. } = context;
-            let query = Query::begin(&endpoint, config, credentials, handle, now);
+            let query = begin_query(&endpoint, config, credentials, handle, now);
             self.asked.push(AskedMember { endpoint, query, reply: None });
         }
     }
@@ -189,4 +189,16 @@ impl AskedMember {
             self.query = Err(error);
         }
     }
+}
+
+fn begin_query(
+    endpoint: &str,
+    config: &Config,
+    credentials: &[u8],
+    handle: &Handle,
+    now: Now,
+) -> Result<Query, BackupError> {
+    let replies = (&config.consensus_uri()?, StreamId(config.consensus_stream_id));
+    let deadline = now.mono + config.response_timeout;
+    Query::with_reply_channel(replies, endpoint, credentials, handle, deadline)
 }

@@ -9,7 +9,7 @@ use consensus::RecordingId;
 use runtime::{EpochNanos, Nanos, Now};
 use wire::position::Position;
 
-use super::BackupError;
+use crate::snapshots::remote::BackupError;
 
 /// Time between two requests.
 const INTERVAL: Nanos = Nanos::from_millis(250);

@@ -12,8 +12,8 @@ use wire::cluster::log::NewLeadershipTermEvent;
 use wire::message::Message;
 use wire::position::{Position, SessionId, StreamId};
 
-use super::BackupError;
 use crate::log::archive::environment::Deadline;
+use crate::snapshots::remote::BackupError;
 
 /// Stream on which the backup's archive replays the copy.
 const REPLAY_STREAM: StreamId = StreamId(103);

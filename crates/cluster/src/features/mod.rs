@@ -28,6 +28,7 @@ pub mod transfer;
 use consensus::PeerMessage;
 use runtime::{Halt, Now, Ports, Work};
 
+use crate::files::identity::IdentityStore;
 use crate::member::Member;
 use crate::transport::peers::routes::Route;
 use interface::{Feature, Rows, features};
@@ -37,7 +38,7 @@ pub(crate) struct Start<'a> {
     pub(crate) ports: &'a Ports,
     /// Options of a session with this member's archive.
     pub(crate) archive: archive_client::Config,
-    pub(crate) identity: identity::IdentityStore,
+    pub(crate) identity: IdentityStore,
     pub(crate) join: snapshot_join::Progress,
     pub(crate) replacements: replacement::ReplacementExchange,
     pub(crate) now: Now,

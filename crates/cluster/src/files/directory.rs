@@ -20,7 +20,7 @@ use wire::cluster::mark::MARK_FILE_NAME;
 use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
 use wire::position::Position;
 
-use crate::features::identity;
+use crate::files::identity;
 use crate::files::loss::LossFile;
 use crate::files::mark_file::{self, HeaderContext, MarkFile, MarkFileError};
 use crate::files::membership::{MembershipFile, MembershipRecord};

@@ -116,7 +116,7 @@ impl MembershipFile {
 /// member must not be running. Blocks.
 ///
 /// The log keeps its identity, so members with their old directories are not refused afterwards.
-/// To recover a cluster, use [`crate::features::identity::keep_log`].
+/// To recover a cluster, use [`crate::files::identity::keep_log`].
 ///
 /// # Errors
 /// An I/O error, or the directory has no valid `membership.dat`.

@@ -1,7 +1,10 @@
 //! The files in the cluster directory of a member.
 
 pub mod directory;
+pub(crate) mod identity;
+pub(crate) mod join_journal;
 pub mod loss;
+pub(crate) mod machines;
 pub mod mark_file;
 pub mod membership;
 pub mod node_state;

@@ -7,9 +7,9 @@ use consensus::{LeadershipTermId, Loss};
 use runtime::Ports;
 use wire::position::Position;
 
-use crate::features::replacement::MachinesFile;
-use crate::features::snapshot_join::{Journal, JournalFile};
+use crate::files::join_journal::{Journal, JournalFile};
 use crate::files::loss::LossFile;
+use crate::files::machines::MachinesFile;
 
 /// What a starting member reads from each file. `None` if the file is missing, or if the member has
 /// noticed that its content is lost.

@@ -35,11 +35,12 @@ use replacing::Replacing;
 use restarting::Restarting;
 use snapshot_join::SnapshotJoin;
 
-use crate::features::identity::IdentityStore;
 use crate::features::replacement::ReplacementExchange;
-use crate::features::snapshot_join::{JournalFile, Progress};
+use crate::features::snapshot_join::Progress;
 use crate::features::transfer::CloseHandle;
 use crate::files::directory::Directory;
+use crate::files::identity::IdentityStore;
+use crate::files::join_journal::JournalFile;
 use crate::member::module::Module;
 use crate::options::config::{Config, Settings};
 use crate::transport::authentication::Authenticator;

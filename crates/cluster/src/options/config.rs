@@ -13,7 +13,7 @@ use wire::bytes::SemanticVersion;
 use wire::position::StreamId;
 use wire::uri::{ChannelUri, UriError};
 
-use crate::features::disk_space::StorageLimit;
+pub(crate) use crate::features::disk_space::StorageLimit;
 use crate::features::retention::config::SnapshotConfig;
 use crate::options::channels;
 use crate::options::members::{self, ClusterMember, MembersError};

@@ -1,4 +1,5 @@
-//! The snapshot of the consensus module's own state.
+//! The snapshot of the consensus module's own state, and copies of snapshots of other members.
 
 pub mod module_state;
 pub mod recording;
+pub(crate) mod remote;

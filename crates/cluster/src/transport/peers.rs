@@ -2,7 +2,7 @@
 //! is one publication to each.
 //!
 //! Backups and standbys send their requests on the same stream
-//! ([`crate::features::backup_server`]).
+//! (the feature `backup_server`).
 //!
 //! Some messages carry an introduction: the incarnation of the sender's directory, the memberships
 //! that the sender knows (docs/internals/safety.md), its cluster id, and its list of members.
@@ -18,7 +18,9 @@ mod contact;
 mod identities;
 mod introduction;
 mod machines;
+pub(crate) mod notice;
 mod proofs;
+pub mod request;
 pub(crate) mod routes;
 mod senders;
 
@@ -39,11 +41,11 @@ use wire::control::CorrelationId;
 use wire::message::{Message, MessageHeader};
 use wire::position::StreamId;
 
-use crate::features::backup_server::request::FromBackup;
 use crate::log::follower::is_compatible;
 use crate::options::channels;
 use crate::options::config::{ChannelsConfig, Settings};
 use crate::transport::authentication::MemberAccess;
+use crate::transport::peers::request::FromBackup;
 use backups::{poll_members, queue_from_backup};
 use identities::Identities;
 pub(crate) use machines::MachineEvent;

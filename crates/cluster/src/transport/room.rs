@@ -7,8 +7,6 @@ use std::sync::Arc;
 use runtime::elastic::SHARE;
 use runtime::files::Files;
 
-use crate::features::disk_space::format_bytes;
-
 /// A session has two streams, each of which may always take its share.
 const ELASTIC_SESSION_BYTES: u64 = 2 * SHARE.unsigned_abs();
 /// On a disk, the two streams of a default client keep their three terms of 16 MiB.
@@ -58,6 +56,16 @@ impl Room {
             "no room for another session: the member's file system at {directory} {reason}. Give \
              the members more shared memory"
         ))
+    }
+}
+
+/// Formats bytes in the largest unit that leaves two digits or more.
+pub(crate) fn format_bytes(bytes: u64) -> String {
+    // 0x2800 is 10 KiB, and 0xA0_0000 is 10 MiB.
+    match bytes {
+        0..0x2800 => format!("{bytes} bytes"),
+        0x2800..0xA0_0000 => format!("{} KiB", bytes >> 10),
+        _ => format!("{} MiB", bytes >> 20),
     }
 }
 

@@ -13,7 +13,6 @@
 
 mod feature;
 mod reply;
-pub mod request;
 mod session;
 
 use client::{Handle, OfferError, Publication, Resource};
@@ -21,9 +20,10 @@ use consensus::{ClusterSessionId, IdentityState};
 use runtime::{Nanos, Now};
 use wire::cluster::egress::EventCode;
 
+pub use crate::transport::peers::request;
 pub use reply::MemberStatus;
 
-use crate::features::identity::{QUERY_VERSION, report};
+use crate::files::identity::{QUERY_VERSION, report};
 use crate::transport::authentication::Authenticator;
 use request::{FromBackup, Request};
 use session::{Reply, Session};

@@ -9,6 +9,7 @@ use runtime::files::Files;
 use runtime::{Halt, Nanos, Now, Work};
 
 use crate::features::{Feature, Member};
+use crate::transport::room::format_bytes;
 
 /// How often free space is checked.
 pub(crate) const CHECK_INTERVAL: Nanos = Nanos::from_secs(1);
@@ -100,16 +101,6 @@ fn describe(limit: &StorageLimit, free: u64, level: SpaceLevel) -> String {
         "low disk space: {free} free in {path}, the threshold is {threshold} ({PROPERTY}): \
          {consequence}"
     )
-}
-
-/// Formats bytes in the largest unit that leaves two digits or more.
-pub(crate) fn format_bytes(bytes: u64) -> String {
-    // 0x2800 is 10 KiB, and 0xA0_0000 is 10 MiB.
-    match bytes {
-        0..0x2800 => format!("{bytes} bytes"),
-        0x2800..0xA0_0000 => format!("{} KiB", bytes >> 10),
-        _ => format!("{} MiB", bytes >> 20),
-    }
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -4,8 +4,8 @@ use consensus::{ElectionState, Extension, IdentityRole, next_identity};
 use runtime::{Halt, Nanos, Now, Ports, Work};
 use wire::position::Position;
 
-use crate::features::identity::IdentityStore;
 use crate::features::{Feature, Member};
+use crate::files::identity::IdentityStore;
 use crate::files::persist::PersistError;
 use crate::member::failed;
 

@@ -6,7 +6,7 @@ use runtime::{Nanos, Now};
 use wire::position::StreamId;
 use wire::uri::ChannelUri;
 
-use crate::cluster_backup::query::Query;
+use crate::snapshots::remote::Query;
 
 /// Queries to several members, of which one answer is enough.
 pub struct IdentityQuery {

@@ -6,13 +6,13 @@ use std::io;
 use consensus::Extension;
 use runtime::{Halt, Now, Ports, Work};
 
-use super::file::{FILE_NAME, MachinesFile};
-use super::notice::unreachable_endpoint;
 use super::{Action, Replacements};
 use crate::features::{Feature, Member};
+use crate::files::machines::{FILE_NAME, MachinesFile};
 use crate::member::Errors;
 use crate::options::config::{ChannelsConfig, Config, Settings};
 use crate::options::members;
+use crate::transport::peers::notice::unreachable_endpoint;
 use crate::transport::peers::{MachineEvent, Peers};
 
 /// The replacements that a member knows, and the file that stores them.

@@ -12,9 +12,6 @@
 //! disagree about an address can lose availability, but no committed message.
 
 mod exchange;
-mod file;
-mod machines;
-mod notice;
 mod request;
 
 use std::collections::BTreeMap;
@@ -22,11 +19,10 @@ use std::collections::BTreeMap;
 use consensus::MemberId;
 use runtime::Nanos;
 
+use crate::files::machines::{Machine, Machines, MachinesFile};
 use crate::options::members::ClusterMember;
+use crate::transport::peers::notice::{Notice, NoticeKind};
 pub(crate) use exchange::ReplacementExchange;
-pub(crate) use file::MachinesFile;
-pub(crate) use machines::{Machine, Machines};
-pub(crate) use notice::{Notice, NoticeKind, is_endpoint};
 use request::{Progress, Request};
 
 /// Interval of requests and announcements.

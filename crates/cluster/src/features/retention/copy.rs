@@ -10,11 +10,9 @@ use wire::uri::ChannelUri;
 
 use super::config::Rate;
 use super::status::Status;
-use crate::cluster_backup::plan::Snapshot;
-use crate::cluster_backup::snapshots::SnapshotCopies;
-use crate::cluster_backup::source_archive::SourceArchive;
 use crate::options::config::Settings;
 use crate::options::members::ClusterMember;
+use crate::snapshots::remote::{Snapshot, SnapshotCopies, SourceArchive};
 
 /// Pause after the first failed copy. It doubles with each further failure in a row.
 const FIRST_PAUSE: Nanos = Nanos::from_millis(200);

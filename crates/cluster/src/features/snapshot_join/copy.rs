@@ -9,9 +9,7 @@ use wire::position::Position;
 use super::log_seed::NewLogRecording;
 use super::remote::archive_of;
 use super::{JoinContext, JoinError};
-use crate::cluster_backup::plan::Snapshot;
-use crate::cluster_backup::snapshots::SnapshotCopies;
-use crate::cluster_backup::source_archive::SourceArchive;
+use crate::snapshots::remote::{Snapshot, SnapshotCopies, SourceArchive};
 
 /// The copy is given up if it makes no progress for this time, as when its source has died.
 const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(5);

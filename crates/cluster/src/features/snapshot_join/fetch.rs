@@ -10,11 +10,11 @@ use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
 
 use super::copy::{SnapshotCopy, entries};
-use super::journal::{FetchedSnapshot, Journal, Signature};
 use super::leftovers::{Deletions, Listing};
 use super::remote::{Descriptions, SnapshotSearch};
 use super::terms::TermCollector;
 use super::{JoinContext, JoinError};
+use crate::files::join_journal::{FetchedSnapshot, Journal, Signature};
 use crate::files::slot_file::SlotWriter;
 
 /// How long a fetch still waits for another member after a sign that its leader is gone. The usual

@@ -15,9 +15,9 @@ use wire::archive::catalog;
 use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
 
-use super::journal::{FetchedSnapshot, Journal, JournalFile};
 use super::progress::Progress;
 use crate::files::directory::Directory;
+use crate::files::join_journal::{FetchedSnapshot, Journal, JournalFile};
 use crate::member::injected_bugs::storage_rules;
 use crate::options::config::{Config, Settings};
 

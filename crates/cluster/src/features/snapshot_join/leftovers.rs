@@ -6,8 +6,8 @@ use archive_client::{ArchiveClient, Deletion, Recording, Request, RequestError};
 use runtime::Now;
 use wire::uri::{ChannelUri, key};
 
-use super::journal::{Journal, Signature};
 use super::log_seed;
+use crate::files::join_journal::{Journal, Signature};
 use crate::log::archive::environment::EVENT_TIMEOUT;
 use crate::options::config::Settings;
 

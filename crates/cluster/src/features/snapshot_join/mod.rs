@@ -13,14 +13,13 @@
 //! the services start (`launch/snapshot_join.rs`), or while the member runs and takes part in
 //! elections (`feature.rs`). The installation always runs before the services start.
 //!
-//! The [`Journal`] is a file that passes the result of the fetch to the installation. It also names
+//! The journal is a file that passes the result of the fetch to the installation. It also names
 //! the recordings to delete after a crash.
 
 mod copy;
 mod feature;
 mod fetch;
 mod install;
-mod journal;
 mod leftovers;
 mod log_seed;
 mod progress;
@@ -38,19 +37,15 @@ use wire::position::{Position, StreamId};
 pub(super) use feature::Join;
 pub(crate) use fetch::{Fetch, FetchResult};
 pub(crate) use install::{install, usable_log_end};
-pub(crate) use journal::{Journal, JournalFile};
 pub(crate) use leftovers::{Deletions, Listing, leftovers};
 pub(crate) use progress::Progress;
 pub(crate) use search::LeaderSearch;
 
-use crate::cluster_backup::BackupError;
+use crate::files::join_journal::JournalFile;
 use crate::options::config::{Config, Settings};
 use crate::options::members::ClusterMember;
+use crate::snapshots::remote::BackupError;
 use crate::transport::peers::Peers;
-
-/// Alias of the channel on which a joining member receives the reply to its query. Members answer
-/// such a query during an election too: the leader may need the joining member for its quorum.
-pub(crate) const QUERY_ALIAS: &str = "snapshot-join";
 
 /// The parts of the consensus module that a fetch uses.
 pub(crate) struct JoinContext<'a> {

@@ -9,10 +9,10 @@ use runtime::{Nanos, Now};
 use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
-use super::{JoinContext, JoinError, QUERY_ALIAS};
-use crate::cluster_backup::query::Query;
-use crate::cluster_backup::source_archive::SourceArchive;
+use super::{JoinContext, JoinError};
 use crate::options::channels;
+use crate::snapshots::remote::{Query, SourceArchive};
+use crate::transport::peers::request::QUERY_ALIAS;
 
 /// How long another member, or its archive, may take to answer.
 const RESPONSE_TIMEOUT: Nanos = Nanos::from_secs(3);

@@ -18,9 +18,10 @@ use super::error::StartError;
 use super::joining::Resources;
 use super::{ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::features::snapshot_join::{
-    Deletions, Fetch, FetchResult, JoinContext, JoinFailed, Journal, JournalFile, LeaderSearch,
-    Listing, install, leftovers, usable_log_end,
+    Deletions, Fetch, FetchResult, JoinContext, JoinFailed, LeaderSearch, Listing, install,
+    leftovers, usable_log_end,
 };
+use crate::files::join_journal::{Journal, JournalFile};
 use crate::options::config::Config;
 
 /// Longest time for which a starting member waits for the answer of a leader.

@@ -8,8 +8,8 @@ use wire::cluster::peer::Peer;
 use wire::position::SessionId;
 
 use super::{FRAGMENT_LIMIT, PeerError};
-use crate::features::backup_server::request::{self, FromBackup, Request};
 use crate::options::channels;
+use crate::transport::peers::request::{self, FromBackup, Request};
 use crate::transport::reject;
 
 /// Maximum length of the queue for messages from backups and standbys. While the queue is full,

@@ -12,7 +12,7 @@ use wire::cluster::proof::Proof;
 use wire::position::SessionId;
 
 use super::Peers;
-use crate::features::identity::report;
+use crate::files::identity::report;
 
 /// Interval of reports that have not changed.
 const INTERVAL: Nanos = Nanos::from_secs(1);

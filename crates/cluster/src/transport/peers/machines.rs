@@ -1,4 +1,4 @@
-//! The part of [`Peers`] that [`crate::features::replacement`] needs: exchanges notices about
+//! The part of [`Peers`] that the feature `replacement` needs: exchanges notices about
 //! replaced machines, and changes the endpoints of members.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -7,10 +7,11 @@ use consensus::MemberId;
 use runtime::Nanos;
 use wire::position::SessionId;
 
+use super::notice::{Notice, is_endpoint};
 use super::proofs::Proofs;
 use super::senders::{Admission, Senders};
 use super::{Link, PeerError, Peers, introduction};
-use crate::features::replacement::{Machines, Notice, is_endpoint};
+use crate::files::machines::Machines;
 use crate::options::channels;
 use crate::options::config::{ChannelsConfig, Settings};
 use crate::options::members::ClusterMember;

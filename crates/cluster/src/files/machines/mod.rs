@@ -1,10 +1,13 @@
 //! The machines that have replaced others, as far as this member knows.
 
+mod file;
+
 use std::collections::BTreeMap;
 
 use consensus::MemberId;
 
 use crate::options::members::ClusterMember;
+pub(crate) use file::{FILE_NAME, MachinesFile};
 
 /// Maximum number of former machines whose endpoints are kept for one member.
 const FORMER_MAX: usize = 4;
@@ -48,7 +51,7 @@ impl Machines {
     /// Whether `machine` is newer than the machine that is known for the same member. If two
     /// machines replace a member at the same time, they may get the same generation. All members
     /// then choose the machine whose consensus endpoint sorts last.
-    pub(super) fn is_outdated_by(&self, machine: &Machine) -> bool {
+    pub(crate) fn is_outdated_by(&self, machine: &Machine) -> bool {
         let known = self.get(machine.member.id);
         let known = known.map_or((0, ""), |it| (it.generation, it.member.consensus.as_str()));
         (1..=known.0.saturating_add(GENERATION_STEP_MAX)).contains(&machine.generation)
@@ -56,7 +59,7 @@ impl Machines {
     }
 
     /// Records a machine. `former` has the endpoints that its member had until now.
-    pub(super) fn insert(&mut self, machine: Machine, former: Option<ClusterMember>) {
+    pub(crate) fn insert(&mut self, machine: Machine, former: Option<ClusterMember>) {
         let id = machine.member.id;
         let mut all = self.0.remove(&id).map(|entry| entry.former).unwrap_or_default();
         all.extend(former.filter(|it| !all.contains(it)));
@@ -77,7 +80,7 @@ impl Machines {
     /// the original cluster.
     ///
     /// Returns messages for the error log.
-    pub(super) fn reconcile(
+    pub(crate) fn reconcile(
         &mut self,
         own: MemberId,
         members: &mut [ClusterMember],
@@ -108,7 +111,7 @@ impl Machines {
 
     /// A line for each machine: its generation, its endpoints and the former endpoints, joined by
     /// `|`.
-    pub(super) fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let line = |Entry { machine, former }: &Entry| {
             let mut fields = vec![machine.generation.to_string(), machine.member.to_string()];
             fields.extend(former.iter().map(ToString::to_string));
@@ -118,7 +121,7 @@ impl Machines {
     }
 
     /// Parses the result of [`Self::to_text`].
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let entry = |line: &str| {
             let mut fields = line.split('|');
             let generation = fields.next()?.parse().ok()?;

@@ -10,7 +10,7 @@ use consensus::{RecordingId, SnapshotEntry};
 use wire::position::{Position, SessionId};
 
 use super::BackupError;
-use super::plan::Snapshot;
+use super::source::Snapshot;
 use super::source_archive::SourceArchive;
 use crate::log::archive::recording::RecordedPosition;
 

@@ -9,9 +9,9 @@ use wire::message::Message;
 use wire::position::StreamId;
 use wire::uri::ChannelUri;
 
-use super::plan::Source;
-use super::{BackupError, Config};
-use crate::features::identity;
+use super::BackupError;
+use super::source::Source;
+use crate::files::identity;
 use crate::options::channels::destination;
 
 /// Maximum number of fragments that one pass reads.
@@ -39,21 +39,8 @@ enum Reply {
 }
 
 impl Query {
-    /// Begins to ask the member with this consensus endpoint.
-    pub(super) fn begin(
-        endpoint: &str,
-        config: &Config,
-        credentials: &[u8],
-        handle: &Handle,
-        now: Now,
-    ) -> Result<Self, BackupError> {
-        let replies = (&config.consensus_uri()?, StreamId(config.consensus_stream_id));
-        let deadline = now.mono + config.response_timeout;
-        Self::with_reply_channel(replies, endpoint, credentials, handle, deadline)
-    }
-
-    /// Like [`Query::begin`], but does not need the `Config` of a backup. The member replies on the
-    /// channel `replies`. The query and the reply both use `stream_id`.
+    /// Begins to ask the member with this consensus endpoint. The member replies on the channel
+    /// `replies`. The query and the reply both use `stream_id`.
     pub(crate) fn with_reply_channel(
         (replies, stream_id): (&ChannelUri, StreamId),
         endpoint: &str,
@@ -114,7 +101,7 @@ impl Query {
     }
 
     /// Returns the reply if `message` is one. Answers a challenge with `credentials`.
-    pub(super) fn on_message(
+    pub(crate) fn on_message(
         &mut self,
         message: &[u8],
         credentials: &[u8],
@@ -134,7 +121,7 @@ impl Query {
     }
 
     /// Lets [`Query::send`] send the query again.
-    pub(super) fn repeat(&mut self) {
+    pub(crate) fn repeat(&mut self) {
         self.message.get_or_insert_with(|| self.query.clone());
     }
 
@@ -160,7 +147,7 @@ impl Query {
         }
     }
 
-    pub(super) fn send(&mut self) -> Result<(), BackupError> {
+    pub(crate) fn send(&mut self) -> Result<(), BackupError> {
         let (Some(publication), Some(message)) = (self.publication.poll()?, &self.message) else {
             return Ok(());
         };

@@ -6,7 +6,7 @@ use wire::bytes::EncodeError;
 use wire::cluster::peer::replacement::{self as wire_replacement, MachineNotice, Replacement};
 use wire::message::Message;
 
-use super::Machine;
+use crate::files::machines::Machine;
 use crate::options::members::ClusterMember;
 
 /// Longest accepted endpoint in bytes: a DNS name and a port.

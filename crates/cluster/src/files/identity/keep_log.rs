@@ -72,7 +72,7 @@ mod tests {
     use consensus::{LeadershipTermId, Loss, Membership};
 
     use super::*;
-    use crate::features::identity::{complete_keep_log, read};
+    use crate::files::identity::{complete_keep_log, read};
     use crate::testing;
 
     const MEMBER: MemberId = MemberId(1);

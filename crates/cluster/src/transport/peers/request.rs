@@ -7,7 +7,9 @@ use wire::cluster::peer::Peer;
 use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
-use crate::features::snapshot_join::QUERY_ALIAS;
+/// Alias of the channel on which a joining member receives the reply to its query. Members answer
+/// such a query during an election too: the leader may need the joining member for its quorum.
+pub(crate) const QUERY_ALIAS: &str = "snapshot-join";
 
 /// A message of a backup or a standby to this member.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,29 +31,29 @@ const FILE_NAME: &str = "snapshot-join.dat";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Journal {
     /// The recordings of other members that this member has begun to copy.
-    pub(super) copies: Vec<Signature>,
+    pub(crate) copies: Vec<Signature>,
     /// The ids of the recordings that recording.log named before the installation.
-    pub(super) replaced: Vec<i64>,
+    pub(crate) replaced: Vec<i64>,
     /// The snapshot to install, once it is copied.
-    pub(super) fetched: Option<FetchedSnapshot>,
+    pub(crate) fetched: Option<FetchedSnapshot>,
 }
 
 /// The properties that a copy shares with its original: stream id, initial term id and start time.
 /// They are known before the copy exists, unlike its recording id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Signature([i64; 3]);
+pub(crate) struct Signature([i64; 3]);
 
 /// A completely copied snapshot, with everything that the installation writes to recording.log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct FetchedSnapshot {
-    pub(super) source: MemberId,
-    pub(super) log: RecordingId,
-    pub(super) terms: Vec<TermRecord>,
-    pub(super) snapshots: Vec<SnapshotEntry>,
+pub(crate) struct FetchedSnapshot {
+    pub(crate) source: MemberId,
+    pub(crate) log: RecordingId,
+    pub(crate) terms: Vec<TermRecord>,
+    pub(crate) snapshots: Vec<SnapshotEntry>,
 }
 
 impl Signature {
-    pub(super) fn of(recording: &Recording) -> Self {
+    pub(crate) fn of(recording: &Recording) -> Self {
         let Recording { stream_id, initial_term_id, start_timestamp_ms, .. } = recording;
         Self([stream_id.0.into(), initial_term_id.0.into(), *start_timestamp_ms])
     }
@@ -65,7 +65,7 @@ impl Journal {
         Self { replaced, ..Self::default() }
     }
 
-    pub(super) fn add_copies(&mut self, signatures: impl Iterator<Item = Signature>) {
+    pub(crate) fn add_copies(&mut self, signatures: impl Iterator<Item = Signature>) {
         for signature in signatures {
             if !self.copies.contains(&signature) {
                 self.copies.push(signature);
@@ -151,7 +151,7 @@ impl JournalFile {
         Self { slots, ports: ports.clone() }
     }
 
-    pub(super) fn files(&self) -> &dyn Files {
+    pub(crate) fn files(&self) -> &dyn Files {
         &*self.ports.files
     }
 
@@ -180,14 +180,14 @@ impl JournalFile {
     }
 
     /// Like [`Self::store`], without blocking. Only one change may be under way at a time.
-    pub(super) fn begin_store(&self, journal: &Journal) -> SlotWriter {
+    pub(crate) fn begin_store(&self, journal: &Journal) -> SlotWriter {
         let mut writer = SlotWriter::new(self.slots.clone(), &self.ports);
         writer.store(journal.encode());
         writer
     }
 
     /// Like [`Self::remove`], without blocking.
-    pub(super) fn begin_removal(&self) -> io::Result<SlotWriter> {
+    pub(crate) fn begin_removal(&self) -> io::Result<SlotWriter> {
         let mut writer = SlotWriter::new(self.slots.clone(), &self.ports);
         writer.remove().map(|()| writer)
     }

@@ -139,8 +139,8 @@ mod tests {
     use runtime::Nanos;
 
     use super::*;
-    use crate::features::disk_space::StorageLimit;
-    use crate::features::identity::check_archive;
+    use crate::files::identity::check_archive;
+    use crate::options::config::StorageLimit;
     use crate::testing;
 
     #[test]
