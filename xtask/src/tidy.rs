@@ -1,6 +1,7 @@
 //! `tidy`: checks rules of STYLE.md and ARCHITECTURE.md, and lists all violations.
 
 mod documents;
+mod folders;
 mod imports;
 mod licences;
 mod messages;
@@ -73,6 +74,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
     collect(root, "", &mut files)?;
     files.sort_by(|left, right| left.path.cmp(&right.path));
     let mut problems: Vec<Problem> = files.iter().flat_map(sources::check).collect();
+    problems.extend(files.iter().flat_map(folders::check));
     problems.extend(imports::check(&files)?);
     problems.extend(documents::check(&files));
     problems.extend(licences::check(&files));
