@@ -75,6 +75,29 @@ impl StoredLog<'_> {
         if self.usable_end() >= Some(position) {
             return Vec::new();
         }
+        self.steps((term, position), rules)
+    }
+
+    /// Like [`Self::install`], for a member whose service cannot execute its log. That member is in
+    /// the state of one without a usable snapshot, however far its log reaches. There are no writes
+    /// if it has this snapshot or a newer one.
+    #[must_use]
+    pub fn install_over_unusable(
+        &self,
+        (term, position): (LeadershipTermId, Position),
+        rules: StorageRules,
+    ) -> Vec<InstallStep> {
+        if self.directory.snapshot.is_some_and(|(_, own, _)| own >= position) {
+            return Vec::new();
+        }
+        self.steps((term, position), rules)
+    }
+
+    fn steps(
+        &self,
+        (term, position): (LeadershipTermId, Position),
+        rules: StorageRules,
+    ) -> Vec<InstallStep> {
         if let Some(base) = self.base_of_continued_term(term, position) {
             return vec![InstallStep::AddSnapshot(base)];
         }
@@ -152,6 +175,22 @@ mod tests {
     #[test]
     fn a_purged_log_without_a_snapshot_is_kept_if_it_continues_from_the_new_one() {
         assert_eq!(steps(&directory(), 32, (2, 96)), [AddSnapshot(Position(64))]);
+    }
+
+    #[test]
+    fn a_log_that_the_service_cannot_execute_is_kept_or_its_loss_is_recorded() {
+        let own = Some((LeadershipTermId(0), Position(32), 0));
+        let directory = Recovery { snapshot: own, ..directory() };
+        let log =
+            StoredLog { directory: &directory, recording: Some((Position(0), Position(128))) };
+        let steps = |term, at| {
+            log.install_over_unusable((LeadershipTermId(term), Position(at)), Default::default())
+        };
+        assert_eq!(steps(0, 32), []);
+        assert_eq!(steps(2, 96), [AddSnapshot(Position(64))]);
+        assert_eq!(steps(2, 160), [ReplaceLog]);
+        let loss = RecordLoss { position: Position(96), end: Position(128) };
+        assert_eq!(steps(1, 96), [loss, ClearTruncation, ReplaceLog]);
     }
 
     #[test]

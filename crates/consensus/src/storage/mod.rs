@@ -7,7 +7,7 @@
 //! | decision | function |
 //! |---|---|
 //! | whether to copy the leader's log | [`Replication::decide`] |
-//! | how to install a snapshot of another member | [`StoredLog::install`] |
+//! | how to install a snapshot of another member | [`StoredLog::install`], [`StoredLog::install_over_unusable`] |
 //! | whether a running member may use a copied snapshot | [`CopiedSnapshot::is_usable`] |
 //! | how far to purge | [`Purge::limits`] |
 

@@ -66,6 +66,16 @@ messages! {
 }
 
 messages! {
+    /// From member to member (stream 108), if the service is typed.
+    #[non_exhaustive]
+    pub enum DefaultSnapshotsMessage<'a>: schema 111 version 17 {
+        /// The newest snapshots that no operator and no option has asked for. `snapshots` has two
+        /// `i64` for each: its log position, and its leadership term.
+        DefaultSnapshots = 1023 { cluster_id: i32, member_id: i32 } [snapshots]
+    }
+}
+
+messages! {
     /// Messages of a follower's consensus module to its services (stream 104), about a snapshot
     /// that only this member takes.
     pub enum SnapshotCommand: schema 111 version 17 {

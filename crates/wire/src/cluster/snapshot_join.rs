@@ -1,10 +1,12 @@
 //! The counters that show the progress of a member that joins its cluster from a snapshot of
 //! another member (docs/operating/membership.md). Aeron has no such counters.
+//! Also the messages with which a service asks for such a join.
 //!
 //! The key of each counter is the cluster id, an `i32`. The counters exist from the beginning of
 //! the first join until the consensus module ends.
 
 use crate::counters::CounterTypeId;
+use crate::message::messages;
 
 /// Type of the counter whose value is a [`JoinPhase`].
 pub const PHASE_TYPE: CounterTypeId = CounterTypeId(900);
@@ -16,6 +18,30 @@ pub const BYTES_TOTAL_TYPE: CounterTypeId = CounterTypeId(902);
 pub const POSITION_TYPE: CounterTypeId = CounterTypeId(903);
 /// Type of the counter for the id of the member that provides the snapshot; -1 until it is known.
 pub const SOURCE_TYPE: CounterTypeId = CounterTypeId(904);
+
+messages! {
+    /// Between a consensus module and a service whose program lacks the rules that its log needs.
+    /// Aeron and earlier versions of Coracle ignore them.
+    #[non_exhaustive]
+    pub enum LaterSnapshotMessage<'a>: schema 111 version 17 {
+        /// From the service: it needs a snapshot after this position.
+        SnapshotWanted = 1030 { log_position: i64, service_id: i32 }
+        /// From the module: it asks the other members.
+        SnapshotSought = 1031 { service_id: i32 }
+        /// From the module: load this copy of another member's snapshot on trial.
+        TrySnapshot = 1032 {
+            recording_id: i64,
+            leadership_term_id: i64,
+            log_position: i64,
+            timestamp: i64,
+            service_id: i32,
+        }
+        /// From the service: the result of that trial. `cause` is empty if it has succeeded.
+        SnapshotTried = 1033 { recording_id: i64, service_id: i32 } [cause]
+        /// From the module: it has given up.
+        SnapshotNotFound = 1034 { service_id: i32 } [cause]
+    }
+}
 
 /// The step that a join has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
