@@ -39,24 +39,34 @@ impl Node {
     pub(crate) fn start_member(
         program: &str,
         port: u16,
-        (member, member_count): (u16, u16),
+        member: (u16, u16),
         stored: Option<&Path>,
+    ) -> Self {
+        let prepare = |directory: &Path| stored.iter().for_each(|it| copy(it, directory));
+        Self::start_prepared(program, port, member, "", prepare)
+    }
+
+    /// Starts a member with further lines of options, in a directory that `prepare` has filled.
+    pub(crate) fn start_prepared(
+        program: &str,
+        port: u16,
+        (member, member_count): (u16, u16),
+        further_options: &str,
+        prepare: impl FnOnce(&Path),
     ) -> Self {
         let name = format!("coracle-earlier-{}-{port}-{member}", std::process::id());
         let home = std::env::temp_dir().join(name);
         let hosts = vec!["127.0.0.1"; member_count.into()];
         let directory = home.join("node");
         std::fs::create_dir_all(&directory).unwrap();
-        if let Some(stored) = stored {
-            copy(stored, &directory);
-        }
+        prepare(&directory);
         let options = format!(
             "directory = {directory:?}\naeron_directory = {:?}\nmember_id = {member}\n\
              hosts = {hosts:?}\nbase_port = {port}\nterm_length = \"64k\"\n",
             home.join("aeron")
         );
         let file = home.join("node.toml");
-        std::fs::write(&file, options).unwrap();
+        std::fs::write(&file, options + further_options).unwrap();
         let child = Command::new(program).arg(file).spawn().unwrap();
         Self { child, home, port, member_count }
     }
@@ -65,10 +75,14 @@ impl Node {
         self.home.join("node/cluster")
     }
 
+    pub(crate) fn endpoints(&self) -> String {
+        let endpoint = |member| format!("{member}=127.0.0.1:{}", self.port + 100 * member + 2);
+        (0..self.member_count).map(endpoint).collect::<Vec<_>>().join(",")
+    }
+
     /// Sends messages with the earlier client program; returns the answers that it prints.
     pub(crate) fn answers(&self, messages: &[&str]) -> Vec<String> {
-        let endpoint = |member| format!("{member}=127.0.0.1:{}", self.port + 100 * member + 2);
-        let endpoints = (0..self.member_count).map(endpoint).collect::<Vec<_>>().join(",");
+        let endpoints = self.endpoints();
         // The client fails while the node is still starting, so it is run again.
         for _ in 0..10 {
             let mut client = Command::new(env!("CARGO_BIN_EXE_earlier-client"));
@@ -84,7 +98,7 @@ impl Node {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
