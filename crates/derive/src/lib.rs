@@ -1,6 +1,11 @@
-//! Layer 6 of ARCHITECTURE.md: the derive macros of `coracle::typed`. They only list fields.
+//! Layer 6 of ARCHITECTURE.md: the derive macros of `coracle::typed`. They list fields and
+//! variants, and leave the work to the crate `typed`.
 
 #![forbid(unsafe_code)]
+
+mod reader;
+mod shape;
+mod walks;
 
 use proc_macro2::{TokenStream, TokenTree};
 use quote::{quote, quote_spanned};
@@ -19,7 +24,8 @@ pub fn derive_state(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
 }
 
 /// Checks that no field of a type depends on chance. `#[data(trusted)]` exempts a field whose type
-/// is of another crate.
+/// is of another crate. It also follows serde's attributes, so that snapshots read tagged, untagged
+/// and flattened values exactly.
 #[proc_macro_derive(Data, attributes(data))]
 pub fn derive_data(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     syn::parse(input).and_then(data).unwrap_or_else(Error::into_compile_error).into()
@@ -86,16 +92,34 @@ fn data(mut input: DeriveInput) -> Result<TokenStream> {
         }
         checks.push(check_data(field));
     }
+    let functions = functions(&input);
     for parameter in input.generics.type_params_mut() {
         parameter.bounds.push(parse_quote!(::coracle::typed::Data));
     }
     let (name, (parameters, arguments, bounds)) = (&input.ident, input.generics.split_for_impl());
     // As bounds, the checks would be circular for a recursive type.
     Ok(quote! {
+        #[automatically_derived]
         impl #parameters ::coracle::typed::Data for #name #arguments #bounds {
             fn check_fields() { #(#checks)* }
+            #functions
         }
     })
+}
+
+/// The hidden functions of `Data`, as far as the type allows them.
+fn functions(input: &DeriveInput) -> TokenStream {
+    let shape = shape::Shape::of(input);
+    let reader = reader::function(&shape);
+    // The fields of a packed struct cannot be borrowed.
+    let representations = input.attrs.iter().filter(|it| it.path().is_ident("repr"));
+    let mut lists = representations.flat_map(|it| it.meta.require_list());
+    if lists.any(|it| it.tokens.to_string().contains("packed")) {
+        return quote!(#reader);
+    }
+    let (comparison, variants) = (walks::comparison(&shape), walks::untagged_variants(&shape));
+    let plainness = walks::plainness(&shape);
+    quote!(#reader #comparison #variants #plainness)
 }
 
 fn check_data(Field { ty, .. }: &Field) -> TokenStream {

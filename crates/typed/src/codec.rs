@@ -4,7 +4,9 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL};
 
-use crate::state::hash::skips_fields;
+use crate::state::derived::Place;
+use crate::state::hash::{Variants, skips_fields, try_hash_of};
+use crate::{Data, json};
 
 /// First bytes, with none of which JSON begins.
 const BINARY: u8 = 1;
@@ -86,12 +88,32 @@ impl Codec {
         };
         result.map_err(|error| error.to_string())
     }
+
+    /// Whether [`decode`] makes `value` of its encoding `bytes` again. What the type itself leaves
+    /// out, such as by `serialize_with`, does not count.
+    pub(crate) fn is_readable<T: Data>(self, value: &T, bytes: &[u8]) -> bool {
+        let hashes = |it: &T| (try_hash_of(it), Variants::of(it));
+        T::is_plain_in_event(value, Place::new(self))
+            || decode(bytes).is_ok_and(|read| hashes(&read) == hashes(value))
+    }
 }
 
 /// Decodes a message of any codec. The error is for people, and must not become state.
 pub fn decode<T: DeserializeOwned>(message: &[u8]) -> Result<T, String> {
+    decode_request(message, true)
+}
+
+/// Like [`decode`]. Unless `is_exact`, a float in JSON may be off by its last bits, as the logs of
+/// format 3 need it.
+pub(crate) fn decode_request<T: DeserializeOwned>(
+    message: &[u8],
+    is_exact: bool,
+) -> Result<T, String> {
     let [BINARY | COMPACT, body @ ..] = message else {
         let text = message.strip_prefix(b"\xef\xbb\xbf").unwrap_or(message);
+        if is_exact && let Some(value) = json::parse_if_rounded(text) {
+            return Ok(value);
+        }
         return serde_json::from_slice(text).map_err(|error| error.to_string());
     };
     if body.len() >= DEPTH_MAX {

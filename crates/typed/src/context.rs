@@ -3,6 +3,7 @@
 use std::marker::PhantomData;
 
 use cluster_service::{Cluster, ClusterSessionId, EventTooLong, Outbox, OutboxError, TimeUnit};
+use wire::cluster::feed::EVENT_LENGTH_MAX;
 
 use crate::{Events, Options, Reports};
 
@@ -20,6 +21,8 @@ pub(crate) struct Scope<'a> {
     pub(crate) caller: Option<&'a [u8]>,
     pub(crate) options: &'a Options,
     pub(crate) buffer: &'a mut Vec<u8>,
+    /// From format 4 on, floats in JSON are exact, and events must be readable.
+    pub(crate) is_exact: bool,
 }
 
 impl<'a, S> Context<'a, S> {
@@ -47,14 +50,16 @@ impl<S: Events> Context<'_, S> {
     /// Adds an event to the feed, for any number of consumers (docs/services/feed.md).
     ///
     /// # Errors
-    /// Its encoding exceeds 100 KiB.
-    ///
-    /// # Panics
-    /// The [codec](Options::event_codec) cannot encode the event.
+    /// Its encoding exceeds 100 KiB; the [codec](Options::event_codec) cannot encode it; or, once
+    /// the cluster is activated, consumers could not read it as the same value.
     pub fn emit(&mut self, event: &S::Event) -> Result<(), EventTooLong> {
-        let Scope { cluster, options, buffer, .. } = &mut self.scope;
+        let Scope { cluster, options, buffer, is_exact, .. } = &mut self.scope;
+        let codec = options.event_codec;
         buffer.clear();
-        options.event_codec.encode(event, buffer).expect("an event can be encoded");
+        codec.encode(event, buffer).map_err(|_| EventTooLong::unencodable())?;
+        if *is_exact && buffer.len() <= EVENT_LENGTH_MAX && !codec.is_readable(event, buffer) {
+            return Err(EventTooLong::unreadable(buffer.len()));
+        }
         cluster.emit(buffer)
     }
 }
@@ -63,14 +68,12 @@ impl<S: Reports> Context<'_, S> {
     /// Keeps a report until the client of `recipient` has acknowledged it. Returns its number.
     ///
     /// # Errors
-    /// A [limit](crate::Options::reports) is reached. So report first, and then change the state.
-    ///
-    /// # Panics
-    /// The codec cannot encode the report.
+    /// A [limit](crate::Options::reports) is reached, or the codec cannot encode the report. So
+    /// report first, and then change the state.
     pub fn report(&mut self, recipient: i64, report: &S::Report) -> Result<u64, OutboxError> {
         let Scope { cluster, outbox, options, buffer, .. } = &mut self.scope;
         buffer.clear();
-        options.report_codec.encode(report, buffer).expect("a report can be encoded");
+        options.report_codec.encode(report, buffer).map_err(|_| OutboxError::Unencodable)?;
         outbox.send(cluster, recipient, buffer).map(i64::cast_unsigned)
     }
 

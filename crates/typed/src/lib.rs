@@ -7,11 +7,20 @@
 
 mod codec;
 mod context;
+mod json;
 mod runner;
 mod service;
 mod state;
 mod testing;
+#[cfg(test)]
+mod tests;
 mod versions;
+
+// The derived code names `::coracle::typed`.
+#[cfg(test)]
+extern crate self as coracle;
+#[cfg(test)]
+use crate as typed;
 
 pub use codec::{Codec, Refusal};
 pub use context::{Context, QueryContext};
@@ -26,5 +35,5 @@ pub use versions::Previous;
 #[doc(hidden)]
 pub use {
     codec::{decode, encode_request},
-    state::{Field, Part, Stored},
+    state::{Field, Part, Stored, Unfit, derived},
 };

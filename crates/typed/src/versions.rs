@@ -56,7 +56,7 @@ impl<S: Service> Previous<S> {
                     continue;
                 }
                 for (index, record) in from.records_after(&[]).enumerate() {
-                    let result = to.restore(&record, index == 0);
+                    let result = to.restore_unchecked(&record, index == 0);
                     result.unwrap_or_else(|it| panic!("cannot migrate {}: {it}", field.name));
                 }
             }

@@ -57,6 +57,9 @@ pub enum OutboxError {
     /// The report with its headers is longer than [`Cluster::longest_message`].
     #[error("a report of {length} bytes exceeds the limit of {longest}")]
     TooLong { length: usize, longest: usize },
+    /// Only a typed service gets this.
+    #[error("the codec cannot encode the report")]
+    Unencodable,
 }
 
 /// Reports that must arrive. A recipient is a number that the application chooses, such as the id

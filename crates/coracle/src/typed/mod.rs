@@ -31,7 +31,7 @@ pub use client::{Client, ClientError, Pending};
 pub use cluster_service::{EventTooLong, OutboxError};
 pub use derive::{Data, State};
 #[doc(hidden)]
-pub use typed::Field;
+pub use typed::{Field, derived};
 pub use typed::{
     Codec, Context, Data, Events, OnTimer, Options, Previous, QueryContext, Refusal, Reports,
     Service, State, Table, TestService, Timers, Typed,

@@ -71,7 +71,8 @@ impl Runner {
         let Self { service, outbox, report: buffer, answer, options, answers, .. } = self;
         let (cluster, caller) =
             (cluster.reborrow(), answers.caller().filter(|_| session.is_some()));
-        (&mut **service, Scope { cluster, session, caller, outbox, options, buffer }, answer)
+        let scope = Scope { cluster, session, caller, outbox, options, buffer, is_exact: false };
+        (&mut **service, scope, answer)
     }
 
     /// Runs code of the user, whose position is `offset` before that of the event.

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 
-use crate::codec::{decode, text};
+use crate::codec::{decode, decode_request, text};
 use crate::context::Scope;
 use crate::{Codec, Context, Options, QueryContext, Refusal, Service, Stored};
 
@@ -34,7 +34,7 @@ impl<S: Service> Rules for S {
     }
 
     fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome {
-        let decoded = decode(command).map_err(|_| Refusal::Invalid)?;
+        let decoded = decode_request(command, scope.is_exact).map_err(|_| Refusal::Invalid)?;
         let result = self.execute(&mut Context::new(scope), decoded);
         Codec::of(command).encode(&result, answer).map_err(|_| Refusal::Unencodable)
     }

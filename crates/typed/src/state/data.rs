@@ -1,10 +1,16 @@
 //! [`Data`]: the types that are the same on all members.
 
+use std::any::TypeId;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::{net, num};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use super::derived::{Fault, Input, Key, Place, Read, Tagging, Variant, Variants};
+use super::hash::{LEVELS_MAX, try_hash_of};
 
 /// A serde type that has nothing in it whose order depends on chance. Derive it.
 #[diagnostic::on_unimplemented(
@@ -14,30 +20,323 @@ use serde::de::DeserializeOwned;
     note = "for a type of your own, add #[derive(Serialize, Deserialize, Data)]",
     note = "for a type of another crate, put it into one of your own with #[data(trusted)]"
 )]
+// The hidden functions have long names and no `self`, so that they hide no method of a program.
 pub trait Data: Serialize + DeserializeOwned + Send + 'static {
     #[doc(hidden)]
     fn check_fields() {}
+
+    /// Reads what serde alone may not be able to.
+    #[doc(hidden)]
+    fn read_stored_value(input: Input<'_>) -> Read<Self> {
+        input.parse()
+    }
+
+    /// Compares also what the encoding leaves out.
+    #[doc(hidden)]
+    fn is_same_value(one: &Self, other: &Self) -> bool {
+        try_hash_of(one) == try_hash_of(other)
+    }
+
+    /// Whether the type has an untagged variant in it, or more than `levels` of containers. The
+    /// limit ends the search in a recursive type.
+    #[doc(hidden)]
+    #[inline]
+    fn may_have_untagged_variants(_levels: u8) -> bool {
+        false
+    }
+
+    #[doc(hidden)]
+    #[inline]
+    fn add_untagged_variants(_: &Self, _: &mut Variants) {}
+
+    /// See [`Place`]. `false` is always right, and only slower.
+    #[doc(hidden)]
+    #[inline]
+    fn is_plain_in_event(_: &Self, _: Place) -> bool {
+        false
+    }
 }
 
-macro_rules! data {
-    ($($type:ty),*) => { $(#[diagnostic::do_not_recommend] impl Data for $type {})* };
+/// Types without parts. The condition says when a value is plain.
+macro_rules! leaves {
+    ($($($type:ty),* => |$place:pat_param| $is_plain:expr $(, $read:ident)?;)*) => {$(
+        leaves!(@each [$($type),*] $place, $is_plain, ($($read)?));
+    )*};
+    (@each [$($type:ty),*] $place:pat, $is_plain:expr, $read:tt) => {$(
+        #[diagnostic::do_not_recommend]
+        impl Data for $type {
+            leaves!(@read $read);
+
+            #[inline]
+            fn is_same_value(one: &Self, other: &Self) -> bool {
+                PartialEq::eq(one, other)
+            }
+
+            #[inline]
+            fn is_plain_in_event(_: &Self, $place: Place) -> bool {
+                $is_plain
+            }
+        }
+    )*};
+    (@read ($($read:ident)?)) => {$(
+        fn read_stored_value(input: Input<'_>) -> Read<Self> {
+            input.$read()
+        }
+    )?};
 }
 
-macro_rules! containers {
-    ($([$($item:ident)*] $type:ty),*) => {
-        $(impl<$($item: Data),*> Data for $type {})*
+leaves! {
+    bool, char, String, Box<str>, std::time::Duration => |_| true;
+    u8, u16, u32, u64, usize, i8, i16, i32, i64, isize => |_| true;
+    num::NonZeroU8, num::NonZeroU16, num::NonZeroU32, num::NonZeroU64 => |_| true;
+    num::NonZeroUsize => |_| true;
+    () => |place| !place.is_optional && !place.is_buffered;
+    u128 => |place| !place.is_buffered, unsigned;
+    i128, serde_bytes::ByteBuf => |place| !place.is_buffered;
+    net::IpAddr, net::Ipv4Addr, net::Ipv6Addr, net::SocketAddr => |place| !place.is_buffered;
+}
+
+#[diagnostic::do_not_recommend]
+impl Data for f32 {
+    // serde's buffer has only `f64`, and rounding twice may give another number.
+    #[inline]
+    fn is_plain_in_event(this: &Self, place: Place) -> bool {
+        this.is_finite() && !place.is_buffered
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl Data for f64 {
+    #[inline]
+    fn is_plain_in_event(this: &Self, _: Place) -> bool {
+        this.is_finite()
+    }
+}
+
+/// The function of a container with these types in it.
+macro_rules! may_have_untagged_variants {
+    ($($item:ident)*) => {
+        #[inline]
+        fn may_have_untagged_variants(levels: u8) -> bool {
+            levels == 0 $(|| $item::may_have_untagged_variants(levels - 1))*
+        }
     };
 }
 
-data!((), bool, char, String, Box<str>, f32, f64, std::time::Duration, serde_bytes::ByteBuf);
-data!(u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize);
-data!(num::NonZeroU8, num::NonZeroU16, num::NonZeroU32, num::NonZeroU64, num::NonZeroUsize);
-data!(net::IpAddr, net::Ipv4Addr, net::Ipv6Addr, net::SocketAddr);
-containers!([T] Option<T>, [T] Box<T>, [T] Box<[T]>, [T] Vec<T>, [T] VecDeque<T>);
-containers!([T E] Result<T, E>, [T] std::cmp::Reverse<T>, [T] std::ops::Range<T>);
-containers!([A] (A,), [A B] (A, B), [A B C] (A, B, C), [A B C D] (A, B, C, D));
-containers!([A B C D E] (A, B, C, D, E), [A B C D E F] (A, B, C, D, E, F));
+/// Containers of any number of `T`.
+macro_rules! lists {
+    ($([$($parameters:tt)*] $type:ty $(where [$($bounds:tt)*])?, |$input:ident| $read:expr;)*) => {$(
+        impl<$($parameters)*> Data for $type $(where $($bounds)*)? {
+            may_have_untagged_variants!(T);
 
-impl<K: Data + Ord> Data for BTreeSet<K> {}
-impl<K: Data + Ord, V: Data> Data for BTreeMap<K, V> {}
-impl<T: Data, const N: usize> Data for [T; N] where Self: Serialize + DeserializeOwned {}
+            fn read_stored_value($input: Input<'_>) -> Read<Self> {
+                $read
+            }
+
+            fn is_same_value(one: &Self, other: &Self) -> bool {
+                one.len() == other.len()
+                    && one.iter().zip(other.iter()).all(|(it, other)| T::is_same_value(it, other))
+            }
+
+            #[inline]
+            fn add_untagged_variants(this: &Self, variants: &mut Variants) {
+                if T::may_have_untagged_variants(LEVELS_MAX) {
+                    this.iter().for_each(|it| T::add_untagged_variants(it, variants));
+                }
+            }
+
+            fn is_plain_in_event(this: &Self, place: Place) -> bool {
+                place.nested().is_some_and(|at| this.iter().all(|it| T::is_plain_in_event(it, at)))
+            }
+        }
+    )*};
+}
+
+lists! {
+    [T: Data] Box<[T]>, |input| input.list::<T, _>();
+    [T: Data] Vec<T>, |input| input.list::<T, _>();
+    [T: Data] VecDeque<T>, |input| input.list::<T, _>();
+    [T: Data + Ord] BTreeSet<T>, |input| input.list::<T, _>();
+    [T: Data, const N: usize] [T; N] where [Self: Serialize + DeserializeOwned], |input| {
+        let items = input.list::<T, Vec<T>>()?;
+        items.try_into().map_err(|_| Fault::new(format!("expected {N} items")))
+    };
+}
+
+/// Containers with fixed fields.
+macro_rules! products {
+    ($([$($item:ident)*] $type:ty, [$($member:tt $of:ident)*], |$input:ident| $read:expr;)*) => {$(
+        impl<$($item: Data),*> Data for $type {
+            may_have_untagged_variants!($($item)*);
+
+            fn read_stored_value($input: Input<'_>) -> Read<Self> {
+                $read
+            }
+
+            fn is_same_value(one: &Self, other: &Self) -> bool {
+                $($of::is_same_value(&one.$member, &other.$member))&&*
+            }
+
+            #[inline]
+            fn add_untagged_variants(this: &Self, variants: &mut Variants) {
+                $($of::add_untagged_variants(&this.$member, variants);)*
+            }
+
+            #[inline]
+            fn is_plain_in_event(this: &Self, place: Place) -> bool {
+                place.nested().is_some_and(|at| $($of::is_plain_in_event(&this.$member, at))&&*)
+            }
+        }
+    )*};
+}
+
+macro_rules! tuples {
+    ($($count:literal [$($index:tt $item:ident)*];)*) => {
+        products!($([$($item)*] ($($item,)*), [$($index $item)*], |input| {
+            let mut fields = input.tuple($count)?;
+            Ok(($(fields.plain(Key::Next(stringify!($index)))?,)*))
+        };)*);
+    };
+}
+
+tuples! {
+    1 [0 A];
+    2 [0 A 1 B];
+    3 [0 A 1 B 2 C];
+    4 [0 A 1 B 2 C 3 D];
+    5 [0 A 1 B 2 C 3 D 4 E];
+    6 [0 A 1 B 2 C 3 D 4 E 5 F];
+}
+
+products! {
+    [T] Range<T>, [start T end T], |input| {
+        let mut fields = input.fields(None)?;
+        Ok(fields.plain(Key::Named(&["start"]))?..fields.plain(Key::Named(&["end"]))?)
+    };
+}
+
+/// Containers that are encoded as their one `T`.
+macro_rules! wrappers {
+    ($($type:ty, $new:expr, |$this:ident| $inner:expr;)*) => {$(
+        impl<T: Data> Data for $type {
+            may_have_untagged_variants!(T);
+
+            fn read_stored_value(input: Input<'_>) -> Read<Self> {
+                T::read_stored_value(input).map($new)
+            }
+
+            fn is_same_value(one: &Self, other: &Self) -> bool {
+                let [one, other]: [&T; 2] = [one, other].map(|$this| $inner);
+                T::is_same_value(one, other)
+            }
+
+            #[inline]
+            fn add_untagged_variants($this: &Self, variants: &mut Variants) {
+                T::add_untagged_variants($inner, variants);
+            }
+
+            #[inline]
+            fn is_plain_in_event($this: &Self, place: Place) -> bool {
+                T::is_plain_in_event($inner, place)
+            }
+        }
+    )*};
+}
+
+wrappers! {
+    Box<T>, Self::new, |this| this.as_ref();
+    Reverse<T>, Self, |this| &this.0;
+}
+
+impl<T: Data> Data for Option<T> {
+    may_have_untagged_variants!(T);
+
+    fn read_stored_value(input: Input<'_>) -> Read<Self> {
+        input.option()
+    }
+
+    fn is_same_value(one: &Self, other: &Self) -> bool {
+        match (one, other) {
+            (Some(one), Some(other)) => T::is_same_value(one, other),
+            _ => one.is_none() && other.is_none(),
+        }
+    }
+
+    #[inline]
+    fn add_untagged_variants(this: &Self, variants: &mut Variants) {
+        this.iter().for_each(|it| T::add_untagged_variants(it, variants));
+    }
+
+    #[inline]
+    fn is_plain_in_event(this: &Self, place: Place) -> bool {
+        !place.is_optional && this.iter().all(|it| T::is_plain_in_event(it, place.optional()))
+    }
+}
+
+impl<T: Data, E: Data> Data for Result<T, E> {
+    may_have_untagged_variants!(T E);
+
+    fn read_stored_value(input: Input<'_>) -> Read<Self> {
+        let variants = [
+            Variant { names: &["Ok"], read: |it| T::read_stored_value(it).map(Ok) },
+            Variant { names: &["Err"], read: |it| E::read_stored_value(it).map(Err) },
+        ];
+        input.variant(Tagging::External, &variants)
+    }
+
+    fn is_same_value(one: &Self, other: &Self) -> bool {
+        match (one, other) {
+            (Ok(one), Ok(other)) => T::is_same_value(one, other),
+            (Err(one), Err(other)) => E::is_same_value(one, other),
+            _ => false,
+        }
+    }
+
+    #[inline]
+    fn add_untagged_variants(this: &Self, variants: &mut Variants) {
+        match this {
+            Ok(it) => T::add_untagged_variants(it, variants),
+            Err(it) => E::add_untagged_variants(it, variants),
+        }
+    }
+
+    fn is_plain_in_event(this: &Self, place: Place) -> bool {
+        place.nested().is_some_and(|place| match this {
+            Ok(it) => T::is_plain_in_event(it, place),
+            Err(it) => E::is_plain_in_event(it, place),
+        })
+    }
+}
+
+impl<K: Data + Ord, V: Data> Data for BTreeMap<K, V> {
+    may_have_untagged_variants!(K V);
+
+    fn read_stored_value(input: Input<'_>) -> Read<Self> {
+        input.map::<K, V, _>()
+    }
+
+    fn is_same_value(one: &Self, other: &Self) -> bool {
+        let is_same = |(one, other): ((&K, &V), (&K, &V))| {
+            K::is_same_value(one.0, other.0) && V::is_same_value(one.1, other.1)
+        };
+        one.len() == other.len() && one.iter().zip(other).all(is_same)
+    }
+
+    #[inline]
+    fn add_untagged_variants(this: &Self, variants: &mut Variants) {
+        if K::may_have_untagged_variants(LEVELS_MAX) || V::may_have_untagged_variants(LEVELS_MAX) {
+            for (key, value) in this {
+                K::add_untagged_variants(key, variants);
+                V::add_untagged_variants(value, variants);
+            }
+        }
+    }
+
+    fn is_plain_in_event(this: &Self, place: Place) -> bool {
+        // In JSON each key is a string, of which serde's buffer makes no number.
+        let key = TypeId::of::<K>();
+        let numbers = [TypeId::of::<u32>(), TypeId::of::<u64>(), TypeId::of::<i64>()];
+        (key == TypeId::of::<String>() || (numbers.contains(&key) && !place.is_buffered))
+            && place.nested().is_some_and(|at| this.values().all(|it| V::is_plain_in_event(it, at)))
+    }
+}

@@ -5,8 +5,30 @@ use std::fmt::Error;
 use cluster_service::StateHasher;
 use serde::{Serialize, ser};
 
+use crate::Data;
+
 /// Ends a sequence, so that `[[1], []]` differs from `[[], [1]]`.
 const END: u64 = 0x656e_6420_6f66_2069;
+/// A type with more containers in each other than this is taken for recursive.
+pub(crate) const LEVELS_MAX: u8 = 8;
+
+/// The hash of the untagged variants in a value, which serde does not show. 0 without any.
+pub struct Variants(u64);
+
+impl Variants {
+    /// Adds a variant.
+    #[inline]
+    pub fn add(&mut self, name: &str) {
+        self.0 = StateHasher::new().bytes(name.as_bytes()).hash(self.0).finish();
+    }
+
+    #[inline]
+    pub(crate) fn of<T: Data>(value: &T) -> u64 {
+        let mut variants = Self(0);
+        T::add_untagged_variants(value, &mut variants);
+        variants.0
+    }
+}
 
 #[derive(Default)]
 struct Walker {
@@ -18,9 +40,13 @@ struct Walker {
 /// Serde cannot represent the value. No snapshot could have it either.
 #[inline]
 pub(crate) fn hash_of(value: &impl Serialize) -> u64 {
+    try_hash_of(value).expect("serde can represent each value of the state")
+}
+
+#[inline]
+pub(crate) fn try_hash_of(value: &impl Serialize) -> Option<u64> {
     let mut walker = Walker::default();
-    value.serialize(&mut walker).expect("serde can represent each value of the state");
-    walker.hasher.finish()
+    value.serialize(&mut walker).ok().map(|()| walker.hasher.finish())
 }
 
 pub(crate) fn skips_fields(value: &impl Serialize) -> bool {

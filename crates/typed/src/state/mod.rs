@@ -1,15 +1,19 @@
 //! [`State`], and what it needs of its fields.
 
 pub(crate) mod data;
+pub mod derived;
 pub(crate) mod hash;
+mod loss;
+mod pack;
+mod reader;
+mod record;
 pub(crate) mod table;
 pub(crate) mod timers;
 
 use std::any::Any;
 
-use serde::Serialize;
-
 use crate::{Context, Data, codec};
+use record::{Cursor, append};
 
 /// The state of a service. Derive it for a struct whose fields are [`Table`](crate::Table)s,
 /// [`Timers`](crate::Timers) or [`Data`]. A new cluster begins with its default.
@@ -32,16 +36,56 @@ pub struct Field<S> {
 pub(crate) type Records<'a> = Box<dyn Iterator<Item = Vec<u8>> + 'a>;
 type Handler<S> = Box<dyn FnOnce(&mut S, &mut Context<'_, S>)>;
 
+/// Why a record does not fit a type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unfit {
+    /// What the caller could name as dropped, to get past this. Empty for whole rows.
+    pub path: Option<String>,
+    /// The row and the cause.
+    pub text: String,
+}
+
+impl Unfit {
+    fn new(text: impl Into<String>) -> Self {
+        Self { path: None, text: text.into() }
+    }
+
+    fn damaged() -> Self {
+        Self::new("the record is damaged")
+    }
+}
+
 /// Something in a snapshot.
 pub trait Stored: Any {
     /// The same after a restore.
     fn state_hash(&self) -> u64;
 
+    /// Tells apart the variants of untagged enums, which `state_hash` cannot. 0 without any.
+    fn variants_hash(&self) -> u64;
+
+    /// Whether this is an empty table, list, map or text, or `None`.
+    fn is_empty_value(&self) -> bool;
+
     /// The records after `last`, or at least one if that is empty. None is empty.
     fn records_after(&self, last: &[u8]) -> Records<'_>;
 
-    /// The first record replaces the content.
-    fn restore(&mut self, record: &[u8], is_first: bool) -> Result<(), String>;
+    /// Reads one of its own records back, and compares. The error names the row and the cause.
+    fn check(&self, record: &[u8]) -> Result<(), String>;
+
+    /// The first record replaces the content. Fails if a stored value would be lost or changed.
+    fn restore(&mut self, record: &[u8], is_first: bool) -> Result<(), String> {
+        self.convert(record, is_first, &[]).map_err(|it| it.text)
+    }
+
+    /// Like `restore`, but the values below the paths `dropped` may be lost or changed. A path has
+    /// the stored names of fields, and of variants with an external tag, as in `address.zip`. It
+    /// leaves out the keys of maps and the indexes of lists, and is empty for whole rows. A row
+    /// that cannot be read, and keys that become equal, are always an error.
+    fn convert(&mut self, record: &[u8], is_first: bool, dropped: &[&str]) -> Result<(), Unfit>;
+
+    /// Restores by serde alone, and drops what the type lacks, as switches in format 3 do.
+    fn restore_unchecked(&mut self, record: &[u8], is_first: bool) -> Result<(), String>;
 
     /// A line for each entry of a record.
     fn describe(&self, record: &[u8]) -> Option<Vec<String>>;
@@ -75,28 +119,42 @@ impl<T: Data> Stored for T {
         hash::hash_of(self)
     }
 
+    fn variants_hash(&self) -> u64 {
+        hash::Variants::of(self)
+    }
+
+    fn is_empty_value(&self) -> bool {
+        record::encoded(self).is_ok_and(|it| pack::is_blank(&it))
+    }
+
     fn records_after(&self, last: &[u8]) -> Records<'_> {
         let mut record = last.is_empty().then(Vec::new);
         record.iter_mut().for_each(|record| append(record, self));
         Box::new(record.into_iter())
     }
 
-    fn restore(&mut self, record: &[u8], _: bool) -> Result<(), String> {
+    fn check(&self, record: &[u8]) -> Result<(), String> {
+        Cursor::new(record).read_back(self).map(drop)
+    }
+
+    fn convert(&mut self, record: &[u8], is_first: bool, dropped: &[&str]) -> Result<(), Unfit> {
+        if !is_first {
+            return Err(Unfit::new("the rows of a table would be lost in a plain value"));
+        }
+        Cursor::new(record).read(dropped).map(|value| *self = value)
+    }
+
+    fn restore_unchecked(&mut self, record: &[u8], _: bool) -> Result<(), String> {
         rmp_serde::from_slice(record).map(|value| *self = value).map_err(|error| error.to_string())
     }
 
     fn describe(&self, record: &[u8]) -> Option<Vec<String>> {
-        Some(vec![format!(" = {}", codec::text(&rmp_serde::from_slice::<T>(record).ok()?))])
+        Some(vec![format!(" = {}", codec::text(&Cursor::new(record).read::<T>(&[""]).ok()?))])
     }
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {
         swap(self, other)
     }
-}
-
-/// With the names of fields, so that a later version may add and reorder them.
-fn append(record: &mut Vec<u8>, value: &impl Serialize) {
-    rmp_serde::encode::write_named(record, value).expect("the state can be encoded");
 }
 
 fn swap<T: Any>(this: &mut T, other: &mut dyn Any) -> bool {

@@ -5,11 +5,10 @@ use std::borrow::Borrow;
 use std::collections::btree_map::{self, BTreeMap, Entry};
 use std::ops::{Bound, Deref};
 
-use serde::Serialize;
-use serde::de::IgnoredAny;
-
-use super::hash::hash_of;
-use super::{Part, Records, Stored, append, swap};
+use super::hash::{Variants, hash_of};
+use super::pack::{self, Head};
+use super::record::{Cursor, append, encoded};
+use super::{Part, Records, Stored, Unfit, swap};
 use crate::Data;
 use crate::codec::text;
 
@@ -18,22 +17,26 @@ use crate::codec::text;
 const RECORD_LENGTH: usize = 4096;
 /// In MessagePack, the count of an array follows this byte as a big-endian u16.
 const ARRAY: u8 = 0xdc;
+/// The first byte of a row: an array of its key and its value.
+const PAIR: u8 = 0x92;
+/// A message shows this many characters of a key.
+const KEY_TEXT_LENGTH_MAX: usize = 200;
 
 /// A sorted map for state of any size. To read it, use the methods of [`BTreeMap`]. A change hashes
 /// its row, so many short rows are faster than a few long ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table<K, V> {
     rows: BTreeMap<K, V>,
-    /// The sum of the hashes of all rows.
-    hash: u64,
+    /// Of the hashes of all rows.
+    sum: Hashes,
 }
 
 impl<K: Data + Ord, V: Data> Table<K, V> {
     /// Sets a row, and returns its earlier value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let key_hash = hash_of(&key);
-        self.hash = self.hash.wrapping_add(hash_of(&(key_hash, &value)));
-        self.rows.insert(key, value).inspect(|old| self.subtract(key_hash, old))
+        let of_key = Hashes::of_key(&key);
+        self.sum.add(of_key, &value);
+        self.rows.insert(key, value).inspect(|old| self.sum.subtract(of_key, old))
     }
 
     /// Changes a row, and returns the result of `change`; `None` if there is no such row.
@@ -44,7 +47,7 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
     {
         let bound = Bound::Included(key);
         let (key, value) = self.rows.range_mut::<Q, _>((bound, bound)).next()?;
-        Some(rehash(&mut self.hash, hash_of(key), value, change))
+        Some(self.sum.update(Hashes::of_key(key), value, change))
     }
 
     /// Like [`Table::update`], but first adds a missing row.
@@ -52,16 +55,16 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
     where
         V: Default,
     {
-        let key_hash = hash_of(&key);
+        let of_key = Hashes::of_key(&key);
         let value = match self.rows.entry(key) {
             Entry::Occupied(row) => row.into_mut(),
             Entry::Vacant(row) => {
                 let value = row.insert(V::default());
-                self.hash = self.hash.wrapping_add(hash_of(&(key_hash, &*value)));
+                self.sum.add(of_key, value);
                 value
             }
         };
-        rehash(&mut self.hash, key_hash, value, change)
+        self.sum.update(of_key, value, change)
     }
 
     /// Removes a row, and returns its value.
@@ -70,18 +73,18 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
         K: Borrow<Q>,
     {
         let (key, value) = self.rows.remove_entry(key)?;
-        self.subtract(hash_of(&key), &value);
+        self.sum.subtract(Hashes::of_key(&key), &value);
         Some(value)
     }
 
     /// Removes the row with the lowest key.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
-        self.rows.pop_first().inspect(|(key, value)| self.subtract(hash_of(key), value))
+        self.rows.pop_first().inspect(|(key, value)| self.sum.subtract(Hashes::of_key(key), value))
     }
 
     /// Removes the row with the highest key.
     pub fn pop_last(&mut self) -> Option<(K, V)> {
-        self.rows.pop_last().inspect(|(key, value)| self.subtract(hash_of(key), value))
+        self.rows.pop_last().inspect(|(key, value)| self.sum.subtract(Hashes::of_key(key), value))
     }
 
     /// Keeps the rows for which `keeps` returns true. It may change them.
@@ -95,26 +98,75 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
         *self = Self::default();
     }
 
-    fn subtract(&mut self, key_hash: u64, value: &V) {
-        self.hash = self.hash.wrapping_sub(hash_of(&(key_hash, value)));
+    /// Adds a row of a record, whose key must be new.
+    pub(super) fn add_stored(&mut self, key: K, value: V) -> Result<(), Unfit> {
+        match self.rows.entry(key) {
+            Entry::Vacant(row) => {
+                self.sum.add(Hashes::of_key(row.key()), &value);
+                row.insert(value);
+                Ok(())
+            }
+            Entry::Occupied(row) => Err(Unfit::new(in_row(row.key(), "two rows get this key"))),
+        }
+    }
+
+    /// The key with this encoding.
+    fn find(&self, bytes: &[u8]) -> Option<&K> {
+        let is_it = |key: &&K| encoded(key).is_ok_and(|it| it == bytes);
+        let read = Cursor::new(bytes).read::<K>(&[]).ok();
+        let key = read.and_then(|it| Some(self.rows.get_key_value(&it)?.0));
+        key.filter(is_it).or_else(|| self.rows.keys().find(is_it))
     }
 }
 
-fn rehash<V: Serialize, R>(
-    sum: &mut u64,
-    key_hash: u64,
-    value: &mut V,
-    change: impl FnOnce(&mut V) -> R,
-) -> R {
-    let before = hash_of(&(key_hash, &*value));
-    let result = change(value);
-    *sum = sum.wrapping_sub(before).wrapping_add(hash_of(&(key_hash, &*value)));
-    result
+/// See [`Stored::state_hash`] and [`Stored::variants_hash`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Hashes {
+    state: u64,
+    variants: u64,
+}
+
+impl Hashes {
+    #[inline]
+    fn of_key(key: &impl Data) -> Self {
+        Self { state: hash_of(key), variants: Variants::of(key) }
+    }
+
+    #[inline]
+    fn of_row(key: Self, value: &impl Data) -> Self {
+        let variants = match (key.variants, Variants::of(value)) {
+            (0, 0) => 0,
+            both => hash_of(&(key.state, both)),
+        };
+        Self { state: hash_of(&(key.state, value)), variants }
+    }
+
+    #[inline]
+    fn add(&mut self, key: Self, value: &impl Data) {
+        let row = Self::of_row(key, value);
+        self.state = self.state.wrapping_add(row.state);
+        self.variants = self.variants.wrapping_add(row.variants);
+    }
+
+    #[inline]
+    fn subtract(&mut self, key: Self, value: &impl Data) {
+        let row = Self::of_row(key, value);
+        self.state = self.state.wrapping_sub(row.state);
+        self.variants = self.variants.wrapping_sub(row.variants);
+    }
+
+    #[inline]
+    fn update<V: Data, R>(&mut self, key: Self, value: &mut V, by: impl FnOnce(&mut V) -> R) -> R {
+        self.subtract(key, value);
+        let result = by(value);
+        self.add(key, value);
+        result
+    }
 }
 
 impl<K, V> Default for Table<K, V> {
     fn default() -> Self {
-        Self { rows: BTreeMap::new(), hash: 0 }
+        Self { rows: BTreeMap::new(), sum: Hashes::default() }
     }
 }
 
@@ -162,21 +214,94 @@ pub(crate) fn rows_of<K: Data, V: Data>(record: &[u8]) -> Result<Vec<(K, V)>, St
     rmp_serde::from_slice(record).map_err(|error| error.to_string())
 }
 
+/// Passes each row of a record to `add`.
+pub(super) fn read_rows<K: Data, V: Data>(
+    record: &[u8],
+    dropped: &[&str],
+    mut add: impl FnMut(K, V) -> Result<(), Unfit>,
+) -> Result<(), Unfit> {
+    let (count, mut cursor) = open(record)?;
+    // The paths are those of the values.
+    let dropped_of_keys: &[&str] = if dropped.contains(&"") { &[""] } else { &[] };
+    for _ in 0..count {
+        let bytes = enter_row(&mut cursor)?;
+        let key = cursor.read(dropped_of_keys).map_err(|Unfit { path, text }| {
+            let key = rmp_serde::from_slice::<serde_json::Value>(bytes);
+            let text = format!("the key does not fit: {text}");
+            let text = key.map_or_else(|_| text.clone(), |key| in_row(&key, &text));
+            Unfit { path: path.map(|_| String::new()), text }
+        })?;
+        let value = cursor.read(dropped);
+        let value = value.map_err(|it| Unfit { text: in_row(&key, &it.text), ..it })?;
+        add(key, value)?;
+    }
+    Ok(())
+}
+
+/// The number of rows of a record, and a cursor at the first.
+fn open(record: &[u8]) -> Result<(usize, Cursor<'_>), Unfit> {
+    match pack::head(record) {
+        Some((Head::Array(count), rest)) => Ok((count, Cursor::new(rest))),
+        _ => Err(Unfit::new("expected the rows of a table")),
+    }
+}
+
+/// Moves the cursor to the key of the next row, and returns the bytes from there on.
+fn enter_row<'a>(cursor: &mut Cursor<'a>) -> Result<&'a [u8], Unfit> {
+    let [PAIR, rest @ ..] = cursor.rest else {
+        return Err(Unfit::new("expected a row of a key and a value"));
+    };
+    cursor.rest = rest;
+    Ok(rest)
+}
+
+/// The encoding of the last key of a record.
+fn last_key(record: &[u8]) -> Option<&[u8]> {
+    pack::items(pack::items(record)?.last()?)?.first().copied()
+}
+
+fn in_row(key: &impl serde::Serialize, cause: &str) -> String {
+    format!("row {:.KEY_TEXT_LENGTH_MAX$}: {cause}", text(key))
+}
+
+/// Reads the next key back, which must also keep its place in the order.
+fn check_key<K: Data + Ord>(cursor: &mut Cursor<'_>, key: &K) -> Result<(), String> {
+    let cause = match cursor.read_back(key) {
+        Ok(read) if read.cmp(key).is_eq() => return Ok(()),
+        Ok(_) => "it would be read back to another place in the order".into(),
+        Err(cause) => cause,
+    };
+    Err(in_row(key, &format!("the key does not survive: {cause}")))
+}
+
+fn check_key_alone<K: Data + Ord>(key: &K) -> Result<(), String> {
+    check_key(&mut Cursor::new(&encoded(key)?), key)
+}
+
 impl<S, K: Data + Ord, V: Data> Part<S> for Table<K, V> {}
 
 impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
     fn state_hash(&self) -> u64 {
-        self.hash
+        self.sum.state
+    }
+
+    fn variants_hash(&self) -> u64 {
+        self.sum.variants
+    }
+
+    fn is_empty_value(&self) -> bool {
+        self.rows.is_empty()
     }
 
     fn records_after(&self, last: &[u8]) -> Records<'_> {
         let mut is_first = last.is_empty();
-        let mut written: Vec<(K, IgnoredAny)> = match is_first {
-            true => Vec::new(),
-            false => rmp_serde::from_slice(last).expect("the keys of a table can be decoded"),
+        let start = match last_key(last).and_then(|it| self.find(it)) {
+            Some(key) => Bound::Excluded(key),
+            None if is_first => Bound::Unbounded,
+            // The table is empty.
+            None => return Box::new(std::iter::empty()),
         };
-        let start = written.pop().map_or(Bound::Unbounded, |(key, _)| Bound::Excluded(key));
-        let mut rows = self.rows.range((start, Bound::Unbounded));
+        let mut rows = self.rows.range::<K, _>((start, Bound::Unbounded)).peekable();
         Box::new(std::iter::from_fn(move || {
             let (mut record, mut count) = (Vec::with_capacity(2 * RECORD_LENGTH), 0_u16);
             record.extend([ARRAY, 0, 0]);
@@ -186,12 +311,40 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
                 append(&mut record, &row);
                 count += 1;
             }
+            // `check` finds the rows of a record by its first key. So a key that does not survive
+            // must come after one that does, or `check` might take it for another.
+            if let Some(row) = rows.next_if(|(key, _)| check_key_alone(*key).is_err()) {
+                append(&mut record, &row);
+                count += 1;
+            }
             record[1..3].copy_from_slice(&count.to_be_bytes());
             (std::mem::take(&mut is_first) || count > 0).then_some(record)
         }))
     }
 
-    fn restore(&mut self, record: &[u8], is_first: bool) -> Result<(), String> {
+    fn check(&self, record: &[u8]) -> Result<(), String> {
+        let Some(lowest) = self.rows.keys().next() else { return Ok(()) };
+        check_key_alone(lowest)?;
+        let foreign = "the record is not of this table";
+        let (count, mut cursor) = open(record).map_err(|_| foreign)?;
+        let first = cursor.rest.get(1..).and_then(|mut it| self.find(pack::take(&mut it)?));
+        let mut rows = self.rows.range::<K, _>(first.ok_or(foreign)?..);
+        for _ in 0..count {
+            let ((key, value), _) = rows.next().zip(enter_row(&mut cursor).ok()).ok_or(foreign)?;
+            check_key(&mut cursor, key)?;
+            cursor.read_back(value).map_err(|cause| in_row(key, &cause))?;
+        }
+        Ok(())
+    }
+
+    fn convert(&mut self, record: &[u8], is_first: bool, dropped: &[&str]) -> Result<(), Unfit> {
+        if is_first {
+            self.clear();
+        }
+        read_rows(record, dropped, |key, value| self.add_stored(key, value))
+    }
+
+    fn restore_unchecked(&mut self, record: &[u8], is_first: bool) -> Result<(), String> {
         if is_first {
             self.clear();
         }
@@ -199,8 +352,12 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
     }
 
     fn describe(&self, record: &[u8]) -> Option<Vec<String>> {
-        let line = |(key, value): (K, V)| format!("[{}] = {}", text(&key), text(&value));
-        Some(rows_of(record).ok()?.into_iter().map(line).collect())
+        let mut lines = Vec::new();
+        let add = |key: K, value: V| {
+            lines.push(format!("[{}] = {}", text(&key), text(&value)));
+            Ok(())
+        };
+        read_rows(record, &[""], add).ok().map(|()| lines)
     }
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {
@@ -231,6 +388,7 @@ mod tests {
             }
             let (mut restored, mut last) = (Table::from_iter([("default".into(), 1)]), Vec::new());
             while let Some(record) = table.records_after(&last).next() {
+                table.check(&record).unwrap();
                 restored.restore(&record, last.is_empty()).unwrap();
                 last = record;
             }

@@ -3,8 +3,8 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 
-use super::table::rows_of;
-use super::{Handler, Part, Records, Stored, swap};
+use super::table::{read_rows, rows_of};
+use super::{Handler, Part, Records, Stored, Unfit, swap};
 use crate::{Data, OnTimer, Table};
 
 /// A field of the state whose keys are passed to [`OnTimer::on_timer`] when they are due, in the
@@ -58,11 +58,34 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
         self.deadlines.state_hash()
     }
 
+    fn variants_hash(&self) -> u64 {
+        self.deadlines.variants_hash()
+    }
+
+    fn is_empty_value(&self) -> bool {
+        self.deadlines.is_empty()
+    }
+
     fn records_after(&self, last: &[u8]) -> Records<'_> {
         self.deadlines.records_after(last)
     }
 
-    fn restore(&mut self, record: &[u8], is_first: bool) -> Result<(), String> {
+    fn check(&self, record: &[u8]) -> Result<(), String> {
+        self.deadlines.check(record)
+    }
+
+    fn convert(&mut self, record: &[u8], is_first: bool, dropped: &[&str]) -> Result<(), Unfit> {
+        if is_first {
+            *self = Self::default();
+        }
+        read_rows(record, dropped, |key: K, deadline| {
+            self.deadlines.add_stored(key.clone(), deadline)?;
+            self.by_deadline.insert((deadline, key));
+            Ok(())
+        })
+    }
+
+    fn restore_unchecked(&mut self, record: &[u8], is_first: bool) -> Result<(), String> {
         if is_first {
             *self = Self::default();
         }

@@ -1,19 +1,79 @@
 //! [`Cluster::emit`]: adds events to the feed.
 
+use std::fmt;
+
 use wire::cluster::TimeUnit;
 use wire::cluster::feed::EVENT_LENGTH_MAX;
 
 use super::{Cluster, Event};
 use crate::feed::tail::Tail;
 
-/// An event was not emitted. All members get the same error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an event of {length} bytes exceeds the limit of {EVENT_LENGTH_MAX}")]
+/// An event was not emitted. All members get the same error. A typed service also gets it for an
+/// event that cannot be encoded or read again.
+#[derive(Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EventTooLong {
-    /// In bytes.
+    /// In bytes; 0 if the event cannot be encoded.
     pub length: usize,
+    cause: Cause,
 }
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    Length,
+    Unencodable,
+    Unreadable,
+}
+
+impl EventTooLong {
+    /// Whether the length is the cause, rather than the content.
+    #[must_use]
+    pub fn is_too_long(&self) -> bool {
+        self.cause == Cause::Length
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn unencodable() -> Self {
+        Self { length: 0, cause: Cause::Unencodable }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn unreadable(length: usize) -> Self {
+        Self { length, cause: Cause::Unreadable }
+    }
+}
+
+// A service may put either text into an answer, which is state. So they never change.
+impl fmt::Display for EventTooLong {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let length = self.length;
+        match self.cause {
+            Cause::Length => write!(
+                formatter,
+                "an event of {length} bytes exceeds the limit of {EVENT_LENGTH_MAX}"
+            ),
+            Cause::Unencodable => formatter.write_str("the codec cannot encode the event"),
+            Cause::Unreadable => {
+                formatter.write_str("consumers could not read the event as the same value")
+            }
+        }
+    }
+}
+
+impl fmt::Debug for EventTooLong {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut text = formatter.debug_struct("EventTooLong");
+        text.field("length", &self.length);
+        if !self.is_too_long() {
+            text.field("cause", &self.cause);
+        }
+        text.finish()
+    }
+}
+
+impl std::error::Error for EventTooLong {}
 
 impl<'a> Cluster<'a> {
     /// Adds an event to the feed of this service, from which any number of consumers read it
@@ -24,7 +84,7 @@ impl<'a> Cluster<'a> {
     /// The event exceeds 100 KiB.
     pub fn emit(&mut self, event: &[u8]) -> Result<(), EventTooLong> {
         if event.len() > EVENT_LENGTH_MAX {
-            return Err(EventTooLong { length: event.len() });
+            return Err(EventTooLong { length: event.len(), cause: Cause::Length });
         }
         self.tail.iter_mut().for_each(|tail| tail.push(self.event.millis(), event));
         Ok(())
