@@ -22,6 +22,10 @@ pub trait Service: State {
     /// options, and name the [previous](Self::previous) version.
     const RULES: u32 = 1;
 
+    /// Names the build, such as by its commit. Members with the same name count as running the same
+    /// program. By default only members with the same executable file do.
+    const BUILD: Option<&'static str> = None;
+
     /// Executes a command. A panic ends all members, so answer with an error instead.
     fn execute(&mut self, context: &mut Context<'_, Self>, command: Self::Command) -> Self::Answer;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_service::testing::TestCluster;
 use cluster_service::{ClusteredService as _, Query};
-use wire::cluster::rules::Signal;
+use wire::cluster::rules::{FORMAT, Signal};
 use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 
@@ -22,6 +22,7 @@ pub struct TestService<S> {
 impl<S: Service> Default for TestService<S> {
     fn default() -> Self {
         let mut this = Self { cluster: TestCluster::new(Typed::default()), number: 0 };
+        this.signal(Signal::Format(FORMAT));
         this.signal(Signal::Begin(S::RULES));
         this.cluster.open(SESSION);
         this.cluster.message(SESSION, &OpenEpoch { client: 1, current: 0 }.encode());

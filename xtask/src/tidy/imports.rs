@@ -67,7 +67,7 @@ const CRATES: [Crate; 32] = [
         imports: &["wire", "memory", "runtime", "cluster-service", "cluster-client"],
     },
     Crate { name: "derive", layer: 6, imports: &[] },
-    Crate { name: "typed", layer: 6, imports: &["wire", "cluster-service", "derive"] },
+    Crate { name: "typed", layer: 6, imports: &["wire", "runtime", "cluster-service", "derive"] },
     // The first 12 crates of the list are those of layers 0 to 5, except `os` and `sim`.
     Crate { name: "node", layer: 6, imports: LAYERS_0_TO_6.split_at(12).0 },
     Crate {

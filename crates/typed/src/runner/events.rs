@@ -4,6 +4,7 @@ use cluster_service::managed::Managed as _;
 use cluster_service::{Admission, Cluster, ClusterSessionId, TimerId};
 use wire::cluster::rules::Signal;
 use wire::counters::table::service::REFUSALS;
+use wire::numbered::MARKED_HEADER_LENGTH;
 
 use super::Runner;
 use super::rules::Rules;
@@ -47,6 +48,7 @@ impl Runner {
             Admission::Reply(answer) => answer,
             _ => return,
         };
+        self.head.add_answer(answer.get(MARKED_HEADER_LENGTH..).unwrap_or_default());
         let _ = cluster.send(session, answer);
     }
 
@@ -68,10 +70,11 @@ impl Runner {
         cluster: &'a mut Cluster<'_>,
         session: Option<ClusterSessionId>,
     ) -> (&'a mut dyn Rules, Scope<'a>, &'a mut Vec<u8>) {
+        let is_exact = self.head.is_activated();
         let Self { service, outbox, report: buffer, answer, options, answers, .. } = self;
         let (cluster, caller) =
             (cluster.reborrow(), answers.caller().filter(|_| session.is_some()));
-        let scope = Scope { cluster, session, caller, outbox, options, buffer, is_exact: false };
+        let scope = Scope { cluster, session, caller, outbox, options, buffer, is_exact };
         (&mut **service, scope, answer)
     }
 
@@ -103,6 +106,9 @@ impl Runner {
 
     pub(super) fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
         let result = match (Signal::of(timer.0), self.head.rules) {
+            (Some(Signal::Format(format)), _) => {
+                return self.head.set_format(format).unwrap_or_else(|cause| cluster.fail(cause));
+            }
             (Some(Signal::Begin(rules)), 0) => {
                 cluster.cancel_timer(TimerId(Signal::Begin(self.newest_rules()).id()));
                 self.begin(rules).map(|()| self.service.rebuild())

@@ -2,6 +2,7 @@
 
 mod describe;
 mod events;
+mod head;
 pub(crate) mod rules;
 mod snapshot;
 
@@ -14,10 +15,10 @@ use cluster_service::{
     Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
     LeadershipTerm, Outbox, Payload, Query, QueryError, SnapshotWriter, Step, TimerId,
 };
-use serde::{Deserialize, Serialize};
 
 use crate::versions::{Version, versions_of};
-use crate::{Data, Options, Service};
+use crate::{Options, Service};
+use head::Head;
 use rules::Rules;
 
 /// A [`Service`] in the form that nodes, containers and the test kit take. A node has at most one.
@@ -28,6 +29,10 @@ pub struct Typed<S> {
 
 /// Not generic, so that it is compiled once.
 struct Runner {
+    /// Makes another runner of this program.
+    new: fn() -> Self,
+    build_name: Option<&'static str>,
+    type_name: &'static str,
     versions: Vec<Version>,
     /// Until the log names the first rules, this is the newest version, and no part of the state.
     service: Box<dyn Rules>,
@@ -45,20 +50,6 @@ struct Runner {
     report: Vec<u8>,
 }
 
-/// The first record of a snapshot.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Head {
-    /// 0 until the log names them.
-    rules: u32,
-    /// The deadline of the cluster's one timer, which stands for all those of the service.
-    alarm: Option<i64>,
-    /// The skipped positions, and whether the log confirms each.
-    skipped: BTreeMap<i64, bool>,
-}
-
-impl Data for Head {}
-
 impl<S: Service> Default for Typed<S> {
     fn default() -> Self {
         Self::running::<S>()
@@ -70,21 +61,7 @@ impl<S: Service> Typed<S> {
     #[doc(hidden)]
     #[must_use]
     pub fn running<Other: Service>() -> Self {
-        let (options, head, outbox, to_skip, answer, report) = Default::default();
-        let runner = Runner {
-            versions: versions_of::<Other>(),
-            service: Box::new(Other::default()),
-            answers: Deduplication::marked_only(DeduplicationLimits::default()),
-            running: None,
-            restored: None,
-            options,
-            head,
-            outbox,
-            to_skip,
-            answer,
-            report,
-        };
-        Self { runner, service: PhantomData }
+        Self { runner: Runner::new::<Other>(), service: PhantomData }
     }
 
     /// The state; `None` until the rules of `S` are in force.
@@ -113,7 +90,8 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
         let start = answer.len();
-        if let Err(it) = self.runner.service.on_query(query.principal(), query.message(), answer) {
+        let Runner { service, head, .. } = &self.runner;
+        if let Err(it) = service.on_query(query, head.is_activated(), answer) {
             answer.truncate(start);
             answer.extend(it.bytes());
         }
@@ -161,11 +139,36 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
-        Some(Box::<Self>::default())
+        Some(Box::new(Self { runner: (self.runner.new)(), service: PhantomData }))
+    }
+
+    fn build_name(&self) -> Option<&str> {
+        self.runner.build_name
     }
 
     fn as_managed(&mut self) -> Option<&mut dyn Managed> {
         Some(&mut self.runner)
+    }
+}
+
+impl Runner {
+    fn new<S: Service>() -> Self {
+        Self {
+            new: Self::new::<S>,
+            build_name: S::BUILD,
+            type_name: std::any::type_name::<S>(),
+            versions: versions_of::<S>(),
+            service: Box::new(S::default()),
+            options: Options::default(),
+            head: Head::default(),
+            answers: Deduplication::marked_only(DeduplicationLimits::default()),
+            outbox: Outbox::default(),
+            to_skip: BTreeSet::new(),
+            running: None,
+            restored: None,
+            answer: Vec::new(),
+            report: Vec::new(),
+        }
     }
 }
 
@@ -188,5 +191,13 @@ impl Managed for Runner {
 
     fn failed_at(&self) -> Option<i64> {
         self.running
+    }
+
+    fn format(&self) -> u32 {
+        self.head.format
+    }
+
+    fn type_name(&self) -> &'static str {
+        self.type_name
     }
 }

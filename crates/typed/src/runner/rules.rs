@@ -2,6 +2,8 @@
 
 use std::any::Any;
 
+use cluster_service::Query;
+
 use crate::codec::{decode, decode_request, text};
 use crate::context::Scope;
 use crate::{Codec, Context, Options, QueryContext, Refusal, Service, Stored};
@@ -11,7 +13,7 @@ type Outcome = Result<(), Refusal>;
 pub(crate) trait Rules: Any + Send {
     fn options(&self) -> Options;
     fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome;
-    fn on_query(&self, principal: &[u8], query: &[u8], answer: &mut Vec<u8>) -> Outcome;
+    fn on_query(&self, query: &Query<'_>, is_exact: bool, answer: &mut Vec<u8>) -> Outcome;
     fn admits(&self, principal: &str, recipient: i64) -> bool;
     fn shows_feed(&self, principal: &str) -> bool;
     /// The earliest deadline, and the index of its field.
@@ -39,10 +41,10 @@ impl<S: Service> Rules for S {
         Codec::of(command).encode(&result, answer).map_err(|_| Refusal::Unencodable)
     }
 
-    fn on_query(&self, principal: &[u8], query: &[u8], answer: &mut Vec<u8>) -> Outcome {
-        let decoded = decode(query).map_err(|_| Refusal::Invalid)?;
-        let result = self.query(&QueryContext(principal), decoded);
-        Codec::of(query).encode(&result, answer).map_err(|_| Refusal::Unencodable)
+    fn on_query(&self, query: &Query<'_>, is_exact: bool, answer: &mut Vec<u8>) -> Outcome {
+        let decoded = decode_request(query.message(), is_exact).map_err(|_| Refusal::Invalid)?;
+        let result = self.query(&QueryContext(query.principal()), decoded);
+        Codec::of(query.message()).encode(&result, answer).map_err(|_| Refusal::Unencodable)
     }
 
     fn admits(&self, principal: &str, recipient: i64) -> bool {

@@ -1,8 +1,12 @@
 //! Writes, restores and hashes the whole state (docs/internals/typed.md).
 
+use std::cell::Cell;
+
 use cluster_service::{SnapshotWriter, Step};
+use runtime::point::is_bug_injected;
 
 use super::Runner;
+use super::head::Head;
 use crate::Stored;
 use crate::state::hash::hash_of;
 
@@ -17,29 +21,52 @@ pub(super) fn split_name(record: &[u8]) -> Option<(&str, &[u8])> {
     Some((str::from_utf8(name).ok()?, &rest[1..]))
 }
 
+/// With `has_variants`, it also tells apart the variants of untagged enums.
+pub(super) fn hash_fields(fields: &[(&str, &dyn Stored)], has_variants: bool) -> u64 {
+    let hashes = fields.iter().map(|(name, field)| match has_variants {
+        true => hash_of(&(name, field.state_hash(), field.variants_hash())),
+        false => hash_of(&(name, field.state_hash())),
+    });
+    hashes.fold(0, u64::wrapping_add)
+}
+
+/// Returns the record with the name of its field, if a restore would give the same values.
+fn read_back(name: &str, field: &dyn Stored, record: &[u8]) -> Result<Vec<u8>, String> {
+    if !is_bug_injected("snapshot-not-read-back") {
+        let text = |cause| format!("the field {name} does not survive its encoding: {cause}");
+        field.check(record).map_err(text)?;
+    }
+    Ok([name.as_bytes(), &[0], record].concat())
+}
+
 impl Runner {
     fn fields(&self) -> Vec<(&'static str, &dyn Stored)> {
         if self.head.rules > 0 { self.service.fields() } else { Vec::new() }
     }
 
     pub(super) fn hash(&self) -> u64 {
-        let fields = self.fields().into_iter().map(|(name, it)| hash_of(&(name, it.state_hash())));
-        let own = [self.answers.state_hash(), self.outbox.state_hash()];
-        hash_of(&(&self.head, own, fields.fold(0, u64::wrapping_add)))
+        let fields = hash_fields(&self.fields(), self.head.is_activated());
+        hash_of(&(&self.head, [self.answers.state_hash(), self.outbox.state_hash()], fields))
     }
 
     pub(super) fn write(&self, writer: &mut SnapshotWriter<'_>) -> Step {
+        let failure = Cell::new(None);
         writer.section(HEAD, |last| self.head.records_after(last));
         writer.section(FIELD, |last| {
             let (name, last) = split_name(last).unzip();
             let mut fields = self.fields();
             fields.drain(..fields.iter().position(|it| Some(it.0) == name).unwrap_or(0));
             let mut last = last.unwrap_or_default().to_vec();
-            fields.into_iter().flat_map(move |(name, field)| {
+            let records = fields.into_iter().flat_map(move |(name, field)| {
                 let records = field.records_after(&std::mem::take(&mut last));
-                records.map(|record| [name.as_bytes(), &[0], &record].concat())
-            })
+                records.map(move |record| read_back(name, field, &record))
+            });
+            records.map_while(|it| it.map_err(|cause| failure.set(Some(cause))).ok())
         });
+        if let Some(cause) = failure.take() {
+            writer.fail(cause);
+            return Step::Done;
+        }
         writer.section(ANSWERS, |last| self.answers.records_after(last));
         writer.section(REPORTS, |last| self.outbox.records_after(last));
         writer.step()
@@ -49,7 +76,8 @@ impl Runner {
         let foreign = "the snapshot is not of a typed service, or is of a later Coracle";
         match (record, &mut self.restored) {
             ([HEAD, rest @ ..], None) => {
-                self.head.restore(rest, true).map_err(|_| foreign)?;
+                self.head = Head::read(rest).ok_or(foreign)?;
+                self.head.set_format(self.head.format)?;
                 self.restored = Some(String::new());
                 if self.head.rules > 0 { self.begin(self.head.rules) } else { Ok(()) }
             }
@@ -59,8 +87,10 @@ impl Runner {
                 let field = self.service.field_mut(name).ok_or_else(|| "no such field".to_string());
                 field.and_then(|it| it.restore(rest, is_first)).map_err(|cause| {
                     format!(
-                        "cannot restore {name}: {cause}; a changed state needs higher RULES \
-                         (docs/services/service-versions.md)"
+                        "cannot restore {name}: {cause}; if the types of the state have changed, \
+                         start the earlier program again, and release the change with higher \
+                         RULES (docs/services/service-versions.md); if not, this program cannot \
+                         read what it has written, and higher RULES do not help"
                     )
                 })
             }
